@@ -45,7 +45,7 @@ function defineMethods(kron: Kron) {
     enqueue: async () => void (await kron.enqueue("work")),
     async runJob() {
       const { id } = await kron.enqueue("work");
-      await kron.finished(id);
+      await kron.jobs.finished(id);
     },
     async fill(count: number) {
       const batch = Array.from({ length: 1_000 }, () => ({ task: "work" }));

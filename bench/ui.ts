@@ -63,7 +63,7 @@ async function fill(dataDir: string): Promise<void> {
   }
   await Promise.all(busyTimerIds.map((id) => kron.schedule(id, { every: "10ms", task: "work" })));
   while (count < runs) await wait(100);
-  await Promise.all(busyTimerIds.map((id) => kron.pause(id)));
+  await Promise.all(busyTimerIds.map((id) => kron.timers.pause(id)));
   await kron.checkpoint();
   await kron.shutdown();
 }

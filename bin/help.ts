@@ -16,16 +16,30 @@ const maxTermWidth = 30;
 /** With less room than this, descriptions go below their terms. */
 const minDescriptionWidth = 30;
 
-/** Suggestions for new users, at the top of `kron --help`. */
-const gettingStarted: readonly Example[] = [
-  { line: "kron status", caption: "Show processes, queues, and issues" },
-  { line: "kron tui", caption: "Watch timers and jobs live" },
-  { line: "kron timer list", caption: "List timers and their next run times" },
-  { line: "kron history <timer>", caption: "Show a timer's recent runs" },
-  { line: "kron supervise app.js", caption: "Run an app and restart it if it crashes" },
-];
+/** `kron --help`, which fits on one screen. A test checks that it names every command. */
+const overview = `Usage: kron <command> [options]
 
-/** Listed at the end of `kron --help`. */
+  status                     Show processes, queues, and issues
+  ui, tui                    Open the web or terminal dashboard
+  enqueue <task> [payload]   Enqueue a job
+  job                        List, inspect, retry, and cancel jobs
+  timer                      List, add, pause, and trigger timers
+  queue                      List, pause, limit, and clear queues
+  supervise <app>            Run an app, and restart it if it crashes
+  health                     Exit with an error if something needs attention
+  doctor                     Check the stored data
+
+Inspect:   task, search, events, explain, config
+Operate:   pause, resume, reload, restart, logs, runtime, sync, notify
+Set up:    install-service, completion
+Servers:   server, worker, cluster, token, audit, mcp
+Data:      backup, restore, export, import, store, journal (or log)
+
+Options:   --data-dir <path>, --store <url>, --json, --tz <zone>, --version
+Run \`kron help <command>\` for examples, or \`kron help --all\` for everything.
+`;
+
+/** Listed at the end of `kron help --all`. */
 const exitCodeSummaries = [
   [ExitCode.OK, "Success"],
   [ExitCode.FAILURE, "Failure"],
@@ -89,9 +103,16 @@ export const helpLayout: HelpConfiguration = {
     return rootOf(command).options.filter((option) => !option.hidden && option.long !== "--version");
   },
   formatHelp(command: Command, help: Help): string {
-    return renderHelp(command, help, this.helpWidth ?? defaultWidth);
+    return command.parent === null ? overview : renderHelp(command, help, this.helpWidth ?? defaultWidth);
   },
 };
+
+/** Returns the top-level help with every command, option, and exit code. */
+export function fullHelp(program: Command, columns: number | undefined): string {
+  const help = program.createHelp();
+  help.prepareContext({ helpWidth: columns ?? defaultWidth });
+  return renderHelp(program, help, help.helpWidth ?? defaultWidth);
+}
 
 /** For example, `a or b`, or `a, b, or c`. */
 function orList(words: readonly string[]): string {
@@ -139,12 +160,6 @@ function renderHelp(command: Command, help: Help, width: number): string {
   const parts = [
     `Usage: ${help.styleUsage(help.commandUsage(command))}`,
     wrapText(help.commandDescription(command), width).join("\n"),
-    ...(command.parent === null
-      ? section(
-          "Get started:",
-          gettingStarted.map(({ line, caption }) => item(line, caption)),
-        )
-      : []),
     ...commands.flatMap(([title, list]) =>
       section(
         title,
@@ -194,7 +209,7 @@ const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   info: ["status"],
   describe: ["status"],
   ps: ["status"],
-  run: ["job", "timer"],
+  run: ["trigger", "enqueue"],
   ls: ["list"],
   create: ["add"],
   new: ["add"],
@@ -206,6 +221,15 @@ const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   stop: ["pause", "shutdown"],
   disable: ["pause"],
   enable: ["resume"],
+};
+
+/** Hints for guesses that no single word corrects. */
+const movedCommands: Readonly<Record<string, string>> = {
+  "kron run":
+    "To run a timer now, use `kron timer trigger <id>`. For a task, use `kron enqueue`, and for an app, `kron supervise`",
+  "kron timer runs": "Use `kron job list --timer <id>`",
+  "kron timer retry": "Use `kron job retry --timer <id>`",
+  "kron job trigger": "Use `kron job promote` to run a job early, or `kron enqueue` to run its task again",
 };
 
 /** Maps commonly guessed flags to Kron's equivalents. We suggest the first one that the command has. */
@@ -268,6 +292,7 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
       return createUsageError(
         `Unknown command: ${path} ${printable(name)}`,
         suggestSupervise(command) ??
+          movedCommands[`${path} ${name}`] ??
           suggestNestedCommand([name], command) ??
           suggestSynonym(name, command) ??
           didYouMean(name, commandNames(command)) ??

@@ -7,11 +7,11 @@ import { addDataCommands } from "./commands/data/group.ts";
 import { addRuntimeCommands } from "./commands/process/group.ts";
 import { addServerCommands } from "./commands/server/group.ts";
 import { addTimerCommands } from "./commands/timers/group.ts";
-import { helpLayout, installUsageErrors, isJsonRequested } from "./help.ts";
+import { fullHelp, helpLayout, installUsageErrors, isJsonRequested } from "./help.ts";
 
-/** The sections of the top-level help, in order. */
+/** The sections of `kron help --all`, in order. */
 const helpGroups: Readonly<Record<string, readonly string[]>> = {
-  "Timers and jobs:": ["timer", "job", "enqueue", "queue", "task", "history", "search", "pause", "resume", "explain"],
+  "Timers and jobs:": ["timer", "job", "enqueue", "queue", "task", "search", "pause", "resume", "explain"],
   "Monitoring:": ["status", "health", "tui", "ui", "events", "notify", "mcp"],
   "Processes:": ["supervise", "reload", "restart", "logs", "runtime", "install-service"],
   "Configuration:": ["config", "sync"],
@@ -43,7 +43,7 @@ export function createProgram(): KronCommand {
     .option("--progress", "Show progress even without a terminal")
     .version(packageVersion(), "-V, --version", "Print the version")
     .helpOption("-h, --help", "Show help")
-    .example("kron history nightly-report --since 7d --json", "Show the past week of a timer's runs as JSON")
+    .example("kron job list --timer nightly-report --since 7d --json", "Show the past week of a timer's jobs as JSON")
     .example(`kron enqueue welcome-email '{"to":"ada@example.org"}' --wait`, "Enqueue a job and wait for its result")
     .example(
       'kron explain "0 2 * * *" --tz America/New_York',
@@ -132,8 +132,12 @@ function addHelpCommands(program: KronCommand): void {
     .helpCommand(false)
     .command("help [command...]")
     .description("Show help and examples for a command")
+    .option("--all", "List every command, global option, and exit code")
     .example("kron help timer add", "Same as kron timer add --help")
-    .action((path: readonly string[]) => {
+    .action((path: readonly string[], { all }: { readonly all?: boolean }) => {
+      if (all === true && path.length === 0)
+        return void process.stdout.write(fullHelp(program, process.stdout.columns));
+
       let command = program;
       for (const name of path) {
         const next = command.commands.find(

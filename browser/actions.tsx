@@ -120,20 +120,6 @@ export function ConfirmDialog(
   );
 }
 
-/** Asks for confirmation before cancelling a run. */
-export function CancelRunDialog(props: DialogProps & { readonly runId: string; readonly isRunning: boolean }): VNode {
-  const { runId, isRunning, close } = props;
-  return (
-    <ConfirmDialog
-      title="Cancel this run?"
-      description={isRunning ? "Kron signals it to stop and won't retry it." : "Its next attempt won't start."}
-      confirmLabel="Cancel run"
-      close={close}
-      onConfirm={() => callApi("run.cancel", { runId })}
-    />
-  );
-}
-
 /**
  * The "Run again" button, for when "Retry" doesn't apply. It asks for confirmation, because a second run may repeat
  * side effects.
@@ -172,8 +158,6 @@ export interface TriggeredRun {
   readonly hasSucceeded: boolean;
   /** The status message, or undefined until the server has responded to the click. */
   readonly message: VNode | undefined;
-  /** Tracks a run that has already been triggered. */
-  track(runId: string): void;
   /** Calls `call` and tracks the run it triggers. */
   start(call: () => Promise<{ readonly runId: string }>): void;
 }
@@ -198,7 +182,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
     const [tone, text] = describeTriggeredRun(state.atMs, details, times);
     message = (
       <span class={tone}>
-        {text} <a href={runHref(id, runId)}>View run</a>
+        {text} <a href={runHref(id, runId)}>View job</a>
       </span>
     );
   }
@@ -207,7 +191,6 @@ export function useTriggeredRun(id: string): TriggeredRun {
     isBusy: state !== undefined && state.kind !== "rejected" && details?.entry === undefined,
     hasSucceeded: details?.entry?.outcome === "SUCCEEDED",
     message,
-    track,
     start(call) {
       setState({ kind: "sent" });
       refreshAfter(call()).then(

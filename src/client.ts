@@ -9,26 +9,26 @@
  *     await worker.run();
  */
 
-export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
+export type { EnqueuedJob, FinishedOptions, RunResult } from "./api/contract/finished.ts";
 export { defineTask, type JobInput, type TaskDefinition } from "./api/contract/handles/define-task.ts";
 export type {
   BulkAction,
-  BulkChanges,
   BulkFilter,
   BulkItem,
   BulkOptions,
   BulkResult,
+  Change,
+  JobChanges,
   JobFilter,
   JobListQuery,
   Jobs,
-  Timers,
 } from "./api/contract/handles/job-handle.ts";
 export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/handles/queue-handle.ts";
+export type { TimerBulkFilter, Timers, TriggerOptions } from "./api/contract/handles/timer-handle.ts";
 export type { WorkerInfo } from "./api/contract/handles/work-api.ts";
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
 export type {
   HistoryQuery,
-  RunsFilter,
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
@@ -40,7 +40,6 @@ export type {
   QueueCounts,
   QueueView,
 } from "./api/contract/schemas/queue-schemas.ts";
-export type { SearchQuery } from "./api/contract/search-query.ts";
 export {
   Client,
   type ClientOptions,
@@ -76,10 +75,6 @@ export type { DependencyProgress } from "./core/views/dependency-progress.ts";
 export type {
   HistoryEntry,
   RunDiagnostics,
-  RunView,
-  SearchItem,
-  SearchPage,
-  SearchState,
   TimerState,
   TimerView,
 } from "./core/views/views.ts";

@@ -10,7 +10,7 @@
 import { Kron } from "./kron.ts";
 import { checkNodeVersion } from "./system/version.ts";
 
-export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
+export type { EnqueuedJob, FinishedOptions, RunResult } from "./api/contract/finished.ts";
 export {
   defineTask,
   type JobInput,
@@ -23,7 +23,6 @@ export type {
   HistoryQuery,
   PauseAllOptions,
   ResumeAllOptions,
-  RunsFilter,
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
@@ -35,7 +34,6 @@ export type {
   QueueCounts,
   QueueView,
 } from "./api/contract/schemas/queue-schemas.ts";
-export type { SearchQuery } from "./api/contract/search-query.ts";
 export type { DrainOptions, ShutdownOptions, StartOptions } from "./app/call-arguments.ts";
 export type { Transaction, WithinTransaction } from "./app/outbox/outbox.ts";
 export type { Task } from "./app/tasks.ts";
@@ -100,20 +98,14 @@ export type {
   ErrorInfo,
   HistoryEntry,
   RunDiagnostics,
-  RunView,
-  SearchItem,
-  SearchPage,
-  SearchState,
   TimerState,
   TimerView,
 } from "./core/views/views.ts";
-export type { ChangeResult, TriggerResult } from "./engine/commands/commands.ts";
-export type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
+export type { ChangeResult } from "./engine/commands/commands.ts";
 export type { ScheduleResult } from "./engine/commands/schedules.ts";
 export type {
   ClockEvent,
   HealthEvent,
-  JobEvent,
   JobFailureEvent,
   KronEvents,
   MissedEvent,
@@ -133,7 +125,7 @@ export {
   Kron,
   type RunContext,
   type RunLog,
-  type TenantTimers,
+  type TenantKron,
 } from "./kron.ts";
 export type { Clock, Logger } from "./ports.ts";
 export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
@@ -147,16 +139,17 @@ export const kron: Kron = new Kron();
 
 export type {
   BulkAction,
-  BulkChanges,
   BulkFilter,
   BulkItem,
   BulkOptions,
   BulkResult,
+  Change,
+  JobChanges,
   JobFilter,
   JobListQuery,
   Jobs,
-  Timers,
 } from "./api/contract/handles/job-handle.ts";
+export type { TimerBulkFilter, Timers, TriggerOptions } from "./api/contract/handles/timer-handle.ts";
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
 export type { AttemptInfo, RunSubject } from "./core/model/runs/attempt-info.ts";
 export type { DependencyResult } from "./core/model/runs/dependency-result.ts";

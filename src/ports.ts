@@ -302,8 +302,8 @@ export interface AttemptSpec {
   /** The timer's index, which is used to look up its callback. */
   readonly timerIndex: number;
   readonly timerId: string;
-  /** Equals `timerId` for a job, and is undefined for a recurring timer. */
-  readonly jobId?: string | undefined;
+  /** Equals `timerId`, unless that's a recurring timer. */
+  readonly jobId: string;
   /** Set, along with `queue`, if the target is a task. */
   readonly task?: string | undefined;
   readonly queue?: string | undefined;

@@ -18,7 +18,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   await queue.pause();
   await kron.schedule("yearly", { cron: "0 0 1 1 *", overlap: "allow", task: "upload" });
   await kron.enqueue("upload", payload, { id: "cancelled" });
-  await kron.cancel("cancelled");
+  await kron.jobs.cancel("cancelled");
 
   const enqueue = (n: number) => kron.enqueue("upload", payload, { id: `job-${n}` });
   const codes = await Promise.all(Array.from({ length: 20 }, (_, n) => codeOf(() => enqueue(n))));
@@ -27,10 +27,10 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   for (const call of [
     () => kron.enqueueMany([{ task: "upload" }, { task: "upload", payload }]),
     () => kron.schedule("later", { after: "1h", task: "upload", payload }),
-    () => kron.update("job-0", { payload: payload + payload }),
-    () => kron.trigger("yearly", { payload }),
-    () => kron.trigger("cancelled"),
-    () => kron.retry("cancelled"),
+    () => kron.timers.update("job-0", { payload: payload + payload }),
+    () => kron.timers.trigger("yearly", { payload }),
+    () => kron.timers.trigger("cancelled"),
+    () => kron.jobs.retry("cancelled"),
   ]) {
     assert.equal(await codeOf(call), "KRON_QUEUE_FULL", String(call));
   }
@@ -42,7 +42,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   assert.equal((await until(findIssue, "health reports the backlog")).severity, "critical");
 
   await queue.resume();
-  for (let n = 0; n < 10; n++) assert.equal((await kron.finished(`job-${n}`)).outcome, "SUCCEEDED");
+  for (let n = 0; n < 10; n++) assert.equal((await kron.jobs.finished(`job-${n}`)).outcome, "SUCCEEDED");
   assert.equal((await enqueue(10)).action, "created");
 }
 
@@ -79,7 +79,7 @@ test("rejects new work while there's still room to checkpoint, restart, and drai
   const consumer = createKron(options);
   consumer.task("upload", () => undefined);
   await consumer.start();
-  for (let n = 0; n < count; n++) assert.equal((await consumer.finished(`job-${n}`)).outcome, "SUCCEEDED");
+  for (let n = 0; n < count; n++) assert.equal((await consumer.jobs.finished(`job-${n}`)).outcome, "SUCCEEDED");
   await consumer.checkpoint();
   await consumer.shutdown();
 });

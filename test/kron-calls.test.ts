@@ -17,10 +17,10 @@ test("calls made during start() wait for it", async () => {
   const results = await Promise.all([
     kron.schedule("b", { every: "1h" }, noop),
     kron.status("a").then((timer) => (timer?.options.retry || undefined)?.maxAttempts),
-    kron.trigger("a").then(({ timerId }) => timerId),
-    kron.cancel("a").then(({ changed }) => changed),
+    kron.timers.trigger("a").then(({ id }) => id.split("@")[0]),
+    kron.timers.cancel("a").then(({ changed }) => changed),
   ]);
-  assert.equal(results, [{ timerId: "b", action: "created" }, 5, "a", true]);
+  assert.equal(results, [{ id: "b", action: "created" }, 5, "a", true]);
   await started;
   const other = createKron({ dataDir });
   const rejected = codeOf(() => other.start());
@@ -156,7 +156,7 @@ export function invalidCalls(kron: Kron): void {
   // @ts-expect-error: a function in the payload
   void kron.schedule("t", { every: "1h", payload: { to: { send: () => 1 } } }, noop);
   // @ts-expect-error: a function in a trigger payload
-  void kron.trigger("t", { payload: { send: () => 1 } });
+  void kron.timers.trigger("t", { payload: { send: () => 1 } });
   // @ts-expect-error: unknown option
   void kron.schedule("t", { every: "1h", overlpa: "skip" }, noop);
   void kron.schedule("t", { every: "1h", payload: { to: ["ada"] }, fn: ({ payload }) => payload.to[0]?.length });

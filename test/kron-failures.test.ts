@@ -8,6 +8,7 @@ import type { Disk } from "../src/ports.ts";
 import type { KronError } from "../src/primitives/errors.ts";
 import { yieldToEventLoop } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
+import { liveRuns, runIdOf } from "./support/inspect.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
@@ -47,9 +48,9 @@ test("a full disk rejects changes and holds run results until space is freed", a
       release = resolve;
     });
   await kron.schedule("t", { every: "1h" }, call);
-  await kron.trigger("t");
+  await kron.timers.trigger("t");
   faults.isFull = true;
-  assert.is(await codeOf(() => kron.pause("t")), "KRON_DISK_FULL");
+  assert.is(await codeOf(() => kron.timers.pause("t")), "KRON_DISK_FULL");
   assert.is((await kron.runtime()).isWritable, false);
   const { rejectedWrites } = faults;
   release();
@@ -59,7 +60,7 @@ test("a full disk rejects changes and holds run results until space is freed", a
   faults.isFull = false;
   await done;
   assert.is((await kron.runtime()).isWritable, true);
-  assert.is((await kron.pause("t")).changed, true);
+  assert.is((await kron.timers.pause("t")).changed, true);
   await kron.shutdown();
 });
 
@@ -92,12 +93,12 @@ test("doesn't reuse run IDs lost to everysec durability or removed by a repair",
     copyDirectory(dataDir, after);
     if (durability === "always") writeFileSync(join(after, `kron.aof.torn-${Date.now() + 1}`), "");
     const lost = [];
-    for (let i = 0; i < 5; i++) lost.push((await kron.trigger("pay")).runId);
+    for (let i = 0; i < 5; i++) lost.push(runIdOf(await kron.timers.trigger("pay")));
     await kron.shutdown();
     const next = createKron({ dataDir: after });
     await next.schedule("pay", { every: "1h", overlap: "allow" }, noop);
     await next.start();
-    const { runId } = await next.trigger("pay");
+    const runId = runIdOf(await next.timers.trigger("pay"));
     assert.equal(
       lost.filter((lostId) => lostId >= runId),
       [],
@@ -117,7 +118,7 @@ test("a failed sync fails the runtime and emits an error, and the next start rec
     await kron.start();
     await kron.schedule("t", { every: "1h" }, noop);
     faults.syncFails = true;
-    assert.is(await codeOf(() => kron.pause("t")), "KRON_JOURNAL_FAILED");
+    assert.is(await codeOf(() => kron.timers.pause("t")), "KRON_JOURNAL_FAILED");
     assert.is(kron.state, "failed");
     assert.is(await codeOf(() => kron.schedule("u", { every: "1h" }, noop)), "KRON_JOURNAL_FAILED");
     assert.equal([codes.length, logged.length], hasListener ? [1, 0] : [0, 1]);
@@ -156,7 +157,7 @@ test("cancel() during start() cancels a timer that was scheduled earlier", async
   await kron.schedule("t", { every: "1h" }, noop);
   await kron.schedule("u", { every: "1h" }, noop);
   const started = kron.start();
-  assert.is((await kron.cancel("u")).changed, true);
+  assert.is((await kron.timers.cancel("u")).changed, true);
   await started;
   assert.equal(
     (await kron.list()).filter(({ state }) => state !== "cancelled").map(({ id }) => id),
@@ -201,10 +202,10 @@ test("a throwing logger doesn't prevent committed changes from taking effect", a
   await kron.schedule("bad", { every: "1h", retry: false }, fault);
   await kron.schedule("good", { every: "1h" }, ({ timerId }) => void ranTimerIds.add(timerId));
   await kron.start();
-  await Promise.all([kron.trigger("bad"), kron.trigger("good")]);
-  while ((await kron.runs()).length > 0) await yieldToEventLoop();
+  await Promise.all([kron.timers.trigger("bad"), kron.timers.trigger("good")]);
+  while ((await liveRuns(kron)).length > 0) await yieldToEventLoop();
   assert.equal([...ranTimerIds], ["good"]);
-  assert.is((await kron.history("bad"))[0]?.outcome, "DEAD");
+  assert.is((await kron.timers.history("bad"))[0]?.outcome, "DEAD");
   await kron.shutdown();
 });
 
@@ -215,7 +216,7 @@ test("changes requested before shutdown are applied, even if they're queued behi
   const changes = [
     kron.schedule("t", { every: "1h" }, noop),
     kron.schedule("t", { every: "2h" }, noop),
-    kron.pause("t"),
+    kron.timers.pause("t"),
   ];
   await Promise.all([...changes, kron.shutdown()]);
   const restarted = createKron({ dataDir });
@@ -269,8 +270,8 @@ test("a removed job's idempotency key isn't reused after loading a snapshot", as
     const consumer = createKron({ dataDir });
     consumer.task("key", ({ idempotencyKey }) => idempotencyKey);
     await consumer.start();
-    keys.add((await consumer.finished("job")).result);
-    await consumer.remove("job");
+    keys.add((await consumer.jobs.finished("job")).result);
+    await consumer.jobs.remove("job");
     await consumer.checkpoint();
     await consumer.shutdown();
   }

@@ -11,6 +11,7 @@ import defaultExport, {
   type KronOptions,
   type RunContext,
 } from "../src/index.ts";
+import { activeJobs, runIdOf } from "./support/inspect.ts";
 import { codeOf, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
@@ -25,7 +26,7 @@ test("a timer runs and survives a restart", async () => {
   const dataDir = freshDirectory();
   const first = createKron({ dataDir });
   assert.equal(await first.schedule("t", { every: "10ms", payload: { a: 1 } }, ({ payload }) => payload), {
-    timerId: "t",
+    id: "t",
     action: "queued",
   });
   const done = nextRun(first, "RUN_SUCCEEDED");
@@ -33,7 +34,7 @@ test("a timer runs and survives a restart", async () => {
   await done;
   const before = await first.status("t");
   assert.equal(before?.payload, { a: 1 });
-  assert.equal((await first.history("t")).at(-1)?.result, { a: 1 });
+  assert.equal((await first.timers.history("t")).at(-1)?.result, { a: 1 });
   await first.shutdown();
 
   const second = createKron({ dataDir });
@@ -52,12 +53,12 @@ test("a timer runs and survives a restart", async () => {
 
 test("before start(), timers can be changed but not run, and after shutdown(), timer calls reject", async () => {
   const kron = createKron();
-  for (const call of [() => kron.trigger("t"), () => kron.retry("t"), () => kron.cancelRun("run_0000000001")]) {
+  for (const call of [() => kron.timers.trigger("t"), () => kron.jobs.retry("t")]) {
     assert.is(await codeOf(call), "KRON_NOT_STARTED");
   }
-  assert.is(await codeOf(() => kron.cancel("t")), "KRON_TIMER_NOT_FOUND");
+  assert.is(await codeOf(() => kron.timers.cancel("t")), "KRON_TIMER_NOT_FOUND");
   await kron.schedule("t", { after: "1h" }, noop);
-  assert.equal(await kron.cancel("t"), { timerId: "t", changed: true });
+  assert.equal(await kron.timers.cancel("t"), { id: "t", changed: true });
   assert.equal([kron.state, (await kron.runtime()).timers], ["new", 1]);
   await kron.shutdown();
   await kron.start();
@@ -65,7 +66,11 @@ test("before start(), timers can be changed but not run, and after shutdown(), t
   assert.is((await kron.status("t"))?.state, "cancelled");
   await kron.shutdown();
   await kron.shutdown();
-  for (const call of [() => kron.status("t"), () => kron.pause("t"), () => kron.schedule("t", { after: 1 }, noop)]) {
+  for (const call of [
+    () => kron.status("t"),
+    () => kron.timers.pause("t"),
+    () => kron.schedule("t", { after: 1 }, noop),
+  ]) {
     assert.is(await codeOf(call), "KRON_STOPPED");
   }
   assert.is(await codeOf(() => kron.start()), "KRON_ALREADY_STARTED");
@@ -152,22 +157,22 @@ test("rejects invalid arguments with an error code and remains usable", async ()
   await kron.start();
   await kron.schedule("t", { every: "1h" }, noop);
   for (const [call, code] of [
-    [() => kron.history("t", { limit: 0 }), "KRON_OPTION_INVALID"],
-    [() => kron.history("t", untyped({ sinceMs: 1 })), "KRON_OPTION_INVALID"],
-    [() => kron.history("t", { since: "last week" }), "KRON_OPTION_INVALID"],
-    [() => kron.history("u"), "KRON_TIMER_NOT_FOUND"],
-    [() => kron.nextRuns("u"), "KRON_TIMER_NOT_FOUND"],
-    [() => kron.nextRuns("t", Number.POSITIVE_INFINITY), "KRON_OPTION_INVALID"],
-    [() => kron.trigger("t", { payload: untyped(() => 1) }), "KRON_PAYLOAD_INVALID"],
-    [() => kron.trigger("t", untyped({ to: "ada@example.org" })), "KRON_OPTION_INVALID"],
-    [() => kron.trigger("t", untyped("ada@example.org")), "KRON_OPTION_INVALID"],
-    [() => kron.cancel("t", untyped({ aborted: true })), "KRON_OPTION_INVALID"],
-    [() => kron.cancel("t", untyped({ abort: 1 })), "KRON_OPTION_INVALID"],
-    [() => kron.cancel(untyped(undefined)), "KRON_ID_INVALID"],
-    [() => kron.trigger(untyped(undefined)), "KRON_ID_INVALID"],
+    [() => kron.timers.history("t", { limit: 0 }), "KRON_OPTION_INVALID"],
+    [() => kron.timers.history("t", untyped({ sinceMs: 1 })), "KRON_OPTION_INVALID"],
+    [() => kron.timers.history("t", { since: "last week" }), "KRON_OPTION_INVALID"],
+    [() => kron.timers.history("u"), "KRON_TIMER_NOT_FOUND"],
+    [() => kron.timers.nextRuns("u"), "KRON_TIMER_NOT_FOUND"],
+    [() => kron.timers.nextRuns("t", Number.POSITIVE_INFINITY), "KRON_OPTION_INVALID"],
+    [() => kron.timers.trigger("t", { payload: untyped(() => 1) }), "KRON_PAYLOAD_INVALID"],
+    [() => kron.timers.trigger("t", untyped({ to: "ada@example.org" })), "KRON_OPTION_INVALID"],
+    [() => kron.timers.trigger("t", untyped("ada@example.org")), "KRON_OPTION_INVALID"],
+    [() => kron.timers.cancel("t", untyped({ aborted: true })), "KRON_OPTION_INVALID"],
+    [() => kron.timers.cancel("t", untyped({ abort: 1 })), "KRON_OPTION_INVALID"],
+    [() => kron.timers.cancel(untyped(undefined)), "KRON_OPTION_INVALID"],
+    [() => kron.timers.trigger(untyped(undefined)), "KRON_OPTION_INVALID"],
     [() => kron.status(untyped(7)), "KRON_ID_INVALID"],
-    [() => kron.runs(untyped(null)), "KRON_OPTION_INVALID"],
-    [() => kron.cancel("u"), "KRON_TIMER_NOT_FOUND"],
+    [() => kron.jobs.list(untyped(null)), "KRON_OPTION_INVALID"],
+    [() => kron.timers.cancel("u"), "KRON_TIMER_NOT_FOUND"],
   ] as const) {
     assert.is(await codeOf(call), code, String(call));
   }
@@ -185,7 +190,7 @@ test("works with every durability mode and profile", async () => {
     const kron = createKron(options);
     await kron.start();
     await kron.schedule("t", { after: "1h" }, noop);
-    assert.is((await kron.pause("t")).changed, true);
+    assert.is((await kron.timers.pause("t")).changed, true);
     await kron.shutdown();
   }
 });
@@ -196,26 +201,26 @@ test("history() honors limit, since, and before, and nextRuns() lists due times"
   await kron.schedule("t", { every: "1h", overlap: "allow" }, ({ payload }) => payload);
   for (let n = 0; n < 5; n++) {
     const done = nextRun(kron, "RUN_SUCCEEDED");
-    await kron.trigger("t", { payload: n });
+    await kron.timers.trigger("t", { payload: n });
     await done;
   }
   assert.equal(
-    (await kron.history("t", { limit: 2 })).map(({ result }) => result),
+    (await kron.timers.history("t", { limit: 2 })).map(({ result }) => result),
     [4, 3],
   );
-  const third = (await kron.history("t"))[2]?.finishedAtMs ?? 0;
-  const since = await kron.history("t", { since: new Date(third) });
-  const before = await kron.history("t", { before: new Date(third).toISOString() });
+  const third = (await kron.timers.history("t"))[2]?.finishedAtMs ?? 0;
+  const since = await kron.timers.history("t", { since: new Date(third) });
+  const before = await kron.timers.history("t", { before: new Date(third).toISOString() });
   assert.ok(since.length >= 3 && since.every(({ finishedAtMs }) => finishedAtMs >= third));
   assert.is(since.length + before.length, 5);
-  assert.is((await kron.history("t", { since: third })).length, since.length);
-  assert.is((await kron.history("t", { since: "yesterday" })).length, 5);
-  assert.is((await kron.history("t", { since: "2h" })).length, 5);
-  assert.equal(await kron.history("t", { before: "2h" }), []);
-  const next = await kron.nextRuns("t", 3);
+  assert.is((await kron.timers.history("t", { since: third })).length, since.length);
+  assert.is((await kron.timers.history("t", { since: "yesterday" })).length, 5);
+  assert.is((await kron.timers.history("t", { since: "2h" })).length, 5);
+  assert.equal(await kron.timers.history("t", { before: "2h" }), []);
+  const next = await kron.timers.nextRuns("t", 3);
   assert.equal([next.length, Number(next[1]) - Number(next[0])], [3, 3_600_000]);
-  assert.is((await kron.nextRuns("t")).length, 10);
-  assert.equal(await kron.nextRuns("t", 0), []);
+  assert.is((await kron.timers.nextRuns("t")).length, 10);
+  assert.equal(await kron.timers.nextRuns("t", 0), []);
   await kron.shutdown();
 });
 
@@ -230,10 +235,10 @@ test("shutdown waits for active attempts and starts no new ones", async () => {
     });
     isDone = true;
   });
-  await kron.trigger("t");
+  await kron.timers.trigger("t");
   const closed = kron.shutdown();
   assert.is(kron.state, "draining");
-  assert.is((await kron.trigger("t")).state, "waiting");
+  assert.is((await (await kron.timers.trigger("t")).get())?.state, "waiting");
   assert.is((await kron.status("t"))?.state, "running", "reads still work");
   release();
   await closed;
@@ -250,7 +255,7 @@ test("shutdown aborts attempts after the drain timeout, and the next start retri
     options,
     ({ signal }) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason))),
   );
-  await kron.trigger("t");
+  await kron.timers.trigger("t");
   await kron.shutdown({ drain: 20 });
   const again = createKron({ dataDir });
   const done = nextRun(again, "RUN_SUCCEEDED");
@@ -258,7 +263,7 @@ test("shutdown aborts attempts after the drain timeout, and the next start retri
   await again.start();
   await done;
   assert.equal(
-    (await again.history("t"))[0]?.failures.map(({ outcome }) => outcome),
+    (await again.timers.history("t"))[0]?.failures.map(({ outcome }) => outcome),
     ["LOST"],
   );
   await again.shutdown();
@@ -269,7 +274,7 @@ test("shutdown abandons and lists attempts that ignore the abort, and still rele
   const kron = createKron({ dataDir });
   await kron.start();
   await kron.schedule("stubborn", { every: "1h", retry: false }, () => new Promise(() => undefined));
-  const { runId } = await kron.trigger("stubborn");
+  const runId = runIdOf(await kron.timers.trigger("stubborn"));
   try {
     await kron.shutdown({ drain: 0 });
     assert.unreachable();
@@ -280,7 +285,7 @@ test("shutdown abandons and lists attempts that ignore the abort, and still rele
   const again = createKron({ dataDir });
   await again.start();
   assert.equal(
-    (await again.history("stubborn"))[0]?.failures.map(({ outcome }) => outcome),
+    (await again.timers.history("stubborn"))[0]?.failures.map(({ outcome }) => outcome),
     ["LOST"],
   );
   await again.shutdown();
@@ -420,25 +425,21 @@ test("cancels or retries an individual run", async () => {
   });
   await kron.start();
   const failed = nextRun(kron, "RUN_RETRYING");
-  const { runId } = await kron.trigger("stuck");
-  const flaky = await kron.trigger("flaky");
+  const stuck = await kron.timers.trigger("stuck");
+  const flaky = await kron.timers.trigger("flaky");
   await failed;
-  assert.equal(
-    (await kron.runs()).map((run) => [run.runId, run.state, run.attempt, run.maxAttempts, run.target]),
-    [
-      [runId, "running", 1, 3, "callback"],
-      [flaky.runId, "retrying", 1, 2, "callback"],
-    ],
-  );
+  assert.equal((await activeJobs(kron)).map((job) => [job.id, job.state, job.attempts, job.maxAttempts]).sort(), [
+    [flaky.id, "retrying", 1, 2],
+    [stuck.id, "running", 1, 3],
+  ]);
   const outcomes = Promise.all([nextRun(kron, "RUN_CANCELLED"), nextRun(kron, "RUN_SUCCEEDED")]);
-  assert.equal(await kron.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
-  assert.equal(await kron.retry("flaky"), { timerId: "flaky", runId: flaky.runId, state: "waiting", isNewRun: false });
+  assert.equal(await stuck.cancel({ abort: true }), { id: stuck.id, changed: true });
+  assert.equal(await kron.jobs.retry(flaky.id), { id: flaky.id, changed: true });
   await outcomes;
-  assert.equal(await kron.runs(), []);
-  assert.is(await codeOf(() => kron.cancelRun(runId)), "KRON_RUN_NOT_FOUND");
-  assert.is(await codeOf(() => kron.cancelRun(5 as never)), "KRON_OPTION_INVALID");
-  assert.is(await codeOf(() => kron.retry("flaky")), "KRON_TIMER_STATE");
-  assert.is(await codeOf(() => kron.runs({ timerId: "none" })), "KRON_TIMER_NOT_FOUND");
+  assert.equal(await activeJobs(kron), []);
+  assert.is((await stuck.cancel()).changed, false);
+  assert.is(await codeOf(() => kron.jobs.cancel(5 as never)), "KRON_OPTION_INVALID");
+  assert.is(await codeOf(() => kron.jobs.retry(flaky.id)), "KRON_JOB_STATE");
   await kron.shutdown();
 });
 

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { until } from "../scripts/harness/deadline.ts";
 import { maxPayloadBytes, maxResultBytes } from "../src/core/model/payload.ts";
+import { search } from "./support/inspect.ts";
 import { deploy, skipReasonOf } from "./support/modes.ts";
 import { codeOf } from "./support/runtimes.ts";
 import type { Kron } from "./support/shipped.ts";
@@ -35,11 +36,11 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   assert.equal((await queue.clear()).changedCount, ids.length);
   assert.equal((await kron.jobs.retry({ queue: "large", state: "cancelled" })).changedCount, ids.length);
 
-  const finished = Promise.all(ids.map((id) => kron.finished(id)));
+  const finished = Promise.all(ids.map((id) => kron.jobs.finished(id)));
   await queue.resume();
   for (const run of await finished) assert.ok(run.result === result);
-  assert.ok((await kron.search("task:large")).items.length > 0);
-  assert.equal((await kron.history("job-0")).length, 2);
+  assert.ok((await search(kron, "task:large")).items.length > 0);
+  assert.equal((await kron.timers.history("job-0")).length, 2);
 }
 
 async function returnManyResults(kron: Kron): Promise<void> {

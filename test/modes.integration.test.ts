@@ -7,6 +7,7 @@ import { writeFileSync } from "node:fs";
 import { until } from "../scripts/harness/deadline.ts";
 import { kronAsync } from "./bin/kron-process.ts";
 import { collect, module, resumable } from "./runners/module/task-handlers.ts";
+import { liveRuns, search } from "./support/inspect.ts";
 import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
 import type { RunContext } from "./support/shipped.ts";
@@ -23,7 +24,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual(await job.result(), { bed: 7 });
     assert.equal((await kron.enqueue("echo", 1, { id: "echo-1" })).action, "unchanged");
     assert.deepEqual(
-      (await kron.search("tag:bed:north")).items.map(({ timerId }) => timerId),
+      (await search(kron, "tag:bed:north")).items.map(({ timerId }) => timerId),
       ["echo-1"],
     );
   },
@@ -52,18 +53,18 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const tail = await kron.enqueue("link", null, { dependsOn: ["link-2"] });
     assert.equal((await tail.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
 
-    await kron.retry(head.id);
+    await kron.jobs.retry(head.id);
     assert.equal((await tail.finished()).state, "completed");
   },
 
   async "a callback timer can be triggered, paused and cancelled"({ kron }) {
     await kron.schedule("yearly", { cron: "0 0 1 1 *" }, () => 7);
-    assert.equal((await (await kron.trigger("yearly")).finished()).result, 7);
-    await kron.pause("yearly");
+    assert.equal((await (await kron.timers.trigger("yearly")).finished()).result, 7);
+    await kron.timers.pause("yearly");
     assert.equal((await kron.status("yearly"))?.state, "paused");
-    await kron.cancel("yearly");
+    await kron.timers.cancel("yearly");
     assert.equal((await kron.status("yearly"))?.state, "cancelled");
-    assert.equal(await codeOf(() => kron.trigger("no-such-timer")), "KRON_TIMER_NOT_FOUND");
+    assert.equal(await codeOf(() => kron.timers.trigger("no-such-timer")), "KRON_TIMER_NOT_FOUND");
   },
 
   async "a failing job uses its task's retries, then triggers onDead"({ kron }) {
@@ -102,9 +103,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     kron.task("hang", { retry: false }, untilAborted);
     assert.equal((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).outcome, "DEAD");
     const job = await kron.enqueue("hang");
-    const isRunning = ({ timerId, state }: { timerId: string; state: string }) =>
-      timerId === job.id && state === "running";
-    await kron.cancelRun((await until(async () => (await kron.runs()).find(isRunning), "the job is running")).runId);
+    await until(async () => (await job.get())?.state === "running", "the job is running");
+    await job.cancel({ abort: true });
     assert.equal((await job.finished()).outcome, "CANCELLED");
   },
 
@@ -114,10 +114,10 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const job = await kron.enqueue("linger");
     const { signal, fail } = await until(() => calls[0], "the handler has started");
 
-    await kron.cancel(job.id, { abort: true });
+    await kron.jobs.cancel(job.id, { abort: true });
     await until(() => signal.aborted, "the signal is aborted");
     assert.equal(signal.reason.code, "KRON_CANCELLED");
-    assert.equal((await kron.runs()).find(({ timerId }) => timerId === job.id)?.isCancelling, true);
+    assert.equal((await liveRuns(kron)).find(({ timerId }) => timerId === job.id)?.isCancelling, true);
 
     fail(signal.reason);
     assert.equal((await job.finished()).outcome, "CANCELLED");
@@ -134,7 +134,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const next = await kron.enqueue("deaf");
     assert.deepEqual([(await kron.status(hung.id))?.state, signals.length], ["running", 1]);
 
-    await kron.cancel(hung.id);
+    await kron.jobs.cancel(hung.id);
     assert.deepEqual([(await hung.finished()).outcome, (await next.finished()).outcome], ["CANCELLED", "SUCCEEDED"]);
   },
 
@@ -221,8 +221,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     writeFileSync(module, "export default ({ payload }) => payload + 1;");
     await kron.schedule("module", { after: 0, module, payload: 4 });
     await kron.schedule("command", { after: 0, command: ["echo", "soil is dry"] });
-    assert.equal((await kron.finished("module")).result, 5);
-    assert.equal((await kron.finished("command")).outcome, "SUCCEEDED");
+    assert.equal((await kron.jobs.finished("module")).result, 5);
+    assert.equal((await kron.jobs.finished("command")).outcome, "SUCCEEDED");
     // In a cluster, output stays on the node that ran the command.
     if (mode === "cluster follower") return;
     const { stdout, stderr } = await kronAsync(["timer", "logs", "command", ...cliFlags]);
@@ -340,7 +340,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     await kron.drain({ drain: "1h" });
     assert.equal((await kron.jobs.get(book.id))?.state, "waiting");
-    const binding = await kron.trigger("binding");
+    const binding = await kron.timers.trigger("binding");
 
     kron.task("book", () => "new");
     assert.equal(await book.result(), "new");

@@ -11,7 +11,6 @@ import { createProgram } from "../bin/program.ts";
 import { type Operation, operations } from "../src/api/contract/operations.ts";
 import { parsePauseOptions } from "../src/api/contract/params.ts";
 import { routes } from "../src/api/contract/routes.ts";
-import { parseSearchQuery } from "../src/api/contract/search-query.ts";
 import { parseShutdownOptions } from "../src/app/call-arguments.ts";
 import { validateConfig } from "../src/config/read-config.ts";
 import { optionHint } from "../src/core/options/option-parser.ts";
@@ -63,10 +62,8 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   JobListQuery: (query) => new Client(server).jobs.list(query),
   BulkFilter: (filter: object) => new Client(server).jobs.pause({ all: true, ...filter }),
   BulkOptions: (options) => new Client(server).jobs.pause({ all: true }, options),
-  RunsFilter: (filter) => new Client(server).runs(filter),
   EventsFilter: (filter) => new Client(server).events(filter).next(),
-  SearchQuery: (query) => parseSearchQuery(query),
-  HistoryQuery: (query) => new Client(server).history("t", query),
+  HistoryQuery: (query) => new Client(server).timers.history("t", query),
   "Client.schedule": (extraOptions) => new Client(server).schedule("t", { every: "1h", task: "t" }, extraOptions),
   WorkerOptions: (options) => new Worker(server, options),
   VirtualClockOptions: (options) => new VirtualClock(0, options),

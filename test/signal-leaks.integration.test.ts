@@ -36,7 +36,7 @@ async function assertNoLeak(call: (signal: AbortSignal) => Promise<unknown>): Pr
 
 test("an in-process list doesn't leak", async () => {
   const caller = createLocalCaller(() => ({ kind: "stream", open: (_params, stream) => stream.end() }));
-  await assertNoLeak((signal) => fetchList(caller, "run.list", {}, { signal }));
+  await assertNoLeak((signal) => fetchList(caller, "timer.list", {}, { signal }));
 });
 
 test("finished() doesn't leak", async () => {
@@ -51,7 +51,7 @@ test("finished() times out even if nothing else references its timeout signal", 
   const kron = createKron();
   await kron.start();
   await kron.schedule("later", { after: "1h" }, noop);
-  const name = kron.finished("later", { signal: AbortSignal.timeout(300) }).catch((error: Error) => error.name);
+  const name = kron.jobs.finished("later", { signal: AbortSignal.timeout(300) }).catch((error: Error) => error.name);
   await collectGarbage();
   assert.is(await name, "TimeoutError");
   await kron.shutdown();

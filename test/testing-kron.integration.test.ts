@@ -79,7 +79,7 @@ test("waits for handlers that read files or sleep, but not for one that never fi
   await kron.start();
   await clock.advance("5d");
   assert.equal(days, [1, 2, 3, 4, 5]);
-  await kron.cancel("stuck", { abort: true });
+  await kron.timers.cancel("stuck", { abort: true });
   await clock.advance("1m");
   await kron.shutdown();
 });
@@ -142,7 +142,7 @@ test("shutdown() aborts a blocked handler whether real or virtual time passes", 
       reason = signal.reason.code;
     });
     await kron.start();
-    await kron.trigger("waits");
+    await kron.timers.trigger("waits");
     await Promise.all([kron.shutdown({ drain: isVirtual ? 3_600_000 : 10 }), isVirtual && clock.advance("2h")]);
     assert.is(reason, "KRON_STOPPED");
   }
@@ -217,12 +217,12 @@ test("retries, timeouts, and results settle before advance() resolves", async ()
   await clock.advance("1m");
   assert.is((await kron.status("flaky"))?.state, "retrying");
   await clock.advance("20s");
-  const [flaky] = await kron.history("flaky");
+  const [flaky] = await kron.timers.history("flaky");
   assert.equal([flaky?.outcome, flaky?.attempts, flaky?.result], ["SUCCEEDED", 3, 3]);
   assert.is((await kron.status("stuck"))?.state, "running");
-  await kron.cancel("stuck");
+  await kron.timers.cancel("stuck");
   await clock.settle();
-  const [stuck] = await kron.history("stuck");
+  const [stuck] = await kron.timers.history("stuck");
   assert.equal([stuck?.outcome, stuck?.termination], ["CANCELLED", "abandoned"]);
   assert.is((await kron.runtime()).abandoned, 1);
   await kron.shutdown();

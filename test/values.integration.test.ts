@@ -18,17 +18,17 @@ for (const mode of modes) {
       const job = await kron.enqueue("echo", sentValue, { id: "job" });
       assert.deepEqual((await job.finished()).result, receivedValue);
       assert.deepEqual((await kron.status("job"))?.payload, receivedValue);
-      assert.deepEqual((await kron.history("job"))[0]?.result, receivedValue);
+      assert.deepEqual((await kron.timers.history("job"))[0]?.result, receivedValue);
 
       await kron.schedule("timer", { task: "echo", every: "1d", payload: "the timer's" });
       const resultFor = async (payload: unknown) =>
-        (await (await kron.trigger("timer", { payload })).finished()).result;
+        (await (await kron.timers.trigger("timer", { payload })).finished()).result;
       assert.deepEqual(await resultFor(sentValue), receivedValue);
       assert.deepEqual(await resultFor(Buffer.of(1)), Buffer.of(1));
       assert.equal(await resultFor(null), null);
       assert.equal(await resultFor(undefined), "the timer's");
 
-      await kron.update("timer", { payload: sentValue });
+      await kron.timers.update("timer", { payload: sentValue });
       assert.deepEqual(await resultFor(undefined), receivedValue);
     } finally {
       await close();
@@ -47,7 +47,7 @@ test("a module gets and returns the same types, in a thread or a process", async
   try {
     for (const isolate of ["thread", "process"] as const) {
       await kron.schedule(isolate, { module, isolate, after: 0, payload: sentValue });
-      assert.deepEqual((await kron.finished(isolate)).result, [receivedValue, true]);
+      assert.deepEqual((await kron.jobs.finished(isolate)).result, [receivedValue, true]);
     }
   } finally {
     await close();

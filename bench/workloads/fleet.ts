@@ -49,7 +49,9 @@ async function drain(leader: Kron, jobCount: number): Promise<Sample> {
   await leader.checkpoint();
 
   const before = process.cpuUsage();
-  const durationMs = await timeMs(() => Promise.all([...lastIds.map((id) => leader.finished(id)), leader.resumeAll()]));
+  const durationMs = await timeMs(() =>
+    Promise.all([...lastIds.map((id) => leader.jobs.finished(id)), leader.resumeAll()]),
+  );
   const { user, system } = process.cpuUsage(before);
   return { cpu: (user + system) / jobCount, rate: (jobCount * 1_000) / durationMs };
 }

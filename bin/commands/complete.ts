@@ -11,7 +11,6 @@ import { homedir } from "node:os";
 import { setTimeout as wait } from "node:timers/promises";
 import type { Command, Option } from "commander";
 import { hasEndpoint } from "../../src/admin/presence.ts";
-import { formatRunId } from "../../src/core/model/runs/run.ts";
 import { dataDirectory } from "../../src/journal/fs/ownership.ts";
 import { hostPath } from "../../src/system/process/host-path.ts";
 import type { KronCommand } from "../command.ts";
@@ -108,8 +107,6 @@ async function lookUpCandidates(
         (await tryQueryRuntime(context, (connection) => liveTimers(connection, prefix))) ??
         (await storedTimers(context))
       );
-    case "runs":
-      return (await tryQueryRuntime(context, liveRuns)) ?? (await storedRuns(context));
     case "logs": {
       const { listRunLogs } = await import("../../src/logs/run-log-reader.ts");
       return listRunLogs(context.dataDir, timerId).map(({ runId, modifiedMs }) => [
@@ -144,11 +141,6 @@ async function liveTimers({ client }: RuntimeConnection, prefix: string): Promis
   return rows.map(({ id, state }) => [id, state]);
 }
 
-async function liveRuns({ client }: RuntimeConnection): Promise<Candidate[]> {
-  const { callOperation } = await import("../../src/api/contract/call-operation.ts");
-  return (await callOperation(client, "run.list", { limit: maxCandidates })).map(runCandidate);
-}
-
 async function storedTimers(context: CommandContext): Promise<Candidate[]> {
   const { state } = await readWithDeadline(context);
   const { statusOf } = await import("../../src/core/views/timer-status.ts");
@@ -159,25 +151,6 @@ async function storedTimers(context: CommandContext): Promise<Candidate[]> {
     if (id !== undefined) candidates.push([id, statusOf(state, timerIndex, state.atMs)[0]]);
   }
   return candidates.sort(([a], [b]) => (a < b ? -1 : 1));
-}
-
-async function storedRuns(context: CommandContext): Promise<Candidate[]> {
-  const { state } = await readWithDeadline(context);
-  return Array.from(state.runs.values(), (run) =>
-    runCandidate({ runId: formatRunId(run.id), timerId: state.timers.idOf(run.timerIndex) ?? "", state: run.state }),
-  );
-}
-
-function runCandidate({
-  runId,
-  timerId,
-  state,
-}: {
-  readonly runId: string;
-  timerId: string;
-  state: string;
-}): Candidate {
-  return [runId, `${state} (${timerId})`];
 }
 
 async function readWithDeadline({ dataDir }: CommandContext) {
@@ -257,14 +230,13 @@ function quoteForBash(quote: string, text: string): string {
 /** The kind of value to complete. IDs and time zones are looked up on demand. */
 type ValueSpec =
   | { readonly kind: "words"; readonly words: readonly string[]; readonly isList: boolean }
-  | { readonly kind: "timers" | "runs" | "logs" | "zones" | "files" | "directories" | "anything" };
+  | { readonly kind: "timers" | "logs" | "zones" | "files" | "directories" | "anything" };
 type ValueKind = Exclude<ValueSpec["kind"], "words">;
 
 /** Keyed by the placeholder in the usage, or by the flag where the placeholder is ambiguous. */
 const valueKinds: Readonly<Record<string, ValueKind>> = {
   timer: "timers",
   job: "timers",
-  run: "runs",
   zone: "zones",
   directory: "directories",
   file: "files",
@@ -274,7 +246,6 @@ const valueKinds: Readonly<Record<string, ValueKind>> = {
   "--cwd": "directories",
   "--timer": "timers",
   "--run": "logs",
-  "cancel --run": "runs",
 };
 const anyValue: ValueSpec = { kind: "anything" };
 

@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
+import type { JobAction } from "../../src/api/dashboard/job-text.ts";
 import { describeCheck, describeIssue } from "../../src/core/health/describe.ts";
 import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
 import { pluralize } from "../../src/text/format.ts";
@@ -10,7 +11,6 @@ import { shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
   ActionResult,
-  CancelRunDialog,
   ConfirmDialog,
   DialogButton,
   type TriggeredRun,
@@ -20,9 +20,9 @@ import { Icon, LoadError, Section, StableList, Time } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { issueIcon, useHealth } from "../health.tsx";
 import { PageContext, usePageState } from "../live.ts";
-import { JobActionDialog, ResultMessage } from "../queues/job-actions.tsx";
+import { JobActionDialog, type JobSelection, ResultMessage } from "../queues/job-actions.tsx";
 import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
-import { href, queueHref, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
+import { href, jobHref, queueHref, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 
 /** Any further issues are collapsed behind a button, so they don't push the chart far down the page. */
 const maxInitialIssues = 10;
@@ -153,7 +153,7 @@ function withCode(text: string): readonly (VNode | string)[] {
 function linkOf(issue: HealthIssue): { readonly label: string; readonly url: string } | undefined {
   const { kind, filter, timerId, queue } = issue;
   if (kind === "crash-loop" || (kind === "hung" && issue.count === 1))
-    return { label: "View run", url: runHref(issue.jobId, issue.runId) };
+    return { label: "View job", url: jobHref(issue.jobId) };
   if (kind === "dead-timer" && timerId !== undefined) return { label: "View error", url: runHref(timerId) };
   if (timerId !== undefined) return { label: "View timer", url: timerHref(timerId) };
   if (filter !== undefined)
@@ -173,43 +173,43 @@ function queryOf({ filter }: HealthIssue): string | undefined {
 /** Returns the buttons that can resolve an issue, with the most useful one last. */
 function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun): readonly VNode[] {
   const { kind, filter, timerId: id } = issue;
+  const jobButton = (action: JobAction, selection: JobSelection, label: string): VNode => (
+    <DialogButton
+      key={action}
+      variant={action === "dismiss" ? "bare" : undefined}
+      renderDialog={(close) => (
+        <JobActionDialog action={action} selection={selection} onResult={onResult} close={close} />
+      )}
+    >
+      {label}
+    </DialogButton>
+  );
+
   if (filter?.state === "dead" && "count" in issue && issue.count > 0) {
     const selection = { queue: filter.queue, state: filter.state, query: queryOf(issue) };
-    return (["dismiss", "retry"] as const).map((action) => (
-      <DialogButton
-        key={action}
-        variant={action === "dismiss" ? "bare" : undefined}
-        renderDialog={(close) => (
-          <JobActionDialog action={action} selection={selection} onResult={onResult} close={close} />
-        )}
-      >
-        {action === "dismiss" ? "Dismiss…" : "Retry…"}
-      </DialogButton>
-    ));
+    return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…")];
   }
 
   if (id !== undefined && (kind === "dead-timer" || kind === "missed" || kind === "late")) {
     const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
-    const operation = kind === "dead-timer" ? "timer.retry" : "timer.trigger";
-    const start = (): void => triggered.start(() => callApi(operation, { id, requestId: newRequestId() }));
-    const label = kind === "dead-timer" ? "Retry" : "Run now";
+    if (kind === "dead-timer")
+      return [dismiss, jobButton("retry", { queue: undefined, state: "dead", query: searchTerm("id", id) }, "Retry…")];
+
+    const start = (): void => triggered.start(() => callApi("timer.trigger", { id, requestId: newRequestId() }));
     const run = (
       <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
-        {triggered.isBusy ? "Running…" : label}
+        {triggered.isBusy ? "Running…" : "Run now"}
       </ActionButton>
     );
     // A late run may still be pending, so starting another could do the work twice.
     return kind === "late" ? [dismiss] : [dismiss, run];
   }
 
-  if (kind === "crash-loop" || (kind === "hung" && issue.count === 1)) {
-    const { runId } = issue;
+  // A job in a crash loop keeps changing state.
+  if (kind === "crash-loop" || (kind === "hung" && issue.count === 1))
     return [
-      <DialogButton key="cancel" renderDialog={(close) => <CancelRunDialog runId={runId} isRunning close={close} />}>
-        Cancel run…
-      </DialogButton>,
+      jobButton("cancel", { queue: undefined, state: "running", ids: [issue.jobId], isAnyState: true }, "Cancel job…"),
     ];
-  }
 
   if (queue === undefined) return [];
   if (kind === "backlog") return [<EditLimitsButton key="limits" queue={queue} />];

@@ -23,6 +23,8 @@ import { useLive, usePageState } from "../live.ts";
 export interface JobSelection {
   readonly queue: string | undefined;
   readonly state: JobState;
+  /** Acts on them even if they've left `state`. */
+  readonly isAnyState?: boolean;
   readonly query?: string | undefined;
   readonly ids?: readonly string[] | undefined;
   /** Excludes jobs that entered `state` after this. Defaults to when the dialog opens. Ignored with `ids`. */
@@ -32,13 +34,12 @@ export interface JobSelection {
 /** Applies an action, and returns how many jobs it changed, or would change. */
 export async function changeJobs(
   action: JobAction,
-  { queue, state, query, ids, asOfMs }: JobSelection,
+  { queue, state, isAnyState, query, ids, asOfMs }: JobSelection,
   options: { readonly timezone: string } & ({ readonly dryRun: true } | { readonly requestId: string }),
 ): Promise<number> {
   const filter = ids === undefined ? { query, asOf: asOfMs } : { ids: [...ids] };
-  const input = { ...jobActions[action].change, queue, state: [state], ...filter, ...options };
-  // A selected row may be a recurring timer.
-  return (await callApi(ids === undefined ? "job.change" : "timer.change", input)).changedCount;
+  const input = { ...jobActions[action].change, queue, state: isAnyState ? undefined : [state], ...filter, ...options };
+  return (await callApi("job.change", input)).changedCount;
 }
 
 /** Confirms an action with the exact number of jobs that it will change, then reports the result to `onResult`. */

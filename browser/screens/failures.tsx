@@ -14,7 +14,7 @@ import { describeAfterStart, formatNames } from "../causes.ts";
 import { Icon, type ScreenView, StableList, Title } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
+import { jobHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
 import type { TimeFormatter } from "../text.ts";
 
@@ -84,9 +84,9 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((a, b) => b.atMs - a.atMs);
 
-  const retryLabel = `Retry ${pluralize(openIds.length, "run")}`;
+  const retryLabel = `Retry ${pluralize(openIds.length, "job")}`;
   const retry = async (requestId: string): Promise<void> => {
-    const { changedCount, items } = await callApi("timer.change", {
+    const { changedCount, items } = await callApi("job.change", {
       action: "retry",
       ids: [...openIds],
       requestId,
@@ -96,7 +96,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
     const skippedText =
       changedCount < openIds.length &&
       `${formatCount(openIds.length - changedCount)} couldn't be retried${reason ? `: ${reason}` : ""}.`;
-    setResult(sentences(`You retried ${pluralize(changedCount, "run")} ${times.at(times.nowMs)}.`, skippedText));
+    setResult(sentences(`You retried ${pluralize(changedCount, "job")} ${times.at(times.nowMs)}.`, skippedText));
   };
   const [requestId] = useState(newRequestId);
 
@@ -105,7 +105,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
       <Icon name={isQuiet ? "none" : "failed"} />
       <div>
         <h2 class="clamped" dir="auto">
-          <a href={latest ? runHref(latest.timerId, latest.runId) : groupHref(group)}>
+          <a href={latest ? jobHref(latest.jobId) : groupHref(group)}>
             {parts.join("") === ""
               ? errorName
               : parts.map((part, index) => (
@@ -129,7 +129,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
               <ConfirmDialog
                 title={`${retryLabel}?`}
                 description={sentences(
-                  `Retries ${formatNames(openIds.map((id) => ({ kind: "timer", id })))} with the same payload.`,
+                  `Retries ${formatNames(openIds.map((id) => ({ kind: "timer", id })))} with the same idempotency key.`,
                   openCount > openIds.length &&
                     `You can retry the remaining ${formatCount(openCount - openIds.length)} afterward.`,
                 )}
@@ -161,11 +161,10 @@ export function groupHref({ key, timerGroups, timerGroupCount, firstAtMs, untilM
 
 function describeCause(group: FailureGroup, times: TimeFormatter): string {
   const { timerGroups, openCount, lastAtMs } = group;
-  const unresolved = timerGroups.filter((timerGroup) => timerGroup.openCount > 0);
-  const recovered = timerGroups.filter(
-    ({ openCount, recoveredAtMs }) => openCount === 0 && recoveredAtMs !== undefined,
-  );
+  const unresolved = timerGroups.filter(({ openCount, recoveredAtMs }) => openCount > 0 && recoveredAtMs === undefined);
+  const recovered = timerGroups.filter(({ recoveredAtMs }) => recoveredAtMs !== undefined);
   const verb = (count: number): string => (count === 1 ? "has" : "have");
+  const others = unresolved.length === 0 ? "" : `, but ${formatNames(unresolved)} ${verb(unresolved.length)}n't`;
 
   return sentences(
     describeAfterStart(group, times),
@@ -173,6 +172,6 @@ function describeCause(group: FailureGroup, times: TimeFormatter): string {
     openCount === 0 && "Nothing left to retry.",
     openCount > 0 &&
       recovered.length > 0 &&
-      `${formatNames(recovered)} ${verb(recovered.length)} since recovered, but ${formatNames(unresolved)} ${verb(unresolved.length)}n't.`,
+      `${formatNames(recovered)} ${verb(recovered.length)} since recovered${others}.`,
   );
 }

@@ -5,6 +5,8 @@ import { useState } from "preact/hooks";
 import type { JobDetails, JobRow, JobState } from "../../src/api/contract/job-views.ts";
 import {
   actionsFor,
+  appliesTo,
+  canCopy,
   confirmCopy,
   describeCondition,
   describeJobResult,
@@ -20,6 +22,7 @@ import {
 } from "../../src/api/dashboard/job-text.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { waitReasons } from "../../src/core/model/runs/run-details.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, formatRoughDuration, shortId } from "../../src/text/prose.ts";
@@ -56,7 +59,15 @@ import {
 } from "../route.ts";
 import { type Attempt, Attempts, WaitingTime } from "../small-charts.tsx";
 import { jobOutcomeLabels, outcomeLabels } from "../text.ts";
-import { EditPayloadDialog, Errors, formatProgress, listAttempts, RelatedEvents, RunOutput } from "./run.tsx";
+import {
+  describeTrigger,
+  EditPayloadDialog,
+  Errors,
+  formatProgress,
+  listAttempts,
+  RelatedEvents,
+  RunOutput,
+} from "./job-run.tsx";
 
 /** The icon for each state. */
 export const stateIcons: Readonly<Record<JobState, IconName>> = {
@@ -89,17 +100,28 @@ export async function jobScreen(route: Route): Promise<ScreenView> {
   const { id } = route;
   const details = await callApi("job.explain", { id }).catch((error: unknown) => {
     const { code } = toApiError(error);
-    if (code !== "KRON_TIMER_NOT_FOUND") throw error;
+    if (code !== "KRON_JOB_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
   });
 
-  if (details.job.isRecurring || details.job.task === undefined) return redirect(route, timerHref(id));
   return { title: id, content: <Job details={details} /> };
+}
+
+/** Route: `#/run/<timer>?run=…`, which leads to the run's job. Without `run`, it's the current or latest one. */
+export async function runScreen(route: Route): Promise<ScreenView> {
+  const { id, query } = route;
+  const { entry, run, latest } = await callApi("run.explain", { id, runId: query.get("run") ?? undefined });
+
+  const { jobId, runId } = entry ?? run ?? {};
+  return redirect(
+    route,
+    jobId === undefined ? timerHref(id) : jobHref(jobId, latest?.jobId === jobId ? runId : undefined),
+  );
 }
 
 function Job({ details }: { readonly details: JobDetails }): VNode {
   const { times, session } = usePageState();
-  const { job, timer, run, history, conditions, idempotencyKey } = details;
+  const { job, run, history, conditions, idempotencyKey } = details;
   const { id, queue, state } = job;
   const [result, setResult] = useState<VNode | string>();
   const activity = useLive(state === "waiting" ? queue : undefined, () => callApi("activity", { queue })).value;
@@ -108,11 +130,11 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   // A pending job's history is from before it was retried or replaced.
   const current = run ?? (conditions.length === 0 ? history[0] : undefined);
   const runId = currentRoute().query.get("shown") ?? current?.runId;
-  const live = useLive(runId, () => callApi("run.explain", { id, runId }));
+  const live = useLive(runId, () => callApi("run.explain", { id: job.timerId ?? id, runId }));
   const explanation = live.key === runId ? live.value : undefined;
   const earlier = runId === current?.runId ? undefined : explanation?.entry;
   const view = earlier ?? current;
-  const payload = earlier === undefined ? timer.payload : explanation?.payload;
+  const payload = earlier === undefined ? details.payload : explanation?.payload;
 
   const showResult = (message: VNode | string): void => {
     replaceQuery({ shown: "" });
@@ -140,7 +162,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
       <Breadcrumbs
         steps={
           queue === undefined
-            ? [["Timers", href("timers")], [shortId(id)]]
+            ? [["Timers", href("timers")], [shortId(job.timerId ?? id), timerHref(job.timerId ?? id)], [state]]
             : [
                 ["Queues", href("queues")],
                 [shortId(queue), queueHref(queue)],
@@ -188,7 +210,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
             <RelatedJobs key={list.title} {...list} />
           ))}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
-          {view !== undefined && <RunOutput view={view} output={[]} />}
+          {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
           {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
           {!hasConditions && attempts.length + earlierRuns.length + related.length === 0 && (
@@ -196,7 +218,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           )}
         </div>
         <div>
-          <Details details={details} />
+          <Details details={details} view={view} />
           {idempotencyKey !== undefined && (
             <Section name="Idempotency key">
               <p class="soft">
@@ -237,7 +259,7 @@ interface ActionProps {
 
 function Actions({ job, payload, onResult }: ActionProps & { readonly payload: unknown }): VNode {
   const { times } = usePageState();
-  const { id, queue, state, task } = job;
+  const { id, queue, state, task, timerId } = job;
   const [isBusy, setBusy] = useState(false);
   // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is
   // open.
@@ -267,33 +289,45 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
 
   return (
     <div class="actions">
-      {(state === "dead" || state === "dismissed" || state === "completed") && (
+      {task !== undefined && (state === "dead" || state === "dismissed" || state === "completed") && (
         <ActionButton onClick={() => setEditing(true)}>Edit payload and run…</ActionButton>
       )}
-      {actionsFor(state).map((action) => {
-        const { label, needsConfirmation } = jobActions[action];
-        return (
-          <ActionButton
-            key={action}
-            variant={action === jobStateText[state].primary ? "main" : undefined}
-            isBusy={isBusy}
-            onClick={() => start(action)}
-          >
-            {`${label}${action === "cancel" ? " job" : ""}${needsConfirmation ? "…" : ""}`}
-          </ActionButton>
-        );
-      })}
-      {(state === "completed" || state === "cancelled") && task !== undefined && (
+      {actionsFor(state)
+        .filter((action) => appliesTo(job, action))
+        .map((action) => {
+          const { label, needsConfirmation } = jobActions[action];
+          return (
+            <ActionButton
+              key={action}
+              variant={action === jobStateText[state].primary ? "main" : undefined}
+              isBusy={isBusy}
+              onClick={() => start(action)}
+            >
+              {`${label}${action === "cancel" ? " job" : ""}${needsConfirmation ? "…" : ""}`}
+            </ActionButton>
+          );
+        })}
+      {canCopy(job) && (
         <DialogButton renderDialog={(close) => <CopyDialog job={job} onResult={onResult} close={close} />}>
           Enqueue a copy…
         </DialogButton>
       )}
       {isEditing && (
         <EditPayloadDialog
-          id={id}
+          id={timerId ?? id}
           payload={payload}
-          isJob
-          onRun={() => finish("Queued with the new payload.")}
+          isJob={timerId === undefined}
+          onRun={(jobId) =>
+            finish(
+              jobId === id ? (
+                "Queued with the new payload."
+              ) : (
+                <>
+                  Queued <a href={jobHref(jobId)}>a new job</a>.
+                </>
+              ),
+            )
+          }
           close={() => setEditing(false)}
         />
       )}
@@ -441,9 +475,11 @@ function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: r
   );
 }
 
-function Details({ details: { job, timer, snoozeCount } }: { readonly details: JobDetails }): VNode {
+function Details(props: { readonly details: JobDetails; readonly view: HistoryEntry | RunView | undefined }): VNode {
+  const { job, tags, snoozeCount } = props.details;
+  const { view } = props;
   const { times } = usePageState();
-  const { queue, state, task, group, priority, createdAtMs } = job;
+  const { timerId, queue, state, task, group, priority, createdAtMs } = job;
   const filterLink = (name: string, value: string | undefined): VNode | string | undefined =>
     value && queue ? <a href={queueHref(queue, { state, q: searchTerm(name, value) })}>{value}</a> : value;
 
@@ -452,15 +488,21 @@ function Details({ details: { job, timer, snoozeCount } }: { readonly details: J
       <DescriptionList
         items={[
           ["ID", shortId(job.id) !== job.id && job.id],
+          ["Timer", timerId && <a href={timerHref(timerId)}>{shortId(timerId)}</a>],
+          ["Trigger", timerId && view && describeTrigger(view)],
           ["Task", filterLink("task", task)],
           ["Queue", queue && <a href={queueHref(queue)}>{queue}</a>],
           ["Group", filterLink("group", group)],
           ["Priority", `${priority} (lower runs first)`],
-          ["Enqueued", <Time atMs={createdAtMs}>{times.when(createdAtMs, { hasSeconds: true })}</Time>],
+          [
+            timerId ? "Due" : "Enqueued",
+            <Time atMs={createdAtMs}>{times.when(createdAtMs, { hasSeconds: true })}</Time>,
+          ],
+          ["Waited for", view?.waitedFor && waitReasons[view.waitedFor]],
           ["Retry policy", job.maxAttempts === 1 ? "No retries" : `Up to ${job.maxAttempts} attempts`],
           ["Snoozed", snoozeCount > 0 && pluralize(snoozeCount, "time")],
           ["Progress", formatProgress(job.progress)],
-          ["Tags", timer.tags.join(", ")],
+          ["Tags", tags.join(", ")],
         ]}
       />
     </Section>

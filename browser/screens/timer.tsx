@@ -61,7 +61,7 @@ export async function timerScreen(route: Route): Promise<ScreenView> {
 
   if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
   if (hasJobPage(row)) return redirect(route, jobHref(id));
-  return { title: id, content: <Timer row={row} entries={history.items} runs={runs.items} dueMs={dueMs} /> };
+  return { title: id, content: <Timer row={row} entries={history.items} runs={runs} dueMs={dueMs} /> };
 }
 
 function Timer(data: TimerData): VNode {
@@ -80,6 +80,7 @@ function Timer(data: TimerData): VNode {
     .sort((a, b) => a - b);
   const typicalMs = durations[durations.length >> 1];
 
+  const lastState = entries[0]?.outcome === "DEAD" ? "dead" : "completed";
   const isFinished = ["completed", "dead", "missed", "dismissed", "cancelled"].includes(state);
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
@@ -88,7 +89,7 @@ function Timer(data: TimerData): VNode {
     state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
   const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
-    triggered.start(() => callApi(canReopen ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }));
+    triggered.start(() => (canReopen ? retry(id) : callApi("timer.trigger", { id, requestId: newRequestId() })));
 
   return (
     <>
@@ -131,8 +132,8 @@ function Timer(data: TimerData): VNode {
               entries.length > 1 && (
                 <>
                   {typicalMs !== undefined && `usually ${formatDurationLabel(typicalMs)} · `}
-                  <a class="link" href={searchHref(searchTerm("id", id))}>
-                    All runs
+                  <a class="link" href={href("jobs", { state: lastState, q: searchTerm("id", id) })}>
+                    All jobs
                   </a>
                 </>
               )
@@ -196,6 +197,13 @@ function Timer(data: TimerData): VNode {
       </div>
     </>
   );
+}
+
+/** Retries a one-time timer's job. */
+async function retry(id: string): Promise<{ readonly runId: string }> {
+  const [item] = (await callApi("job.change", { action: "retry", ids: [id], requestId: newRequestId() })).items;
+  if (item?.runId !== undefined) return { runId: item.runId };
+  throw new ApiError({ error: { code: "KRON_JOB_STATE", message: item?.reason ?? "" } });
 }
 
 /** Describes the timer's current state, or else its last outcome if that's notable. */

@@ -40,7 +40,7 @@ export const topics: readonly Topic[] = [
     slug: "timers",
     title: "Timers",
     summary: "Schedules, targets, and what happens when a run is missed or overlaps another.",
-    first: ["TimerOptions", "ScheduleOptions", "TargetOptions"],
+    first: ["Timers", "TimerOptions", "ScheduleOptions", "TargetOptions"],
     names: /(?<!Notified)Timer(?!Event)|^(Schedule|Cron|DayMatch|Dst|Jitter|Misfire|Overlap|Http|Tenant|Trigger)/,
   },
   {
@@ -48,7 +48,7 @@ export const topics: readonly Topic[] = [
     title: "Tasks and jobs",
     summary: "Define tasks, and enqueue, inspect, and change their jobs.",
     first: ["Task", "TaskOptions", "defineTask", "JobOptions", "EnqueuedJob", "Jobs"],
-    names: /Job(?!.*Event$)|^(Task|Bulk|Depend|WaitReason)|Transaction$/,
+    names: /Job(?!.*Event$)|^(Task|Bulk|Change|Depend|WaitReason)|Transaction$/,
   },
   {
     slug: "queues",
@@ -67,9 +67,9 @@ export const topics: readonly Topic[] = [
   {
     slug: "runs",
     title: "Runs and history",
-    summary: "Look up runs, their attempts, and their output.",
-    first: ["RunView", "HistoryEntry", "SearchQuery"],
-    names: /^(Run(?!Event)|Attempt|History|Search|Finished|LogLine|RetryResult|Termination)/,
+    summary: "How a job ended, its attempts, and their output.",
+    first: ["HistoryEntry", "RunResult"],
+    names: /^(Run(?!Event)|Attempt|History|Finished|LogLine|Termination)/,
   },
   {
     slug: "events",

@@ -213,7 +213,7 @@ function exportedAnchorMs(state: State, timerIndex: number): number {
 
 /** Builds the line for a finished occurrence. */
 export function historyLine(row: FinishedRun): object {
-  const entry = { ...viewRow(row.timerId, row), timerId: row.timerId };
+  const entry = { ...viewRow(row), timerId: row.timerId };
   const { result, cursor } = entry;
   return {
     kind: "history",

@@ -73,7 +73,7 @@ export async function sendTestNotifications(
     try {
       await sender.ready();
       return await waitForDeliveries(await sender.execute("notify.test", {}, null), (id) =>
-        sender.execute("run.wait", { id }, null),
+        sender.execute("job.wait", { id }, null),
       );
     } finally {
       await sender.closeNow();

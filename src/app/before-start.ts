@@ -92,7 +92,7 @@ export class BeforeStart {
           return await run(loaded.copy);
         } catch (error) {
           // A missing timer is no reason to discard the copy.
-          if (loaded.appliedCount !== after || !isKronError(error, "KRON_TIMER_NOT_FOUND")) await this.#close();
+          if (loaded.appliedCount !== after || !isGone(error)) await this.#close();
           if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
         }
       }
@@ -159,6 +159,10 @@ async function ignoreIfGone(change: Promise<unknown>): Promise<void> {
   try {
     await change;
   } catch (error) {
-    if (!isKronError(error, "KRON_TIMER_NOT_FOUND") && !isKronError(error, "KRON_TIMER_STATE")) throw error;
+    if (!isGone(error)) throw error;
   }
+}
+
+function isGone(error: unknown): boolean {
+  return isKronError(error) && /^KRON_(JOB|TIMER)_(NOT_FOUND|STATE)$/.test(error.code);
 }

@@ -1,14 +1,11 @@
 /** Validates the arguments to `Kron`'s methods. */
 
-import { parseTimerId } from "../core/model/ids.ts";
-import { copyPayload } from "../core/model/payload.ts";
 import {
   optionError,
   parseBoolean,
   parseDataDir,
   parseDrain,
   parseDrainOptions,
-  parseTriggerOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
@@ -59,20 +56,6 @@ export interface StartSettings {
 
 const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals"]);
 const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
-
-/** Accepts any string, since an invalid ID simply won't be found. Throws `KRON_ID_INVALID` for other types. */
-export function parseId(id: unknown): string {
-  return typeof id === "string" ? id : parseTimerId(id);
-}
-
-/**
- * Validates `trigger`'s options and copies the payload. An undefined payload means the timer's own. Throws
- * `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`.
- */
-export function parseTrigger(options: unknown): ReturnType<typeof parseTriggerOptions> {
-  const { payload, by } = parseTriggerOptions(options);
-  return { payload: copyPayload(payload), by };
-}
 
 /**
  * Validates `start`'s options. `defaultDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`.

@@ -38,9 +38,8 @@ export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger:
       deliver(name, event);
       if (name !== "run") return;
 
-      const { type, jobId } = event as RunEvent;
-      const jobEventName = jobEventNames[type];
-      if (jobId !== undefined && jobEventName !== undefined) deliver(jobEventName, event);
+      const jobEventName = jobEventNames[(event as RunEvent).type];
+      if (jobEventName !== undefined) deliver(jobEventName, event);
     },
   };
 }
@@ -50,7 +49,12 @@ function withTenant(event: unknown): unknown {
   const { timerId = "", jobId } = event as Partial<RunEvent>;
   const { tenant, name } = splitScopedId(timerId);
   if (tenant === null) return event;
-  return { ...(event as object), timerId: name, ...(jobId !== undefined && { jobId: name }), tenant };
+  return {
+    ...(event as object),
+    timerId: name,
+    ...(jobId !== undefined && { jobId: splitScopedId(jobId).name }),
+    tenant,
+  };
 }
 
 /** Calls `EventEmitter`'s own `emit`, even if the application has overridden it. */

@@ -189,9 +189,9 @@ export class AppConnection {
     return this.client.call("app.enqueue", params) as Promise<ScheduleResult[]>;
   }
 
-  async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
+  async finished(id: string, { signal }: FinishedOptions): Promise<RunResult> {
     const callOptions = { deadlineMs: 0, ...(signal && { signal }) };
-    return toRunResult(await callOperation(this.client as RuntimeClient, "run.wait", { id, runId }, callOptions));
+    return toRunResult(await callOperation(this.client as RuntimeClient, "job.wait", { id }, callOptions));
   }
 
   async checkpoint(): Promise<void> {

@@ -57,8 +57,8 @@ export interface Runtime {
    * anywhere, which saves a tombstone lookup.
    */
   enqueue(jobs: readonly Registration[], areIdsNew?: boolean, requestId?: string): Promise<readonly ScheduleResult[]>;
-  /** Resolves to a run's result once it has finished. */
-  finished(timerId: string, options: FinishedOptions): Promise<RunResult>;
+  /** Resolves to a job's result once it has finished. */
+  finished(id: string, options: FinishedOptions): Promise<RunResult>;
   checkpoint(): Promise<void>;
   stats(): Promise<RuntimeStats>;
   /** Lets runs start in this process. Call it once the changes queued before the start have been applied. */

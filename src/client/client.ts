@@ -1,16 +1,7 @@
-/** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
+/** The public `Client`, which manages a server's jobs, timers, and workers over HTTP. */
 
 import { dependencyKeysOf, scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
-import {
-  type EnqueuedJob,
-  type FinishedOptions,
-  parseFinishedOptions,
-  type RunResult,
-  type TriggeredRun,
-  toEnqueuedJob,
-  toRunResult,
-  toTriggeredRun,
-} from "../api/contract/finished.ts";
+import { type EnqueuedJob, type RunResult, toEnqueuedJob, toRunResult } from "../api/contract/finished.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -22,38 +13,19 @@ import type {
   TaskDefinition,
   TaskList,
 } from "../api/contract/handles/define-task.ts";
-import {
-  createJobsHandle,
-  createTimersHandle,
-  type JobCaller,
-  type Jobs,
-  type Timers,
-} from "../api/contract/handles/job-handle.ts";
+import { createJobsHandle, type HandleBackend, type Jobs, parseId } from "../api/contract/handles/job-handle.ts";
 import { createQueueHandle, type Queue } from "../api/contract/handles/queue-handle.ts";
+import { createTimersHandle, type Timers } from "../api/contract/handles/timer-handle.ts";
 import type { WorkerInfo } from "../api/contract/handles/work-api.ts";
-import { type InputOf, isLoggedChange, type TimerOperationName, type VerbOf } from "../api/contract/operations.ts";
-import type {
-  HistoryQuery,
-  PauseAllOptions,
-  ResumeAllOptions,
-  RunsFilter,
-  TimerChanges,
-  TimersFilter,
-} from "../api/contract/params.ts";
-import {
-  parseFilter,
-  parseHistoryQuery,
-  parsePauseOptions,
-  parseTimerChange,
-  toPlainOptions,
-} from "../api/contract/params.ts";
+import { isLoggedChange } from "../api/contract/operations.ts";
+import type { PauseAllOptions, ResumeAllOptions, TimersFilter } from "../api/contract/params.ts";
+import { parseHistoryQuery, parsePauseOptions, parseTimersFilter, toPlainOptions } from "../api/contract/params.ts";
 import type { ApiEventType, PauseResult, ServerEvent } from "../api/contract/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.ts";
 import type { QueueView } from "../api/contract/schemas/queue-schemas.ts";
 import type { TimerResponse } from "../api/contract/schemas/timer-schemas.ts";
-import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
 import type { Health } from "../core/health/health.ts";
-import { maxTimerIdBytes, parseTimerId } from "../core/model/ids.ts";
+import { parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
 import { ClientSession, clientIdBytes } from "../core/model/request-id.ts";
@@ -68,7 +40,6 @@ import {
   optionError,
   parseBoolean,
   parseNonEmptyString,
-  parseTriggerOptions,
   rejectOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
@@ -77,17 +48,14 @@ import type { Storable } from "../core/options/storable.ts";
 import type { ScheduleOptions } from "../core/options/timer-options.ts";
 import type { Pause } from "../core/state/queues/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views/views.ts";
-import type { ChangeResult } from "../engine/commands/commands.ts";
-import type { RetryResult, RunCancelResult } from "../engine/commands/run-commands.ts";
+import type { HistoryEntry, TimerView } from "../core/views/views.ts";
 import { withActiveTrace } from "../engine/execution/tracing.ts";
-import type { ToDate } from "../ports.ts";
 import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
 import { KronError } from "../primitives/errors.ts";
 import type { Received } from "../runners/received.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { withLinkedSignal } from "../system/link-signals.ts";
-import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
+import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 import { type ConnectionOptions, type ConnectionSettings, parseConnectionOptions } from "./connection-options.ts";
 import { Backoff, isTransientError } from "./http-errors.ts";
@@ -103,7 +71,7 @@ export interface ClientOptions extends ConnectionOptions {
 
 /** The result of `Client.schedule()`. */
 export interface Scheduled {
-  readonly timerId: string;
+  readonly id: string;
   readonly action: "created" | "updated" | "unchanged";
   readonly timer: TimerView;
 }
@@ -229,9 +197,9 @@ export class Client implements Disposable {
     if (stray !== undefined)
       throw optionError(stray, `Unknown option "${stray}"`, "Call schedule(id, options, { ifAbsent })");
 
-    const input = withActiveTrace({ ...body, id: validateId(id), ifAbsent });
+    const input = withActiveTrace({ ...body, id: parseId(id), ifAbsent });
     const response = await this.#call("timer.define", input, { validation: validatePayloads([body], [schema]) });
-    return { timerId: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
+    return { id: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
   }
 
   /**
@@ -273,47 +241,7 @@ export class Client implements Disposable {
 
     const request = withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] });
     const response = await this.#call("job.enqueue", request, { scope, validation });
-    return response.map(({ id, action }) => toEnqueuedJob(id, action, (...input) => this.finished(...input)));
-  }
-
-  /** Updates only the given `options` of a timer. Null removes an option. */
-  async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
-    const input = { ...toPlainOptions(options), id: validateId(id) };
-    return toTimerView(await this.#call("timer.update", input));
-  }
-
-  /** Cancels a timer or job, which then starts no more attempts. With `abort`, also aborts its running attempts. */
-  async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
-    return this.#changeTimer("timer.cancel", id, options);
-  }
-
-  /** Pauses a timer until you call `resume()`. A run in progress continues. */
-  pause(id: string): Promise<ChangeResult>;
-  async pause(id: string, options?: unknown): Promise<ChangeResult> {
-    rejectOptions(options);
-    return this.#changeTimer("timer.pause", id);
-  }
-
-  /**
-   * Resumes a paused timer. With `catchUp`, the misfire policy applies to occurrences that passed while it was paused.
-   */
-  async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
-    return this.#changeTimer("timer.resume", id, options);
-  }
-
-  /** Makes a scheduled or retrying job due now. It still runs only once. */
-  async promote(id: string): Promise<ChangeResult> {
-    return this.#changeTimer("timer.promote", id);
-  }
-
-  /** Acknowledges a dead or missed job or run, so that it's no longer a health issue. You can still retry it. */
-  async dismiss(id: string): Promise<ChangeResult> {
-    return this.#changeTimer("timer.dismiss", id);
-  }
-
-  /** Deletes a timer or job that isn't running, and frees its ID. */
-  async remove(id: string): Promise<ChangeResult> {
-    return this.#changeTimer("timer.remove", id);
+    return response.map(({ id, action }) => toEnqueuedJob(id, action, this.jobs));
   }
 
   /** Pauses all timers and jobs, or only the tenant's if the client has one. No attempts start until the pause ends. */
@@ -357,135 +285,69 @@ export class Client implements Disposable {
     return this.#call("pause.list", {});
   }
 
-  /**
-   * Runs a timer now, in addition to its schedule, optionally overriding its payload. A job that hasn't finished is
-   * promoted instead. The client's own retries never create a second run.
-   */
-  async trigger<Payload = unknown, Result = unknown>(
-    id: string,
-    options: { readonly payload?: (Payload & Storable<Payload>) | undefined; readonly by?: string | undefined } = {},
-  ): Promise<TriggeredRun<Received<Result>>> {
-    const { payload, by } = parseTriggerOptions(options);
-    const request = withActiveTrace({ id: validateId(id), payload: copyPayload(payload), by });
-    const run = await this.#call("timer.trigger", request);
-    return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Received<Result>>;
+  /** The same as `timers.get`, under its name in Kron for Python. */
+  status(id: string): Promise<TimerView | undefined> {
+    return this.timers.get(id);
   }
 
-  /**
-   * Resolves when a run finishes, whatever the outcome, or immediately if it already has. `id` is a run ID or a timer
-   * ID. For a timer, this waits until a job has finished, or a recurring timer has no due or unfinished run, then
-   * returns the most recent result.
-   *
-   * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last
-   * connection error once no server has responded for at least `deadline`.
-   */
-  async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Received<Result>>> {
-    const { runId, signal } = parseFinishedOptions(options);
+  /** The same as `timers.list`, under its name in Kron for Python. */
+  list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
+    return this.timers.list(filter);
+  }
+
+  readonly #backend: HandleBackend<TimersFilter & TenantsFilter> = {
+    // The compiler can't resolve an operation's types while its name is generic.
+    call: (name, input) => this.#call(name, input as never) as Promise<never>,
     // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
-    return withLinkedSignal([signal], (linked) => this.#waitForResult<Result>(id, { runId, signal: linked }));
-  }
+    finished: (id, { signal }) => withLinkedSignal([signal], (linked) => this.#waitForResult(id, linked)),
+    updateJob: (id, options) => this.#call("job.update", { ...toPlainOptions(options), id }),
+    updateTimer: async (id, options) =>
+      toTimerView(await this.#call("timer.update", { ...toPlainOptions(options), id })),
+    getTimer: async (id) => {
+      const timer = await this.#call("timer.get", { id });
+      return timer ? toTimerView(timer) : undefined;
+    },
+    listTimers: async (filter) => {
+      parseTimersFilter(filter, "allTenants");
+      const allTenants = parseBoolean(filter.allTenants ?? false, "allTenants");
+      const input = { ...filter, allTenants, payloads: true, omitJobs: true };
+      return (await (await this.#open()).list("timer.list", input, this.#callOptions)).map(toTimerView);
+    },
+    history: async (id, query) => {
+      const input = parseHistoryQuery(id, query);
+      return (await (
+        await this.#open()
+      ).list("timer.history", input, this.#callOptions, input.limit)) as HistoryEntry[];
+    },
+  };
 
-  async #waitForResult<Result>(id: string, { runId, signal }: FinishedOptions): Promise<RunResult<Received<Result>>> {
+  /**
+   * Reads and changes the jobs of the client's tenant, or else those that have none. `finished` survives lost
+   * connections, and only gives up once no server has responded for at least `deadline`.
+   */
+  readonly jobs: Jobs = createJobsHandle(this.#backend);
+
+  /** Reads and changes timers, with the same tenant scope as `jobs`. */
+  readonly timers: Timers<TimersFilter & TenantsFilter> = createTimersHandle(this.#backend, this.jobs);
+
+  async #waitForResult(id: string, signal: AbortSignal): Promise<RunResult> {
     const clock = this.#clock;
     const deadlineMs = this.#deadlineMs;
-    const input = { id: validateId(id), runId, waitMs };
     const callOptions = { signal, deadlineMs: waitMs + deadlineMs, responseTimeoutMs: waitMs + responseTimeoutMs };
     const backoff = new Backoff(this.#random);
 
     for (let lastResponseMs = clock.monotonicMs(); ; ) {
       try {
-        const entry = await this.#call("run.wait", input, callOptions);
-        if (entry) return toRunResult(entry as HistoryEntry) as RunResult<Received<Result>>;
+        const entry = await this.#call("job.wait", { id, waitMs }, callOptions);
+        if (entry) return toRunResult(entry as HistoryEntry);
         backoff.reset();
         lastResponseMs = clock.monotonicMs();
       } catch (error) {
-        signal?.throwIfAborted();
+        signal.throwIfAborted();
         if (!isTransientError(error) || clock.monotonicMs() - lastResponseMs > deadlineMs) throw error;
         await sleep(clock, backoff.nextDelayMs(), signal);
       }
     }
-  }
-
-  /** Returns a timer, or undefined if it doesn't exist. */
-  async status(id: string): Promise<TimerView | undefined> {
-    const timer = await this.#call("timer.get", { id: validateId(id) });
-    return timer ? toTimerView(timer) : undefined;
-  }
-
-  /** Lists the tenant's timers, sorted by ID. If the client has no tenant, lists the timers without one. */
-  async list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
-    const input = { ...parseListFilter("timer.list", filter), payloads: true, omitJobs: true };
-    const calls = await this.#open();
-    return (await calls.list("timer.list", input, this.#callOptions)).map(toTimerView);
-  }
-
-  /** Returns a timer's finished occurrences, newest first. */
-  async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    const input = parseHistoryQuery(validateId(id), query);
-    const calls = await this.#open();
-    return (await calls.list("timer.history", input, this.#callOptions, input.limit)) as HistoryEntry[];
-  }
-
-  /** Searches runs and jobs like `kron.search()`, with the same tenant scope as `list()`. */
-  async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
-    const { allTenants: allTenantsOption = false, ...rest } = typeof query === "string" ? { query } : query;
-    const allTenants = parseBoolean(allTenantsOption, "allTenants");
-
-    const fetchPage = async (input: InputOf<"search">): Promise<SearchPage> => {
-      const { items, ...page } = await this.#call("search", { ...input, allTenants });
-      return {
-        ...page,
-        items: items.map((item) => (item.run ? { ...item, run: toRunView(item.run) } : item)),
-      } as SearchPage;
-    };
-    return fillPage(fetchPage, parseSearchQuery(rest));
-  }
-
-  /** Returns a timer's next `count` due times. `count` defaults to 10, and can be up to 10,000. */
-  async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
-    return (await this.#call("timer.next", { id: validateId(id), count })).map(toDate);
-  }
-
-  /** Lists unfinished runs, oldest first, with the same tenant scope as `list()`. */
-  async runs(filter: RunsFilter & TenantsFilter = {}): Promise<RunView[]> {
-    const input = parseListFilter("run.list", filter);
-    const calls = await this.#open();
-    return (await calls.list("run.list", input, this.#callOptions)).map(toRunView);
-  }
-
-  /** Returns an unfinished run, or undefined if there is none with this ID. */
-  async getRun(runId: string): Promise<RunView | undefined> {
-    const run = await this.#call("run.status", { runId: validateId(runId, "runId") });
-    return run ? toRunView(run) : undefined;
-  }
-
-  /** Cancels a run. The resulting state is `cancelled`, or `stopping` if a running attempt was signaled to stop. */
-  async cancelRun(runId: string): Promise<RunCancelResult> {
-    // A retry wouldn't find the run that the first request cancelled.
-    return this.#call("run.cancel", { runId: validateId(runId, "runId") });
-  }
-
-  /**
-   * Skips a retrying run's backoff, or reopens a run that finished without succeeding, under the same idempotency key.
-   */
-  retry(id: string): Promise<RetryResult>;
-  async retry(id: string, options?: unknown): Promise<RetryResult> {
-    rejectOptions(options);
-    return this.#call("timer.retry", { id: validateId(id) });
-  }
-
-  // The compiler can't resolve an operation's types while its name is generic.
-  readonly #callJobs: JobCaller = (name, input) => this.#call(name, input as never) as Promise<never>;
-
-  /** Reads jobs, and changes them in bulk. It covers the client's tenant, or else the jobs that have none. */
-  readonly jobs: Jobs = createJobsHandle(this.#callJobs);
-
-  /** Changes timers in bulk, with the same tenant scope as `jobs`. */
-  readonly timers: Timers = createTimersHandle(this.#callJobs);
-
-  /** Makes a retrying run's next attempt due now, skipping its backoff. */
-  async retryRun(runId: string): Promise<RetryResult> {
-    return this.#call("run.retry", { runId: validateId(runId, "runId") });
   }
 
   /** Lists live workers and recently lost ones. */
@@ -536,13 +398,6 @@ export class Client implements Disposable {
     return this.#calls;
   }
 
-  async #changeTimer(name: TimerOperationName, id: string, options: object = {}): Promise<ChangeResult> {
-    // Compile-time check that every single-timer change in the operations table has a method.
-    this satisfies Record<VerbOf<TimerOperationName>, unknown>;
-    const input = parseTimerChange(name, validateId(id), options);
-    return this.#call(name, input);
-  }
-
   get #callOptions(): HttpCallOptions {
     return { deadlineMs: this.#deadlineMs, tenant: this.#tenant, responseTimeoutMs };
   }
@@ -591,25 +446,8 @@ function validatePayloads(
   return schemas.some((schema) => schema !== undefined) ? withValidationTimeout(validate()) : undefined;
 }
 
-/** Validates a list filter and fills in its defaults. Throws `KRON_OPTION_INVALID`. */
-function parseListFilter<Filter extends TenantsFilter>(name: "timer.list" | "run.list", filter: Filter): Filter {
-  parseFilter(name, filter, "allTenants");
-  return { ...filter, allTenants: parseBoolean(filter.allTenants ?? false, "allTenants") };
-}
-
 /** The JSON carries the payload only once, and omits it if it's undefined. */
 function toTimerView({ action: _, payload, ...timer }: TimerResponse): TimerView {
   const options = payload === undefined ? timer.options : { ...timer.options, payload };
   return { ...timer, options, payload } as unknown as TimerView;
-}
-
-function toRunView(run: NonNullable<RouteOutput<"run.status">>): RunView {
-  return { progress: undefined, ...run } as RunView;
-}
-
-/** Validates a timer or run ID before it goes into a URL path. */
-function validateId(id: unknown, label = "id"): string {
-  parseNonEmptyString(id, label, maxTimerIdBytes);
-  // Trimming it would address a different timer.
-  return id as string;
 }

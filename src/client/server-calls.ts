@@ -75,7 +75,7 @@ export class ServerCalls {
   }
 
   /** Fetches a list page by page, up to `limit` items. */
-  async list<Name extends "timer.list" | "timer.history" | "run.list">(
+  async list<Name extends "timer.list" | "timer.history">(
     name: Name,
     input: RouteInput<Name>,
     { tenant, ...callOptions }: HttpCallOptions,

@@ -726,7 +726,7 @@ function toSpec(claim: Claim, startedAtMs: number): ClaimedSpec {
     claim,
     timerId,
     timerIndex: -1,
-    jobId: claim.jobId === undefined ? undefined : timerId,
+    jobId: lookupId(claim.tenantId ?? null, claim.jobId) ?? claim.jobId,
     target: { kind: "task", task: claim.task },
     runNumber: parseRunId(claim.runId) ?? 0,
     startedAtMs,

@@ -101,6 +101,7 @@ export class QuorumNotifier {
     const spec: AttemptSpec = {
       timerIndex: -1,
       timerId: `${notificationPrefix}${event}`,
+      jobId: `${notificationPrefix}${event}`,
       runId: formatRunId(0),
       fencingToken: 0,
       attempt: channel.failureCount + 1,

@@ -3,10 +3,11 @@
 import { splitScopedId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import type { AttemptRecord } from "../core/model/runs/failures.ts";
-import type { HistoryRow } from "../core/model/runs/history.ts";
+import type { FinishedRun, HistoryRow } from "../core/model/runs/history.ts";
 import { Status } from "../core/model/runs/outcome.ts";
 import { attemptLimitOf, formatRunId, type Run } from "../core/model/runs/run.ts";
 import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/runs/run-details.ts";
+import { isJobRow, jobIdOfRow } from "../core/model/runs/timer-job-id.ts";
 import type { State } from "../core/state/state.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import {
@@ -33,6 +34,7 @@ export function viewRun({ state, workerRegistry, clock, output }: Engine, run: R
   return {
     runId: formatRunId(run.id),
     timerId: name,
+    jobId: splitScopedId(state.jobIdOf(run)).name,
     tenant,
     state: runStatusOf(run, clock.nowMs())[0],
     isManual: run.isManual,
@@ -104,10 +106,11 @@ export function timerStateOf(engine: Engine, timerIndex: number): TimerState {
 }
 
 /** Converts a history row to its public view. */
-export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
+export function viewRow(row: FinishedRun): HistoryEntry {
   const { detail } = row;
   return {
-    timerId: splitScopedId(timerId).name,
+    timerId: splitScopedId(row.timerId).name,
+    jobId: isJobRow(row) ? splitScopedId(jobIdOfRow(row)).name : undefined,
     outcome: row.outcome,
     runId: row.run === 0 ? undefined : formatRunId(row.run),
     isManual: row.isManual,

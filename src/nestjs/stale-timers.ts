@@ -6,12 +6,13 @@
  * startup come from a newer release, and are left alone.
  */
 
+import type { Timers } from "../api/contract/handles/timer-handle.ts";
 import type { TimersFilter } from "../api/contract/params.ts";
 import type { TimerView } from "../core/views/views.ts";
 import type { CancelWait, Clock, Logger } from "../ports.ts";
 
 interface StaleTimersDeps {
-  readonly kron: { list(filter: TimersFilter): Promise<TimerView[]>; cancel(id: string): Promise<unknown> };
+  readonly kron: { list(filter: TimersFilter): Promise<TimerView[]>; readonly timers: Pick<Timers, "cancel"> };
   readonly clock: Clock;
   readonly logger: Logger;
   /** The tag on all of this app's decorated timers. */
@@ -41,7 +42,7 @@ export async function watchStaleTimers(deps: StaleTimersDeps): Promise<() => voi
       return;
     }
 
-    await kron.cancel(timerId);
+    await kron.timers.cancel(timerId);
     logger.warn({ timerId }, "Cancelled the timer, because no running process has its decorator");
   };
 

@@ -241,7 +241,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: You await `result()`, and the job or triggered run ends up dead, cancelled, or missed. `details` has
    *   its `id` and `state`. If it's dead, `cause` is the last attempt's error.
-   * - **What to do**: Fix the cause, then call `kron.retry(id)`. To wait without an exception, use `finished()`.
+   * - **What to do**: Fix the cause, then call `kron.jobs.retry(id)`. To wait without an exception, use `finished()`.
    */
   KRON_JOB_FAILED: "the job finished without completing",
   /**
@@ -309,7 +309,7 @@ export const ERROR_CODES = {
   KRON_NOT_LEADER: "only the cluster's leader accepts this request",
   /**
    * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`,
-   *   `finished()`, `retry()`, `retryRun()`, `cancelRun()`, `checkpoint()`, or `metrics()`.
+   *   `finished()`, `retry()`, `checkpoint()`, or `metrics()`.
    * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that,
    *   except in a producer. See the [API](docs/guide/api.md#lifecycle).
    */
@@ -382,12 +382,10 @@ export const ERROR_CODES = {
    */
   KRON_RESULT_OMITTED: "the job completed, but its result couldn't be stored",
   /**
-   * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron timer cancel --run` has finished or never
-   *   existed. Calls that also accept a finished run, such as `finished()`, report this if the run isn't in the
-   *   history.
-   * - **What to do**: `kron.runs()` and `kron timer runs` show unfinished runs, and `history(id)` shows finished ones.
+   * - **When**: A dashboard or a worker refers to a run that's no longer in the history, or to an attempt that has ended.
+   * - **What to do**: Look up its job with `jobs.get(id)`. Read a job's dependencies before its handler returns.
    */
-  KRON_RUN_NOT_FOUND: "no unfinished run has this ID",
+  KRON_RUN_NOT_FOUND: "no run has this ID",
   /**
    * - **When**: An attempt is interrupted by running out of memory, `process.exit()`, a crash, or a supervised app
    *   exiting. It also happens if an attached app is unresponsive for its whole 10-second lease, or if a module would
@@ -479,10 +477,16 @@ export const ERROR_CODES = {
    */
   KRON_JOB_NOT_FOUND: "no job has this ID",
   /**
-   * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`,
-   *   `retry()` one that hasn't failed, or trigger a cancelled recurring timer.
-   * - **What to do**: Check the `state` in `status(id)`. To run a finished job again, call `trigger()`, or `retry()` if
-   *   it didn't succeed. To restart a cancelled recurring timer, call `schedule()`.
+   * - **When**: For example, you `retry()` a job that hasn't failed, `remove()` one that's running, or `pause()` one
+   *   that a recurring timer created.
+   * - **What to do**: Check the `state` in `jobs.get(id)`. The [job lifecycle](docs/guide/lifecycle.md) lists what each
+   *   state allows.
+   */
+  KRON_JOB_STATE: "the job's state doesn't allow this change",
+  /**
+   * - **When**: For example, you `resume()` a finished timer, or `trigger()` a cancelled one or a running one that has
+   *   `overlap: "skip"`.
+   * - **What to do**: Check the `state` in `timers.get(id)`. To restart a cancelled timer, call `schedule()`.
    */
   KRON_TIMER_STATE: "the timer's state doesn't allow this change",
   /**

@@ -59,6 +59,7 @@ function createContext({ task, queue, maxAttempts }: StandaloneTask, payload: un
 
   const spec = {
     timerId,
+    jobId: timerId,
     task,
     queue,
     runId: formatRunId(run),

@@ -30,7 +30,6 @@ const intervalMs: Readonly<Record<QueryName, number>> = {
   jobs: 1_000,
   job: 1_000,
   timeline: 5_000,
-  runs: 1_000,
   tasks: 1_000,
   detail: 1_000,
   // Effectively never, so search results don't change while they're being read.
@@ -94,7 +93,7 @@ export class Poller {
       dispatch({ kind: "failed", text: messageOf(error) });
     }
 
-    for (const name of ["timers", "runs", "detail", "health", "queues", "jobs", "job"] as const)
+    for (const name of ["timers", "detail", "health", "queues", "jobs", "job"] as const)
       this.#polls.get(name)?.refresh();
   }
 

@@ -16,7 +16,6 @@ export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "timer.change"; readonly input: InputOf<"timer.change"> }
   | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
-  | { readonly kind: "run.cancel"; readonly timerId: string; readonly runId: string }
   | { readonly kind: "queue.pause"; readonly input: InputOf<"queue.pause"> }
   | { readonly kind: "queue.update"; readonly input: InputOf<"queue.update"> }
   | { readonly kind: "queue.resume"; readonly queue: string }
@@ -43,7 +42,7 @@ export interface Confirmation {
 }
 
 /** The actions that apply to a single timer. */
-export type TimerAction = TimerOperationName | "timer.trigger" | "timer.retry";
+export type TimerAction = TimerOperationName | "timer.trigger";
 
 /** A filter for the event stream. */
 export interface EventsQuery {
@@ -70,8 +69,6 @@ export interface Queries {
    */
   outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
-  /** The first page of unfinished runs, and whether there are more. */
-  runs(all: true): { readonly runs: readonly RunInfo[]; readonly isPartial: boolean };
   tasks(all: true): { readonly tasks: readonly TaskView[]; readonly scanMs: number };
   detail(timerId: string): TimerDetail;
   /** `serial` distinguishes repeated searches for the same text. */
@@ -223,17 +220,8 @@ export interface OutputTail {
 /** An unfinished run. */
 export type RunInfo = Pick<
   RunView,
-  | "runId"
-  | "timerId"
-  | "state"
-  | "isManual"
-  | "attempt"
-  | "maxAttempts"
-  | "dueAtMs"
-  | "startedAtMs"
-  | "retryAtMs"
-  | "target"
-> & { readonly jobState?: JobState | undefined };
+  "runId" | "timerId" | "jobId" | "state" | "attempt" | "maxAttempts" | "dueAtMs" | "startedAtMs" | "retryAtMs"
+>;
 
 /** An event, formatted for display. */
 export interface EventInfo {

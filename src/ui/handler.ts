@@ -59,11 +59,11 @@ export interface Viewer {
  * what a timer runs or adds a new target, so a stolen login can't be used to run arbitrary code.
  */
 export const allowedOperations = [
-  ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
-  ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.retry"] as const),
-  ...(["run.cancel", "run.retry", "job.change", "timer.change", "all.pause", "all.resume"] as const),
+  ...(["timer.get", "timer.next", "timer.history", "run.list"] as const),
+  ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger"] as const),
+  ...(["job.change", "timer.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
-  ...(["job.table", "job.explain", "job.copy", "timer.promote", "timer.dismiss"] as const),
+  ...(["job.table", "job.explain", "job.copy", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
   ...(["search", "job.states", "tenant.list", "pulse", "health"] as const),
 ] satisfies readonly HandlerName[];

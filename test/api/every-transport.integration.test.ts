@@ -12,8 +12,9 @@ import { type Callback, Client, Worker } from "../../src/client.ts";
 import { processName } from "../../src/system/process/process-name.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
+import { activeJobs } from "../support/inspect.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
-import type { Kron, TenantTimers } from "../support/shipped.ts";
+import type { Kron, TenantKron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("API parity across transports");
@@ -24,7 +25,7 @@ let attached: Kron;
 /** Too long for the tag table's compact byte encoding. */
 const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
 
-type Transport = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "getRun" | "nextRuns" | "search">;
+type Transport = Pick<TenantKron, "list" | "status" | "timers" | "jobs">;
 
 test.before(async () => {
   await rig.start();
@@ -38,41 +39,41 @@ test.after(async () => {
 
 async function queryAll(transport: Transport) {
   const timers = await transport.list();
-  const runs = await transport.runs();
+  const runs = await activeJobs(transport);
   const each = timers.map(async ({ id }) => [
     await transport.status(id),
-    await transport.history(id),
-    await transport.nextRuns(id, 2),
+    await transport.timers.history(id),
+    await transport.timers.nextRuns(id, 2),
   ]);
   return {
     timers,
     runs,
     each: await Promise.all(each),
-    run: await transport.getRun(runs[0]?.runId ?? ""),
+    run: await transport.jobs.get(runs[0]?.id ?? ""),
     filtered: [
       await transport.list({ state: "retrying", prefix: "f", task: "fail" }),
-      await transport.runs({ timerId: "null" }),
+      await transport.jobs.list({ timer: "null" }),
     ],
     tagged: [await transport.list({ tags: ["a"] }), await transport.list({ tags: ["a", "b:1"] })].map(
       (found) => found.length,
     ),
     found: [
-      (await transport.search("scheduled retrying tag:a")).items,
-      (await transport.search("tag:a tag:b:1 error:no ab:1")).items,
-      (await transport.search("succeeded")).items,
+      (await transport.jobs.list("scheduled retrying tag:a")).items,
+      (await transport.jobs.list("tag:a tag:b:1 error:no ab:1")).items,
+      (await transport.jobs.list("completed")).items,
     ],
     ranges: [
-      await transport.history("null", { limit: 1, since: 0 }),
-      await transport.history("null", { before: new Date(0) }),
+      await transport.timers.history("null", { limit: 1, since: 0 }),
+      await transport.timers.history("null", { before: new Date(0) }),
     ],
     missing: [
       await transport.status("none"),
-      await codeOf(() => transport.history("none")),
-      await codeOf(() => transport.runs({ timerId: "none" })),
+      await codeOf(() => transport.timers.history("none")),
+      await transport.jobs.get("none@20270101T000000.000Z"),
     ],
     invalid: [
       await codeOf(() => transport.list({ stat: "dead" } as object)),
-      await codeOf(() => transport.runs("null" as never)),
+      await codeOf(() => transport.jobs.list({ timer: "" })),
     ],
   };
 }
@@ -91,7 +92,7 @@ test("every transport returns the same timers, runs and history", async () => {
       tags: ["a", "b:1"],
     });
     await timers.schedule("later", { task: "echo", at: "2090-01-01T00:00:00Z", jitter: "1m", tags: manyTags });
-    await (await timers.trigger("null")).finished();
+    await (await timers.timers.trigger("null")).finished();
     await until(async () => (await timers.status("fails"))?.state === "retrying", "the first attempt has failed");
   }
   await Promise.all([worker.shutdown(), working]);
@@ -111,7 +112,7 @@ test("every transport returns the same timers, runs and history", async () => {
     ],
   );
   equal(
-    defaultTenant.found.map((items) => items.map(({ timerId }) => timerId).join()),
+    defaultTenant.found.map((items) => items.map(({ id, timerId = id }) => timerId).join()),
     ["later,fails", "fails", "null"],
   );
   equal(defaultTenant.tagged, [2, 1]);
@@ -150,8 +151,8 @@ test("records a run's process, log lines, progress and initiator wherever it exe
   ] as const;
   for (const [transport, task, by] of transports) {
     await (transport as Client).schedule(task, { task, every: "1h" });
-    await (await (transport as Client).trigger(task, { by: "ada" })).finished();
-    const { entry } = (await transport.search({ task, text: "LINE 17" })).items[0] ?? {};
+    await (await (transport as Client).timers.trigger(task, { by: "ada" })).finished();
+    const [entry] = await transport.timers.history(task);
     equal(entry?.process, processName());
     equal(
       [entry?.log?.map(({ message }) => message), entry?.progress],
@@ -172,28 +173,28 @@ test("update() changes only the given options on every transport", async () => {
   for (const transport of transports) {
     const first = { task: "mail", cron: "0 9 1 1 *", timezone: "Asia/Tokyo", timeout: "5s", payload: 1 };
     await (transport as Client).schedule("t", { ...first, retry: { base: "2s" } });
-    await transport.update("t", { cron: "0 10 1 1 *", timeout: null, maxAttempts: 7, grace: undefined });
-    const { options, payload } = await transport.update("t", { retry: { backoff: "fixed" } });
+    await transport.timers.update("t", { cron: "0 10 1 1 *", timeout: null, maxAttempts: 7, grace: undefined });
+    const { options, payload } = await transport.timers.update("t", { retry: { backoff: "fixed" } });
     const { maxAttempts, base, backoff } = options.retry || {};
     equal([options.cron, options.timezone, options.timeout, payload], ["0 10 1 1 *", "Asia/Tokyo", undefined, 1]);
     equal([maxAttempts, base, backoff], [7, "2s", "fixed"]);
-    const once = await transport.update("t", { at: new Date("2090-01-01"), jitter: "1h", payload: null });
-    const again = await transport.update("t", { timeout: "1m" });
+    const once = await transport.timers.update("t", { at: new Date("2090-01-01"), jitter: "1h", payload: null });
+    const again = await transport.timers.update("t", { timeout: "1m" });
     equal([again.options.at, again.nextRunAtMs, again.payload], ["2090-01-01T00:00:00.000Z", once.nextRunAtMs, null]);
     const errorCodes = [
-      await codeOf(() => transport.update("t", { task: null })),
-      await codeOf(() => transport.update("none", {})),
+      await codeOf(() => transport.timers.update("t", { task: null })),
+      await codeOf(() => transport.timers.update("none", {})),
     ];
     is(
-      await codeOf(() => transport.update("t", { http: { url: "http://a/", body: new Map() } })),
+      await codeOf(() => transport.timers.update("t", { http: { url: "http://a/", body: new Map() } })),
       "KRON_PAYLOAD_INVALID",
     );
-    await transport.cancel("t");
+    await transport.timers.cancel("t");
     is(
       await codeOf(() => (transport as Client).schedule("t", { task: "t", after: 0, tags: "a" as never })),
       "KRON_OPTION_INVALID",
     );
-    errorCodes.push(await codeOf(() => transport.update("t", { after: "1s" })));
+    errorCodes.push(await codeOf(() => transport.timers.update("t", { after: "1s" })));
     equal(errorCodes, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
   }
   await embedded.shutdown();
@@ -209,7 +210,7 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     for (const id of ["a", "b", "c"]) await api.enqueue("idle", payload, { id, group: id });
     await api.schedule("once", { task: "idle", after: "1h" });
     await api.schedule("hourly", { task: "idle", every: "1h" });
-    for (const id of ["a", "once"]) await api.update(id, { priority: 1 });
+    for (const id of ["a", "once"]) await api.timers.update(id, { priority: 1 });
     equal(
       (await api.list()).map(({ id }) => id),
       ["hourly", "once"],
@@ -238,8 +239,8 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     for (const filter of [{ query: "cancelled" }, { state: "cancelled" }] as const) {
       equal([await api.jobs.count(filter), (await api.jobs.remove(filter, { dryRun: true })).changedCount], [4, 4]);
     }
-    is((await api.jobs.remove("cancelled")).items[0]?.code, "KRON_JOB_NOT_FOUND");
-    for (const filter of ["", { query: " " }, { query: '""' }, { task: undefined }])
+    is(await codeOf(() => api.jobs.remove("cancelled")), "KRON_JOB_NOT_FOUND");
+    for (const filter of [{ query: " " }, { query: '""' }, { task: undefined }])
       is(await codeOf(() => api.jobs.remove(filter)), "KRON_OPTION_INVALID");
   }
   await embedded.shutdown();
@@ -261,7 +262,7 @@ test("a bulk change affects only the caller's tenant on every transport", async 
   for (const transport of transports)
     for (const id of ["s:1", "s:2"]) await (transport as Client).schedule(id, { task: "t", every: "1h" });
   for (const transport of transports) {
-    await transport.pause("s:2");
+    await transport.jobs.pause("s:2");
     equal(await transport.timers.pause({ prefix: "s:" }), {
       action: "pause",
       isDryRun: false,
@@ -280,7 +281,7 @@ test("a bulk change affects only the caller's tenant on every transport", async 
     const jobs = { queue: "t", query: "id:s:*", asOf: Date.now() + 60_000 };
     is((await transport.timers.dismiss(jobs, { dryRun: true })).matchedCount, 2);
     is((await transport.timers.dismiss({ ...jobs, asOf: 1 })).matchedCount, 0);
-    equal(await transport.dismiss("s:1"), { timerId: "s:1", changed: false });
+    equal(await transport.jobs.dismiss("s:1"), { id: "s:1", changed: false });
   }
   await embedded.shutdown();
   const resume = (...args: string[]) => kronAsync(["timer", "resume", ...args, "--data-dir", dataDir]);
@@ -295,14 +296,14 @@ test("update() preserves a timer's callback and secrets", async () => {
   await embedded.start();
   for (const kron of [embedded, attached]) {
     await kron.schedule("own", { every: "1h" }, ({ payload }) => payload);
-    await kron.update("own", { after: 0, payload: "new" });
-    is((await kron.finished("own")).result, "new");
+    await kron.timers.update("own", { after: 0, payload: "new" });
+    is((await kron.jobs.finished("own")).result, "new");
   }
   const command = [process.execPath, "--eval", "process.exit(process.env.TOKEN.length === 6 ? 0 : 1)"];
   await embedded.schedule("secret", { every: "1h", command, env: { TOKEN: "hidden" }, retry: false });
-  const { options } = await embedded.update("secret", { cron: "0 0 1 1 *" });
+  const { options } = await embedded.timers.update("secret", { cron: "0 0 1 1 *" });
   equal([options.env, options.timezone], [{ TOKEN: "[redacted]" }, "Europe/Rome"]);
-  is((await (await embedded.trigger("secret")).finished()).outcome, "SUCCEEDED");
+  is((await (await embedded.timers.trigger("secret")).finished()).outcome, "SUCCEEDED");
   await embedded.shutdown();
 });
 
@@ -325,7 +326,7 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   embedded.task("fail", { retry: false, onDead: "refund" }, () => Promise.reject(new Error("declined")));
   await (await embedded.enqueue("fail")).finished();
   const [refund] = (await embedded.jobs.list({ prefix: "kron:dead:" })).items;
-  is((await embedded.update(refund?.id ?? "", { payload: 1 })).payload, 1);
+  is((await embedded.timers.update(refund?.id ?? "", { payload: 1 })).payload, 1);
   const stateDir = freshDirectory();
   const exported = join(rig.directory, "reserved.jsonl");
   const line = { kind: "timer", id, options: { task: "refund", after: "1h" } };
@@ -339,7 +340,7 @@ test("an attached process can log fields that aren't an object", async () => {
   attached.task("log-array", ({ log }) => log.info("ids", [1, 2]));
   const job = await attached.enqueue("log-array");
   is((await job.finished()).outcome, "SUCCEEDED");
-  equal((await attached.history(job.id))[0]?.log?.[0]?.fields, { value: [1, 2] });
+  equal((await attached.timers.history(job.id))[0]?.log?.[0]?.fields, { value: [1, 2] });
 });
 
 test.run();

@@ -9,6 +9,7 @@ import { maxQueuedRequests } from "../../src/ipc/protocol.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
+import { activeJobs, runsOf } from "../support/inspect.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
@@ -51,7 +52,7 @@ test("limits the bytes in flight when applying queued changes, and preserves the
       peakBytes = Math.max(peakBytes, bytes);
       await Promise.resolve();
       bytes -= payloadBytes;
-      return { timerId: id, action: "created" } as const;
+      return { id, action: "created" } as const;
     },
   };
   const scheduled = Array.from({ length: 1_000 }, (_, n) => `t${n}`);
@@ -76,7 +77,7 @@ test.slow("keeps the calls in flight below the connection's limit", async () => 
       peakCalls = Math.max(peakCalls, calls);
       await Promise.resolve();
       calls -= 1;
-      return { timerId: id, action: "created" } as const;
+      return { id, action: "created" } as const;
     },
   };
   await queue(
@@ -94,7 +95,7 @@ test("a timer scheduled during start() is applied after the queued changes", asy
     later = kron.schedule("t", { every: "2h" }, noop);
   });
   await kron.start();
-  assert.equal(await later, { timerId: "t", action: "updated" });
+  assert.equal(await later, { id: "t", action: "updated" });
   assert.equal((await kron.status("t"))?.options.every, "2h");
   await kron.shutdown();
 });
@@ -104,7 +105,7 @@ test("a timer that's cancelled and rescheduled during start() stays scheduled", 
   await kron.schedule("t", { every: "1h" }, noop);
   let later: Promise<unknown> | undefined;
   kron.once("timer", () => {
-    later = Promise.all([kron.cancel("t"), kron.schedule("t", { every: "2h" }, noop)]);
+    later = Promise.all([kron.timers.cancel("t"), kron.schedule("t", { every: "2h" }, noop)]);
   });
   await kron.start();
   await later;
@@ -117,11 +118,11 @@ test("reads before start() come from disk and include queued changes", async () 
   const dataDir = freshDirectory();
   const first = createKron({ dataDir });
   assert.equal([await first.list(), await first.status("a")], [[], undefined]);
-  assert.is(await codeOf(() => first.history("a")), "KRON_TIMER_NOT_FOUND");
+  assert.is(await codeOf(() => first.timers.history("a")), "KRON_TIMER_NOT_FOUND");
   for (const id of ["a", "b", "c"]) await first.schedule(id, { every: "1h", payload: id }, noop);
   await first.start();
   const done = nextRun(first, "RUN_SUCCEEDED");
-  await first.trigger("a");
+  await first.timers.trigger("a");
   await done;
   await first.shutdown();
 
@@ -129,12 +130,16 @@ test("reads before start() come from disk and include queued changes", async () 
   const states = async () => (await second.list()).map(({ id, state }) => `${id} ${state}`);
   assert.equal(await states(), ["a scheduled", "b scheduled", "c scheduled"]);
   assert.equal(
-    [(await second.history("a")).length, (await second.nextRuns("a", 1)).length, await second.runs()],
+    [
+      (await second.timers.history("a")).length,
+      (await second.timers.nextRuns("a", 1)).length,
+      await activeJobs(second),
+    ],
     [1, 1, []],
   );
-  assert.equal(await second.pause("a"), { timerId: "a", changed: true });
-  assert.equal(await second.pause("a"), { timerId: "a", changed: false });
-  assert.equal(await second.cancel("b"), { timerId: "b", changed: true });
+  assert.equal(await second.timers.pause("a"), { id: "a", changed: true });
+  assert.equal(await second.timers.pause("a"), { id: "a", changed: false });
+  assert.equal(await second.timers.cancel("b"), { id: "b", changed: true });
   await second.schedule("d", { every: "1h" }, noop);
   assert.equal(await states(), ["a paused", "b cancelled", "c scheduled", "d scheduled"]);
   // Nothing is written until `start()`.
@@ -163,7 +168,7 @@ test("closes the in-memory state only after the reads in progress have finished"
   const steps: string[] = [];
   const files = {
     execute: rejectUnexpectedCall,
-    schedule: async () => ({ timerId: "t", action: "created" }) as const,
+    schedule: async () => ({ id: "t", action: "created" }) as const,
     async close() {
       steps.push("closed");
     },
@@ -187,14 +192,14 @@ test("closes the in-memory state only after the reads in progress have finished"
 test("changes before start() are applied in call order", async () => {
   const kron = createKron();
   await kron.schedule("t", { every: "1h" }, noop);
-  await kron.pause("t");
-  await kron.cancel("t");
+  await kron.timers.pause("t");
+  await kron.timers.cancel("t");
   assert.is((await kron.status("t"))?.state, "cancelled");
   await kron.schedule("t", { every: "2h" }, noop);
-  await kron.pause("t");
-  await kron.resume("t");
+  await kron.timers.pause("t");
+  await kron.timers.resume("t");
   await kron.schedule("paused", { every: "1h" }, noop);
-  await kron.pause("paused");
+  await kron.timers.pause("paused");
   await kron.start();
   const timers = await kron.list();
   assert.equal(
@@ -209,10 +214,16 @@ test("applies every change made before start(), even if none is awaited", async 
   const types: string[] = [];
   kron.on("timer", ({ type }) => types.push(type.slice("TIMER_".length)));
   const every = (hours: number) => kron.schedule("t", { every: `${hours}h` }, noop);
-  const calls = [every(1), every(2), every(3), kron.pause("t"), kron.resume("t"), kron.pause("t")];
-  const rejected = codeOf(() => kron.update("t", { every: "soon" }));
+  const calls = [every(1), every(2), every(3), kron.timers.pause("t"), kron.timers.resume("t"), kron.timers.pause("t")];
+  const rejected = codeOf(() => kron.timers.update("t", { every: "soon" }));
   const between = kron.status("t");
-  await Promise.all([...calls, kron.update("t", { timeout: "1m" }), kron.cancel("t"), every(4), kron.start()]);
+  await Promise.all([
+    ...calls,
+    kron.timers.update("t", { timeout: "1m" }),
+    kron.timers.cancel("t"),
+    every(4),
+    kron.start(),
+  ]);
   assert.equal(types, [
     "CREATED",
     "UPDATED",
@@ -234,11 +245,11 @@ test("applies every change made before start(), even if none is awaited", async 
 test("a job that's due immediately doesn't run if it was paused before start()", async () => {
   const kron = createKron();
   await kron.schedule("t", { after: 0 }, () => assert.unreachable("the job is paused"));
-  await kron.pause("t");
+  await kron.timers.pause("t");
   await kron.schedule("last", { after: 0 }, noop);
   await kron.start();
-  await kron.finished("last");
-  assert.equal([(await kron.status("t"))?.state, await kron.runs({ timerId: "t" })], ["paused", []]);
+  await kron.jobs.finished("last");
+  assert.equal([(await kron.status("t"))?.state, await runsOf(kron, "t")], ["paused", []]);
   await kron.shutdown();
 });
 
@@ -248,10 +259,10 @@ test.slow("an attached instance applies its queued changes in order, before any 
   await leader.schedule("again", { every: "1h" }, noop);
   await leader.start();
   const attached = createKron({ dataDir });
-  await attached.cancel("again");
+  await attached.timers.cancel("again");
   await attached.schedule("again", { every: "2h" }, noop);
   await attached.schedule("once", { after: 0, command: [process.execPath, "--version"] });
-  await attached.pause("once");
+  await attached.timers.pause("once");
   await attached.start({ attach: true });
   assert.equal(
     (await attached.list()).map(({ id, state }) => `${id} ${state}`),
@@ -270,14 +281,14 @@ test("overdue timers don't run if they were paused or cancelled before start()",
   await first.shutdown();
 
   const second = createKron({ dataDir });
-  await second.cancel("cancelled");
-  await second.pause("paused");
+  await second.timers.cancel("cancelled");
+  await second.timers.pause("paused");
   const keptRun = nextRun(second, "RUN_SUCCEEDED");
   await second.start();
   await keptRun;
   for (const id of ["cancelled", "paused"]) {
-    const ran = (await second.history(id)).filter((entry) => entry.outcome !== "MISSED");
-    assert.equal([ran, await second.runs({ timerId: id })], [[], []], id);
+    const ran = (await second.timers.history(id)).filter((entry) => entry.outcome !== "MISSED");
+    assert.equal([ran, await runsOf(second, id)], [[], []], id);
   }
   await second.shutdown();
 });
@@ -288,8 +299,8 @@ test("a queued change that fails doesn't fail start()", async () => {
   await leader.schedule("t", { every: "1h" }, noop);
   await leader.start();
   const other = createKron({ dataDir });
-  await other.pause("t");
-  await leader.cancel("t");
+  await other.timers.pause("t");
+  await leader.timers.cancel("t");
   await leader.shutdown();
   await other.start();
   assert.is((await other.status("t"))?.state, "cancelled");
@@ -302,7 +313,7 @@ test("bulk changes before start() stay in order with other changes", async () =>
   await kron.resumeAll();
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
   assert.is((await kron.timers.pause({ all: true })).changedCount, 2);
-  await kron.resume("b");
+  await kron.timers.resume("b");
   await kron.schedule("c", { every: "1h" }, noop);
   assert.is(await codeOf(() => kron.timers.trigger({ all: true })), "KRON_NOT_STARTED");
   await kron.start();

@@ -27,8 +27,8 @@ test("calls keep their order through validation, the start, and the shutdown", a
   const kron = createKron();
   const mail = kron.task("mail", { schema: slowSchema }, noop);
 
-  const early = [mail.schedule("a", { after: 0 }), kron.pause("a"), kron.start()];
-  await Promise.all([...early, mail.enqueue(1, { id: "b", after: "1h" }), kron.cancel("b")]);
+  const early = [mail.schedule("a", { after: 0 }), kron.timers.pause("a"), kron.start()];
+  await Promise.all([...early, mail.enqueue(1, { id: "b", after: "1h" }), kron.jobs.cancel("b")]);
   assert.deepEqual([(await kron.status("a"))?.state, (await kron.status("b"))?.state], ["paused", "cancelled"]);
 
   const [, cleared] = await Promise.all([mail.enqueue(1, { after: "1h" }), mail.queue.clear(), kron.shutdown()]);
@@ -57,7 +57,7 @@ test("a handler can await changes that conflict with its own job", async () => {
   const kron = createKron();
   const queue = kron.queue("mail");
   const mail = kron.task("mail", async () => {
-    await Promise.all([queue.pause(), kron.update("a", { priority: 1 }), queue.clear(), kron.pauseAll()]);
+    await Promise.all([queue.pause(), kron.timers.update("a", { priority: 1 }), queue.clear(), kron.pauseAll()]);
     return "done";
   });
   await kron.start();
@@ -79,11 +79,11 @@ test("a job that moves to a full group doesn't start on its old group's slot", a
   await work.enqueue("moved", { id: "a", group: "bob" });
 
   finishers.get("bob")?.();
-  await Promise.all([work.enqueue("moved", { id: "a", group: "ada", unique: "waiting" }), work.finished("bob")]);
-  assert.deepEqual([(await queue.counts()).running, await kron.history("a")], [1, []]);
+  await Promise.all([work.enqueue("moved", { id: "a", group: "ada", unique: "waiting" }), work.jobs.finished("bob")]);
+  assert.deepEqual([(await queue.counts()).running, await kron.timers.history("a")], [1, []]);
 
   finishers.get("ada")?.();
-  await work.finished("a");
+  await work.jobs.finished("a");
   await kron.shutdown();
 });
 

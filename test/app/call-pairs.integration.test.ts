@@ -15,7 +15,7 @@ import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { parseNodeFlags } from "../../src/host/nodes/node-options.ts";
 import { ServerNode } from "../../src/host/nodes/server-node.ts";
 import { defineTask, type KronError } from "../../src/index.ts";
-import type { TenantTimers } from "../../src/kron.ts";
+import type { TenantKron } from "../../src/kron.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -24,12 +24,10 @@ const test = suite("call pairs");
 
 /** The changes that neither `Kron` nor `Client` makes to jobs and timers. */
 type OtherChange =
-  | `${"runtime" | "notify" | "clock" | "journal" | "outbox" | "sync" | "token" | "cluster"}.${string}`
-  | "job.act"
-  | "job.copy";
+  `${"runtime" | "notify" | "clock" | "journal" | "outbox" | "sync" | "token" | "cluster"}.${string}` | "job.copy";
 
 /** `turn` is 1 or 2, so that two calls of the same kind leave different states. */
-type Change = (api: TenantTimers, turn: number, runId: string) => Promise<unknown>;
+type Change = (api: TenantKron, turn: number) => Promise<unknown>;
 
 // It has no handler, so only the calls change its jobs.
 const task = "mail";
@@ -37,15 +35,17 @@ const validatedTask = defineTask(task, { schema: z.unknown().refine(() => setImm
 
 const changes = Object.entries<Change>({
   "timer.schedule": (api, payload) => api.schedule("a", { task, after: "1h", payload }),
-  "timer.update": (api, payload) => api.update("a", { payload }),
-  "timer.cancel": (api) => api.cancel("a"),
-  "timer.pause": (api) => api.pause("a"),
-  "timer.resume": (api) => api.resume("a"),
-  "timer.promote": (api) => api.promote("a"),
-  "timer.dismiss": (api) => api.dismiss("a"),
-  "timer.remove": (api) => api.remove("a"),
-  "timer.trigger": (api) => api.trigger("a"),
-  "timer.retry": (api) => api.retry("a"),
+  "timer.update": (api, payload) => api.timers.update("a", { payload }),
+  "timer.cancel": (api) => api.timers.cancel("a"),
+  "timer.pause": (api) => api.timers.pause("a"),
+  "timer.resume": (api) => api.timers.resume("a"),
+  "job.act": (api) => api.jobs.promote("a"),
+  "timer.dismiss": (api) => api.timers.dismiss("a"),
+  "timer.remove": (api) => api.timers.remove("a"),
+  "timer.trigger": (api) => api.timers.trigger("a"),
+  "job.act, retry": (api) => api.jobs.retry("a"),
+  "job.act, prioritize": (api, priority) => api.jobs.prioritize("a", { priority }),
+  "job.update": (api, payload) => api.jobs.update("a", { payload }),
   "timer.change": (api) => api.timers.pause({ ids: ["a"] }),
   "job.change": (api) => api.jobs.cancel({ task }),
   "job.enqueue": (api, payload) => api.enqueue(task, payload, { id: "a", after: "1h", unique: "waiting" }),
@@ -57,23 +57,21 @@ const changes = Object.entries<Change>({
   "queue.resume": (api) => api.queue(task).resume(),
   "queue.update": (api, concurrency) => api.queue(task).update({ concurrency }),
   "queue.clear": (api) => api.queue(task).clear(),
-  "run.cancel": (api, _, runId) => api.cancelRun(runId),
-  "run.retry": (api, _, runId) => api.retryRun(runId),
 } satisfies Record<Exclude<MethodName<"change">, OtherChange> | `${string}, ${string}`, Change>);
 
 /** Leaves out times and generated IDs. */
 const comparedFields = "action changed changedCount payload queue reason scheduled state timerCount waiting".split(" ");
 
-async function observe(api: TenantTimers, first: Change, second: Change, isAwaited: boolean): Promise<unknown> {
+async function observe(api: TenantKron, first: Change, second: Change, isAwaited: boolean): Promise<unknown> {
   // Leave job `a` with a run that isn't due, so that most changes apply to it.
   await api.enqueue(task, 0, { id: "a", after: "1h" });
-  const { runId } = await api.trigger("a");
-  await api.update("a", { after: "1h" });
+  await api.timers.trigger("a");
+  await api.timers.update("a", { after: "1h" });
 
   const codeOf = ({ code }: KronError): string => code;
-  const firstResponse = first(api, 1, runId).catch(codeOf);
+  const firstResponse = first(api, 1).catch(codeOf);
   if (isAwaited) await firstResponse;
-  const responses = await Promise.all([firstResponse, second(api, 2, runId).catch(codeOf)]);
+  const responses = await Promise.all([firstResponse, second(api, 2).catch(codeOf)]);
 
   const state = await Promise.all([api.status("a"), api.pauses()]);
   return JSON.stringify([responses, state], comparedFields);
@@ -81,7 +79,7 @@ async function observe(api: TenantTimers, first: Change, second: Change, isAwait
 
 /** Each trial has a tenant of its own, so they can share writes. */
 async function checkPairs(
-  withTenant: (tenant: string, use: (api: TenantTimers) => Promise<unknown>) => Promise<unknown>,
+  withTenant: (tenant: string, use: (api: TenantKron) => Promise<unknown>) => Promise<unknown>,
 ): Promise<void> {
   for (const [row, [firstName, first]] of changes.entries()) {
     const trials = changes.map(async ([secondName, second], column) => {
@@ -123,7 +121,7 @@ test("Client", async () => {
 
   await checkPairs(async (tenant, use) => {
     const client = new Client(`http://${http}`, { token, tenant });
-    return use(client as unknown as TenantTimers).finally(() => client.close());
+    return use(client as unknown as TenantKron).finally(() => client.close());
   }).finally(() => server.stop(0));
 });
 

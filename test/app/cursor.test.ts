@@ -78,16 +78,17 @@ test.slow("dead jobs keep their cursors across a restart, even if they are too l
   const kron = await start({ dataDir });
   kron.task("scan", ({ jobId, cursor }) => cursor === jobId + padding);
   await kron.jobs.retry({ task: "scan" });
-  for (const { id } of jobs) assert.equal((await kron.finished(id)).result, true);
+  for (const { id } of jobs) assert.equal((await kron.jobs.finished(id)).result, true);
 });
 
 test("a timer's dead run resumes if it's retried, but its next run starts over", async () => {
   const kron = await start();
   await kron.schedule("nightly", { cron: "0 0 1 1 *", payload: 7 }, saveAndDie);
-  for (const _ of [1, 2]) assert.equal((await (await kron.trigger("nightly")).finished()).outcome, "DEAD");
+  const jobs = [await kron.timers.trigger("nightly"), await kron.timers.trigger("nightly")] as const;
+  for (const job of jobs) assert.equal((await job.finished()).outcome, "DEAD");
 
-  await kron.retry("nightly");
-  assert.equal((await kron.finished("nightly")).result, 7);
+  await kron.jobs.retry(jobs[0].id);
+  assert.equal(await jobs[0].result(), 7);
 });
 
 test("a shutdown stops a handler at its next save, even if it swallows the error, unless it's at-most-once", async () => {
@@ -106,8 +107,8 @@ test("a shutdown stops a handler at its next save, even if it swallows the error
 
   const kron = await start({ dataDir });
   kron.task("scan", ({ cursor }) => cursor);
-  assert.equal((await kron.finished("resumed")).result, "page 2");
-  assert.equal((await kron.finished("once")).result, "none");
+  assert.equal((await kron.jobs.finished("resumed")).result, "page 2");
+  assert.equal((await kron.jobs.finished("once")).result, "none");
 });
 
 test("a handler can still save after its signal is aborted", async () => {

@@ -29,14 +29,14 @@ test("dismissals survive a snapshot", async () => {
   await first.start();
   await first.schedule("job", { after: 0, retry: false }, fail);
   await first.schedule("timer", { every: "1h", retry: false }, fail);
-  await first.finished((await first.trigger("timer")).runId);
-  await first.finished("job");
-  equal([(await first.dismiss("job")).changed, (await first.dismiss("timer")).changed], [true, true]);
+  await (await first.timers.trigger("timer")).finished();
+  await first.jobs.finished("job");
+  equal([(await first.timers.dismiss("job")).changed, (await first.timers.dismiss("timer")).changed], [true, true]);
   is((await kronAsync(["journal", "compact", "--data-dir", dataDir])).exitCode, 0);
   await first.shutdown();
   const second = createKron({ dataDir });
   await second.start();
-  equal([(await second.status("job"))?.state, (await second.dismiss("timer")).changed], ["dismissed", false]);
+  equal([(await second.status("job"))?.state, (await second.timers.dismiss("timer")).changed], ["dismissed", false]);
   await second.shutdown();
 });
 
@@ -59,7 +59,7 @@ for (const mode of modes) {
       const { errors } = await page.call<QueueDetails>("queue.details", { queue: "mail" });
       is(errors[0]?.deadCount, 3);
 
-      is((await kron.dismiss("a")).changed, true);
+      is((await kron.jobs.dismiss("a")).changed, true);
       const { stdout } = await kronAsync(["job", "dismiss", "--query", "id:b", "--json", ...cliFlags]);
       equal([JSON.parse(stdout).changedCount, await deadCount()], [1, 1]);
       const {

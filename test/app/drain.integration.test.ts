@@ -33,10 +33,10 @@ async function enqueueFollowUps(kron: Kron): Promise<void> {
   await kron.enqueue("note", null, { id: "enqueued" });
   await kron.tenant("acme").enqueue("note", null, { id: "from-tenant" });
   await kron.schedule("scheduled", { after: 0, task: "note" });
-  is((await kron.trigger("digest")).state, "waiting");
-  await kron.pause("reminder");
-  await kron.resume("reminder");
-  await kron.cancel("reminder");
+  is((await (await kron.timers.trigger("digest")).get())?.state, "waiting");
+  await kron.timers.pause("reminder");
+  await kron.timers.resume("reminder");
+  await kron.timers.cancel("reminder");
 }
 
 /** Starts the next release, and asserts that it runs everything `enqueueFollowUps` created. */
@@ -49,7 +49,7 @@ async function checkFollowUpsRun(next: Kron): Promise<void> {
   equal(ran.sort(), ["digest", "enqueued", "from-tenant", "scheduled"]);
   is((await next.status("reminder"))?.state, "cancelled");
   equal(
-    (await next.history("held")).map(({ outcome, attempts }) => [outcome, attempts]),
+    (await next.timers.history("held")).map(({ outcome, attempts }) => [outcome, attempts]),
     [["SUCCEEDED", 1]],
   );
   await next.shutdown();
@@ -136,7 +136,7 @@ test("a shutdown doesn't wait for a parent whose child can no longer start", asy
   const next = createKron({ dataDir });
   next.task("book", () => "bound");
   await next.start();
-  is((await next.finished("book")).result, "bound");
+  is((await next.jobs.finished("book")).result, "bound");
   await next.shutdown();
 });
 
@@ -148,7 +148,7 @@ test("an aborted job can still enqueue its remaining work", async () => {
     await kron.enqueue("import-rest", null, { id: "rest" });
   });
   await kron.start();
-  await kron.trigger("import");
+  await kron.timers.trigger("import");
   await kron.shutdown({ drain: 0 });
   is((await createKron({ dataDir }).status("rest"))?.id, "rest");
 });
@@ -247,10 +247,10 @@ test("finished() rejects for a job that can't start during the drain, so it does
   const response = await openRequest(server);
   const closed = kron.shutdown({ drain: "24d" });
   const job = await kron.enqueue("pdf");
-  const [held, rejected] = [kron.finished("held"), codeOf(() => job.finished())];
+  const [held, rejected] = [kron.jobs.finished("held"), codeOf(() => job.finished())];
   proceed();
   equal([(await held).outcome, await rejected, kron.state], ["SUCCEEDED", "KRON_STOPPED", "draining"]);
-  is((await kron.finished("held")).outcome, "SUCCEEDED");
+  is((await kron.jobs.finished("held")).outcome, "SUCCEEDED");
   response.end();
   await closed;
   server.close();

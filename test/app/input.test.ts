@@ -91,11 +91,11 @@ test("rejects input that would be misread or ignored", async () => {
     () => kron.enqueue("sync", 1, { unique: "waiting" }),
     () => kron.enqueueMany([{ task: "sync", unique: "ever" }]),
     () => kron.schedule("seconds", { task: "sync", every: "1h", starts: 1_900_000_000 }),
-    () => kron.update("timer", { declare: true } as never),
-    () => kron.update("timer", { timout: null } as never),
-    () => kron.update("timer", { retry: { bse: null } } as never),
+    () => kron.timers.update("timer", { declare: true } as never),
+    () => kron.timers.update("timer", { timout: null } as never),
+    () => kron.timers.update("timer", { retry: { bse: null } } as never),
     () => kron.jobs.cancel({ task: "sync", state: [] }),
-    () => Reflect.apply(kron.pause, kron, ["timer", { for: "1h" }]),
+    () => Reflect.apply(kron.timers.pause, kron, ["timer", { for: "1h" }]),
     () => Reflect.apply(kron.enqueueMany, kron, [[{ task: "sync" }], { after: "1h" }]),
     () => Reflect.apply(client.queue, client, ["mail", { concurrency: 1 }]),
     () => client.enqueue("sync", 1, { unique: "waiting" }),
@@ -110,7 +110,6 @@ test("an empty list in a client's filter matches nothing", async () => {
   const client = new Client("127.0.0.1:1", { deadline: 1 });
   equal((await client.jobs.list({ ids: [] })).items, []);
   is(await client.jobs.count({ ids: [] }), 0);
-  equal((await client.search({ state: [] })).items, []);
 });
 
 test("a handler's logger accepts the fields first", async () => {

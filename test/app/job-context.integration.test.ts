@@ -41,14 +41,14 @@ for (const mode of modes) {
       );
 
       await kron.enqueue("send", "pass", { id: "a" });
-      assert.equal((await kron.finished("a")).result, "a send mail");
+      assert.equal((await kron.jobs.finished("a")).result, "a send mail");
       const [progress] = await reported;
       assert.equal(identityOf(progress), "a send mail");
       assert.deepEqual(progress.data, { sent: 2, at: new Date(0).toISOString() });
 
       // A recurring timer's runs aren't jobs.
       await kron.schedule("daily", { task: "send", every: "1d" });
-      await (await kron.trigger("daily")).finished();
+      await (await kron.timers.trigger("daily")).finished();
 
       await kron.enqueue("send", "fail", { id: "b" });
       await until(() => events.some((event) => event.startsWith("job:dead")), "the job is dead");

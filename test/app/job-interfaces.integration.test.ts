@@ -10,6 +10,7 @@ import { equal, is } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
+import { search } from "../support/inspect.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { deploy } from "../support/modes.ts";
 import { codeOf, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
@@ -34,25 +35,25 @@ for (const mode of ["embedded", "attached"] as const) {
     });
     await index.enqueue(1, { id: "page", unique: "waiting", after: "1h" });
     is((await index.enqueue(2, { id: "page", unique: "waiting" })).action, "updated");
-    is((await kron.promote("page")).changed, true);
+    is((await kron.jobs.promote("page")).changed, true);
     await until(async () => calls.length === 1 && (await kron.status("page"))?.state === "scheduled", "a snooze");
     equal((await kron.metrics()).match(/^kron_\w+\{.*state="retrying".*\} [1-9]/gm), null);
     is((await kron.jobs.promote({ task: "index" })).changedCount, 1);
-    await kron.finished("page");
-    const [{ outcome, failures, runId } = {}] = await kron.history("page");
+    await kron.jobs.finished("page");
+    const [{ outcome, failures, runId } = {}] = await kron.timers.history("page");
     equal([outcome, failures, keys.size, warnings], ["SUCCEEDED", [], 1, []]);
     equal(calls, [
       [2, 1, 0],
       [2, 1, 1],
     ]);
-    is(await codeOf(() => kron.promote("page")), "KRON_TIMER_STATE");
-    await kron.remove("page");
+    is(await codeOf(() => kron.jobs.promote("page")), "KRON_TIMER_STATE");
+    await kron.jobs.remove("page");
     is(await kron.status("page"), undefined);
-    equal((await kron.search("page")).items, []);
-    is(await codeOf(() => kron.finished(runId ?? "")), "KRON_RUN_NOT_FOUND");
+    equal((await search(kron, "page")).items, []);
+    is(await codeOf(() => kron.jobs.finished(runId ?? "")), "KRON_RUN_NOT_FOUND");
 
     const { id, result, finished } = await kron.enqueue("index", null, { after: "1d" });
-    await kron.remove(id);
+    await kron.timers.remove(id);
     for (const wait of [result, finished]) is(await codeOf(() => wait()), "KRON_JOB_NOT_FOUND");
     await close();
   });
@@ -65,7 +66,7 @@ test("a module snoozes from its thread", async () => {
     export default ({ snoozeCount }) => { if (snoozeCount < 2) throw new SnoozeError(0); return snoozeCount; };`;
   writeFileSync(module, source);
   await kron.schedule("nap", { after: 0, module, retry: false });
-  is((await kron.finished("nap")).result, 2);
+  is((await kron.jobs.finished("nap")).result, 2);
   await close();
 });
 

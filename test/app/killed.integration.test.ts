@@ -50,7 +50,7 @@ test("killing the leader kills its commands, and the interrupted runs are retrie
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.start();
   await succeeded;
-  const [entry] = await kron.history("t");
+  const [entry] = await kron.timers.history("t");
   await kron.shutdown();
   assert.equal([entry?.attempts, entry?.failures.map(({ outcome }) => outcome)], [2, ["LOST"]]);
   assert.match(logOf(dataDir), /"attempt":1,.*\nworking\n$/);
@@ -85,7 +85,7 @@ test("killing the leader kills its module hosts, even if a module never returns"
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.start();
   await succeeded;
-  const [entry] = await kron.history("t");
+  const [entry] = await kron.timers.history("t");
   await kron.shutdown();
   assert.equal([entry?.result, entry?.failures.map(({ outcome }) => outcome)], ["second", ["LOST"]]);
 });

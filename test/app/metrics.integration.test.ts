@@ -123,7 +123,7 @@ test("exports at most maxTimers timers, preferring tagged ones and then failing 
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
   await kron.schedule("failing", { every: "1h", retry: false }, fail);
   await kron.schedule("tagged", { every: "1h", tags: ["metrics"] }, noop);
-  await (await kron.trigger("failing")).finished();
+  await (await kron.timers.trigger("failing")).finished();
   for (const [maxTimers, expected] of [
     [0, []],
     [1, ["tagged"]],

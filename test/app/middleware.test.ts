@@ -26,7 +26,7 @@ test("middleware wraps every attempt of tasks and callbacks, first one outermost
     const job = await kron.task(mode, { retry }, handler).enqueue();
     assert.is((await job.finished()).result, `outer(inner(${mode} 2))`);
     await kron.schedule(mode, { after: 0, retry }, handler);
-    assert.is((await kron.finished(mode)).result, "outer(inner(null 2))");
+    assert.is((await kron.jobs.finished(mode)).result, "outer(inner(null 2))");
   }
   await runtimes.attached.shutdown();
   await runtimes.embedded.shutdown();
@@ -49,7 +49,7 @@ test("middleware sees the handler's own error, and retry.when sees the one that 
   await kron.schedule("job", { after: 0, retry: { when } }, () => {
     throw original;
   });
-  assert.is((await kron.finished("job")).error?.message, "translated");
+  assert.is((await kron.jobs.finished("job")).error?.message, "translated");
   assert.ok(seen[0] === original && seen[1] === translated);
   await kron.shutdown();
 });

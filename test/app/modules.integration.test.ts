@@ -110,10 +110,10 @@ for (const isolate of ["thread", "process"] as const) {
       for (const id of ids) await kron.schedule(id, { ...options, timeout: 2_000, grace: 0 });
       const scheduledMs = clock.monotonicMs();
       await until(() => clock.monotonicMs() > scheduledMs + 2_500, "the timeouts would have expired");
-      assert.is((await kron.history(ids[0] ?? "")).length, 0, "the job is still waiting");
+      assert.is((await kron.timers.history(ids[0] ?? "")).length, 0, "the job is still waiting");
       writeFileSync(gate, "");
       await allFinished;
-      for (const id of ids) assert.is((await kron.history(id))[0]?.outcome, "SUCCEEDED", id);
+      for (const id of ids) assert.is((await kron.timers.history(id))[0]?.outcome, "SUCCEEDED", id);
     });
   });
 }

@@ -37,7 +37,7 @@ async function kill(first: KronProcess): Promise<void> {
 async function checkSingleNotification(kron: Kron, hook: HookServer): Promise<void> {
   const [job, ...others] = await kron.list({ prefix: "kron:notify:" });
   assert.equal([job?.state, others], ["scheduled", []]);
-  assert.is((await (await kron.trigger(job?.id ?? "")).finished()).outcome, "SUCCEEDED");
+  assert.is((await (await kron.timers.trigger(job?.id ?? "")).finished()).outcome, "SUCCEEDED");
   assert.equal(
     hook.notifications.map(({ event, count, timers }) => [event, count, timers[0]?.timerId]),
     [["dead", 1, "t"]],
@@ -59,7 +59,7 @@ for (const args of [
     const client = createKron({ dataDir });
     await client.start({ attach: true });
     await client.schedule("t", failingJob);
-    await client.finished("t");
+    await client.jobs.finished("t");
     await client.shutdown();
     await kill(first);
     const second = await start(args, hook, cwd);
@@ -97,7 +97,7 @@ test("a store's new leader resends an in-flight notification with the same idemp
     () => next.list({ prefix: "kron:notify:" }).catch(() => undefined),
     "the new leader responds",
   );
-  assert.equal([jobs.length, (await next.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
+  assert.equal([jobs.length, (await next.jobs.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
   const [sent, ...again] = hook.calls.map(({ headers, body }) => [headers["idempotency-key"], body]);
   assert.equal(again, [sent]);
   await next.shutdown();
@@ -118,7 +118,7 @@ test("a store's new leader doesn't repeat the alert about an open issue", async 
   const failAndAlert = async (id: string, alertCount: number): Promise<void> => {
     await next.schedule(id, failingJob);
     await until(async () => (await next.health()) && hook.calls.length >= alertCount, `the alert about ${id}`);
-    for (const job of await next.list({ prefix: "kron:notify:" })) await next.finished(job.id);
+    for (const job of await next.list({ prefix: "kron:notify:" })) await next.jobs.finished(job.id);
   };
 
   await failAndAlert("before", 1);

@@ -8,6 +8,7 @@ import type { DeadJob, Kron, Notification } from "../../src/index.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { HookServer } from "../support/hook-server.ts";
+import { activeJobs } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { NonRetriableError } from "../support/shipped.ts";
@@ -38,7 +39,7 @@ test("two replicas report a dead job once, using the attached replica's rules", 
   }
   await (await replicas[0].enqueue("charge", { order: 42 }, { id: "charge:42" })).finished();
   const jobs = await listAll(replicas[1], { prefix: "kron:" });
-  for (const { id } of jobs) await replicas[1].finished(id);
+  for (const { id } of jobs) await replicas[1].jobs.finished(id);
   assert.equal([jobs.length, hook.notifications.map(({ event }) => event)], [2, ["dead"]]);
   assert.equal(
     deadJobs.map(({ payload, error }) => [payload, error.message]),
@@ -66,14 +67,14 @@ test("notification rules and failing state survive a snapshot", async () => {
   const first = createKron({ dataDir, notify: [{ on: ["dead", "recovered"], http: hook.url, batchWindow: 0 }] });
   await first.schedule("t", { every: "1h", retry: false }, failCharge);
   await first.start();
-  await (await first.trigger("t")).finished();
+  await (await first.timers.trigger("t")).finished();
   await hook.waitForCalls(1);
   await first.checkpoint();
   await first.shutdown();
   const second = createKron({ dataDir });
   await second.schedule("t", { every: "1h", retry: false }, noop);
   await second.start();
-  await second.trigger("t");
+  await second.timers.trigger("t");
   await hook.waitForCalls(2);
   await second.shutdown();
   assert.equal(
@@ -102,8 +103,8 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
     async () => (await notificationsOf(kron)).find(({ state }) => state === "retrying"),
     "the notification is retrying",
   );
-  assert.is(await codeOf(() => kron.update(id, { timeout: "1m" })), "KRON_TIMER_STATE");
-  seen.push(await kron.list(), await kron.runs(), await kron.history("t"));
+  assert.is(await codeOf(() => kron.timers.update(id, { timeout: "1m" })), "KRON_TIMER_STATE");
+  seen.push(await kron.list(), await activeJobs(kron), await kron.timers.history("t"));
   for (const command of [["journal", "dump"], ["export"], ["timer", "status", "t"], ["notify", "test"]]) {
     seen.push(await kronAsync([...command, "--data-dir", dataDir]));
   }
@@ -129,10 +130,11 @@ test("a dead notification keeps its text when it's retried", async () => {
   });
   await kron.schedule("t", { after: 0, retry: false }, failCharge);
   await kron.start();
-  await kron.finished("t");
+  await kron.jobs.finished("t");
   const [{ id } = assert.unreachable() as never] = await notificationsOf(kron);
-  await kron.finished(id);
-  await kron.finished(id, { runId: (await kron.retry(id)).runId });
+  await kron.jobs.finished(id);
+  await kron.jobs.retry(id);
+  await kron.jobs.finished(id);
   await kron.shutdown();
   assert.equal(
     texts.map((text) => text.split("\n")[0]),

@@ -23,7 +23,7 @@ test("a producer that shares its workers' code leaves the directory, timers, and
   producer.task("late", () => "producer");
 
   is(await job.result(), "worker");
-  is(await (await producer.trigger("tick")).result(), "worker");
+  is(await (await producer.timers.trigger("tick")).result(), "worker");
   equal(
     (await producer.queues()).map(({ name, processCount }) => [name, processCount]),
     [["who", 1]],
@@ -44,9 +44,9 @@ test("a producer rejects every change that it can't store yet, and start() doesn
       () => kron.schedule("nightly", { task: "report", cron: "0 2 * * *" }),
       () => kron.schedule("once", { command: ["true"], after: "1h", declare: true }),
       () => kron.enqueue("report"),
-      () => kron.update("nightly", { cron: "0 3 * * *" }),
-      () => kron.cancel("nightly"),
-      () => kron.trigger("nightly"),
+      () => kron.timers.update("nightly", { cron: "0 3 * * *" }),
+      () => kron.timers.cancel("nightly"),
+      () => kron.timers.trigger("nightly"),
       () => kron.pauseAll(),
       () => kron.queue("report").pause(),
       () => kron.jobs.cancel({ task: "report" }),

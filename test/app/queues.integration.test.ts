@@ -70,7 +70,7 @@ async function checkGroups(
 
 /** Asserts that a batch too large for an ordinary request is still atomic, and that its IDs can be file paths. */
 async function checkBatch(
-  kron: Pick<Kron, "queue" | "enqueue" | "enqueueMany" | "promote" | "finished">,
+  kron: Pick<Kron, "queue" | "enqueue" | "enqueueMany" | "jobs">,
   length = 1_200,
   totalBytes = 1_200_000,
 ): Promise<void> {
@@ -92,8 +92,8 @@ async function checkBatch(
   is((await kron.enqueueMany(jobs)).length, jobs.length);
   is((await kron.queue("media").counts()).scheduled, jobs.length);
   for (const id of longestIds) {
-    await kron.promote(id);
-    is((await kron.finished(id)).outcome, "SUCCEEDED");
+    await kron.jobs.promote(id);
+    is((await kron.jobs.finished(id)).outcome, "SUCCEEDED");
   }
 }
 

@@ -49,8 +49,8 @@ test("retry.when can give up, set the delay, or follow the policy, for callbacks
     assert.equal([outcome, error?.name, error?.message], ["DEAD", "HttpError", "Status 404"]);
     assert.equal(error?.details, { noRetry: true, status: 404 });
     await instance.schedule(`timer${index}`, { after: 0, retry }, fail);
-    assert.is((await instance.finished(`timer${index}`)).outcome, "DEAD");
-    const [entry] = await instance.history(`timer${index}`);
+    assert.is((await instance.jobs.finished(`timer${index}`)).outcome, "DEAD");
+    const [entry] = await instance.timers.history(`timer${index}`);
     assert.equal(
       entry?.failures.map(({ error: { details } }) => details?.retryAfterMs),
       [undefined, 5, undefined],
@@ -82,13 +82,16 @@ test("retry.when is called for a timeout but not for a cancellation", async () =
     new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   const started = nextRun(kron, "RUN_STARTED");
   await kron.schedule("stopped", { after: 0, retry: { maxAttempts: 1, when } }, untilAborted);
-  const stopped = kron.finished("stopped");
+  const stopped = kron.jobs.finished("stopped");
   await started;
-  await kron.cancel("stopped", { abort: true });
+  await kron.timers.cancel("stopped", { abort: true });
   assert.is((await stopped).outcome, "CANCELLED");
   assert.equal(errorsSeen, []);
   await kron.schedule("slow", { after: 0, timeout: 5, retry: { maxAttempts: 1, when } }, untilAborted);
-  assert.equal([(await kron.finished("slow")).error?.code, errorsSeen], ["KRON_RUN_TIMEOUT", ["KRON_RUN_TIMEOUT"]]);
+  assert.equal(
+    [(await kron.jobs.finished("slow")).error?.code, errorsSeen],
+    ["KRON_RUN_TIMEOUT", ["KRON_RUN_TIMEOUT"]],
+  );
   await kron.shutdown();
 });
 
@@ -108,8 +111,8 @@ test("retry.when may be async, and a faulty one doesn't hide the handler's error
     await kron.schedule(id, { after: 0, retry: { maxAttempts: 2, base: 1, when: when as never } }, () => {
       throw new HttpError(500);
     });
-    const { error } = await kron.finished(id);
-    assert.equal([id, error?.name, (await kron.history(id))[0]?.attempts], [id, "HttpError", attempts]);
+    const { error } = await kron.jobs.finished(id);
+    assert.equal([id, error?.name, (await kron.timers.history(id))[0]?.attempts], [id, "HttpError", attempts]);
   }
   assert.equal([...warned], ["throws", "rejects", "invalid"]);
   await kron.shutdown();

@@ -146,8 +146,8 @@ test("client deadlines use real time even under a virtual clock", async () => {
     });
   });
   const client = await connect(dataDir);
-  const { runId } = await kron.trigger("endless");
-  const deadlineError: unknown = await client.call("run.wait", { id: "endless", runId }, { deadlineMs: 20 }).then(
+  const { id } = await kron.timers.trigger("endless");
+  const deadlineError: unknown = await client.call("job.wait", { id }, { deadlineMs: 20 }).then(
     () => undefined,
     (error: unknown) => error,
   );
@@ -167,7 +167,7 @@ test("a client can request a graceful shutdown, which notifies the app and waits
     });
     isFinished = true;
   });
-  await kron.trigger("slow");
+  await kron.timers.trigger("slow");
   const shutdownEvent = new Promise<number>((resolve) => kron.on("shutdown", ({ drainMs }) => resolve(drainMs)));
   const client = await connect(dataDir);
   const closed = new Promise<KronError | undefined>((resolve) => client.onClose(resolve));

@@ -44,15 +44,15 @@ for (const [name, schedule] of Object.entries(schedules)) {
     await kron.checkpoint();
     await kron.shutdown();
     kron = await app.boot(options);
-    await kron.update("t", { timeout: "1m" });
+    await kron.timers.update("t", { timeout: "1m" });
     await app.clock.advance("10h");
     equal([app.hours, (await kron.status("t"))?.state], [[5, 6, 7], "completed"]);
     await kron.shutdown();
     kron = await app.boot(options);
-    await kron.trigger("t");
+    await kron.timers.trigger("t");
     await app.clock.advance("10h30m");
     equal([app.hours, (await kron.status("t"))?.state], [[5, 6, 7, 15.5], "completed"]);
-    await kron.update("t", { times: 1 });
+    await kron.timers.update("t", { times: 1 });
     await app.clock.advance("10h");
     equal(app.hours.slice(4), [27], "a change restarts the count, and a past start time causes no catch-up runs");
     await kron.shutdown();
@@ -75,7 +75,7 @@ test("missed occurrences don't count, and catching up stops at the limit", async
   const options = { cron: "0 * * * *", times: 2, misfire: { mode: "all", max: 4 } } as const;
   let kron = await app.boot(options);
   equal(
-    (await kron.nextRuns("t")).map((date) => app.hourOf(date.getTime())),
+    (await kron.timers.nextRuns("t")).map((date) => app.hourOf(date.getTime())),
     [1, 2],
   );
   await kron.shutdown();
@@ -106,7 +106,7 @@ test("only a recurring timer accepts starts and times, and an update to a one-ti
     { every: "1h", starts: "soon" },
   ])
     is(await codeOf(() => kron.schedule("bad", options, noop)), "KRON_OPTION_INVALID");
-  await kron.update("t", { after: "1h" });
+  await kron.timers.update("t", { after: "1h" });
   is((await kron.status("t"))?.options.times, undefined);
   await kron.shutdown();
 });

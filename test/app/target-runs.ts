@@ -27,7 +27,7 @@ export async function outcomeOf(kron: Kron, id: string, options: object): Promis
   const finished = Promise.race(["RUN_SUCCEEDED", "RUN_DEAD", "RUN_CANCELLED"].map((type) => nextRun(kron, type)));
   await kron.schedule(id, { after: 0, retry: { maxAttempts: 1 }, ...options } as DeclaredTimerOptions);
   await finished;
-  const [entry] = await kron.history(id);
+  const [entry] = await kron.timers.history(id);
   if (entry === undefined) throw new Error("The run is missing from the history");
   return entry;
 }

@@ -94,7 +94,7 @@ test("cancelling a timer with abort or shutting down stops its command", async (
     await kron.schedule(id, { after: 0, command: `echo $$ > ${id}.pid; exec sleep 300`, shell: true });
     await until(() => pidOf(`${id}.pid`) > 0, "the command is running");
   }
-  await kron.cancel("cancelled", { abort: true });
+  await kron.timers.cancel("cancelled", { abort: true });
   await until(() => !isAlive(pidOf("cancelled.pid")), "the cancelled command has exited");
   assert.ok(isAlive(pidOf("stopped.pid")));
   await kron.shutdown({ drain: 0 }).catch(() => undefined);

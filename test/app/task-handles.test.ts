@@ -23,8 +23,8 @@ test("a job is its ID and action, and its methods find it within its tenant", as
   assert.deepEqual([await result(), (await finished()).state], [42, "completed"]);
   await assert.rejects(result({ timeout: 5 } as never), invalidOption);
 
-  const run = await kron.tenant("acme").trigger("a");
-  assert.deepEqual([run.timerId, await run.result()], ["a", 42]);
+  const run = await kron.tenant("acme").timers.trigger("a");
+  assert.deepEqual([run.id, await run.result()], ["a", 42]);
   await kron.shutdown();
 });
 
@@ -42,7 +42,7 @@ test("result() rejects unless there's a result to return", async () => {
 
   const later = await fail.enqueue(null, { after: "1h" });
   await assert.rejects(later.result({ signal: AbortSignal.abort() }), { name: "AbortError" });
-  await kron.cancel(later.id);
+  await kron.jobs.cancel(later.id);
   await assert.rejects(later.result(), { code: "KRON_JOB_FAILED", details: { id: later.id, state: "cancelled" } });
 
   await assert.rejects((await unstorable.enqueue()).result(), { code: "KRON_RESULT_OMITTED" });
@@ -56,9 +56,9 @@ test("search() accepts the state that a job finished in", async () => {
 
   for (const job of await check.enqueueMany([{ payload: true }, { payload: false }])) {
     const { state } = await job.finished();
-    const { items } = await kron.search({ state });
+    const { items } = await kron.jobs.list({ state });
     assert.deepEqual(
-      items.map(({ timerId }) => timerId),
+      items.map(({ id }) => id),
       [job.id],
     );
   }
@@ -76,7 +76,7 @@ test("a task's handle enqueues batches, schedules under its name, and operates i
   const jobs = await echo.enqueueMany([{ payload: 1 }, { payload: 2 }]);
   await echo.queue.resume();
   assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [1, 2]);
-  assert.equal((await echo.schedule({ every: "1h" })).timerId, "echo");
+  assert.equal((await echo.schedule({ every: "1h" })).id, "echo");
 
   for (const batch of [[1], [{ to: "ada" }], [{ task: "other" }], {}])
     await assert.rejects(echo.enqueueMany(batch as never), invalidOption);

@@ -44,8 +44,8 @@ for (const [name, define] of Object.entries(libraries)) {
     const { result }: RunResult<{ text: string; sum: number }> = await job.finished();
     assert.equal(result, { text: "ada", sum: 0 });
     await remind.schedule("remind:bob", { after: "1h", payload: { to: "bob", list: [1] } });
-    const { runId } = await kron.trigger("remind:bob");
-    assert.is((await remind.finished("remind:bob", { runId })).result?.sum, 1);
+    await kron.timers.trigger("remind:bob");
+    assert.is((await remind.jobs.finished("remind:bob")).result?.sum, 1);
 
     const errors: KronError[] = [];
     for (const call of [
@@ -55,7 +55,7 @@ for (const [name, define] of Object.entries(libraries)) {
       () => remind.schedule("remind:eve", { after: "1h", payload: { to: "eve", list: ["a"] } }),
       () => kron.enqueueMany([{ task: "remind", payload: { to: "ada" } }, { task: "remind" }]),
       () => kron.schedule("remind:kim", { task: "remind", cron: "0 8 * * *", payload: { to: "kim", list: [1, "a"] } }),
-      () => kron.trigger("remind:bob", { payload: { to: 5 } }),
+      () => kron.timers.trigger("remind:bob", { payload: { to: 5 } }),
     ]) {
       await call().catch((error: KronError) => errors.push(error));
     }
@@ -89,10 +89,10 @@ test("a payload that no longer matches after a deploy is marked dead immediately
   kron.task("remind", { schema, retry: { maxAttempts: 5 } }, (context) => void calls.push(context));
   await kron.start();
   for (const n of [1, 2]) {
-    const { outcome, error } = await kron.finished(`remind:${n}`);
+    const { outcome, error } = await kron.jobs.finished(`remind:${n}`);
     assert.equal([outcome, error?.code], ["DEAD", "KRON_PAYLOAD_INVALID"]);
     assert.match(error?.message ?? "", /payload\.to/);
-    assert.is((await kron.history(`remind:${n}`))[0]?.attempts, 1);
+    assert.is((await kron.timers.history(`remind:${n}`))[0]?.attempts, 1);
   }
   assert.is(
     await codeOf(() => kron.schedule("a", { task: "remind", after: 0, payload: { to: 5 } })),

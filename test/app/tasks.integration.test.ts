@@ -122,11 +122,11 @@ test("schedule() reruns a job after start() but not before it, on the leader and
   for (const kron of [leader, createKron({ dataDir })]) {
     await kron.schedule("page", options);
     await kron.start({ attach: kron !== leader });
-    await kron.finished("page");
+    await kron.jobs.finished("page");
     const before = keys.size;
     assert.is(before, kron === leader ? 1 : 2, "the declaration created no run");
     assert.is((await kron.schedule("page", options)).action, "updated");
-    await kron.finished("page");
+    await kron.jobs.finished("page");
     assert.is(keys.size, before + 1);
     assert.is(await codeOf(() => kron.enqueue("other", 1, { id: "page" })), "KRON_ID_TAKEN");
     if (kron !== leader) await kron.shutdown();
@@ -151,12 +151,12 @@ test("any JSON payload round-trips, distinct from undefined, through attached ap
   });
   await attached.start({ attach: true });
   for (const [i, payload] of payloads.entries()) {
-    await kron.finished(`j${i}`);
+    await kron.jobs.finished(`j${i}`);
     assert.equal((await kron.status(`j${i}`))?.payload, payload);
-    await (await attached.trigger("none", { payload })).finished();
+    await (await attached.timers.trigger("none", { payload })).finished();
   }
   await attached.enqueue("echo", null, { id: "from attached" });
-  await kron.finished("from attached");
+  await kron.jobs.finished("from attached");
   assert.equal(
     payloads.map((_, i) => seen.get(`j${i}`)),
     payloads.map((payload) => [payload]),
@@ -186,7 +186,7 @@ test("null and undefined results stay distinct through attached apps and restart
       const id = `${index} ${payload}`;
       ids.push(id);
       assert.is((await (await instance.enqueue(`echo${index}`, payload, { id })).finished()).result, payload, id);
-      assert.is((await instance.history(id))[0]?.result, payload, id);
+      assert.is((await instance.timers.history(id))[0]?.result, payload, id);
       assert.is((await instance.status(id))?.payload, payload, id);
     }
     await until(() => results.length === 2, "both events");
@@ -197,7 +197,7 @@ test("null and undefined results stay distinct through attached apps and restart
   await first.shutdown();
   const next = createKron({ dataDir });
   await next.start();
-  const results = await Promise.all(ids.map(async (id) => (await next.finished(id)).result));
+  const results = await Promise.all(ids.map(async (id) => (await next.jobs.finished(id)).result));
   assert.equal(results, [null, undefined, null, undefined]);
   await next.shutdown();
 });
@@ -217,7 +217,7 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
 
   const held: (() => void)[] = [];
   await kron.schedule("held", { every: "1h" }, () => new Promise<void>((resolve) => void held.push(resolve)));
-  const run = await kron.trigger("held");
+  const run = await kron.timers.trigger("held");
   const controller = new AbortController();
   const waits = [run.finished(), codeOf(() => run.finished({ signal: controller.signal }))];
   controller.abort(new KronError("KRON_CANCELLED", "No longer wanted"));
@@ -226,33 +226,32 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   held[0]?.();
   assert.is(((await waits[0]) as RunResult).outcome, "SUCCEEDED");
   await kron.schedule("later", { task: "double", after: "1h" });
-  const stopped = codeOf(() => kron.finished("later"));
-  assert.is(await codeOf(() => kron.finished("held", { signal: 5 as never })), "KRON_OPTION_INVALID");
+  const stopped = codeOf(() => kron.jobs.finished("later"));
+  assert.is(await codeOf(() => kron.jobs.finished("held", { signal: 5 as never })), "KRON_OPTION_INVALID");
   await kron.shutdown();
   assert.is(await stopped, "KRON_STOPPED");
 
   const next = createKron({ dataDir });
   await next.start();
-  assert.is((await next.finished("answer")).result, 42);
-  assert.is((await next.finished("held", { runId: run.runId })).outcome, "SUCCEEDED");
-  assert.is((await next.finished(run.runId)).outcome, "SUCCEEDED");
-  assert.is(await codeOf(() => next.finished("run_00000000zz")), "KRON_RUN_NOT_FOUND");
+  assert.is((await next.jobs.finished("answer")).result, 42);
+  assert.is((await next.jobs.finished(run.id)).outcome, "SUCCEEDED");
+  assert.is(await codeOf(() => next.jobs.finished("held@run_00000000zz")), "KRON_JOB_NOT_FOUND");
   const attached = createKron({ dataDir });
   await attached.start({ attach: true });
-  assert.is((await attached.finished("answer")).result, 42);
-  assert.is((await attached.finished(run.runId)).outcome, "SUCCEEDED");
-  const cancelled = attached.finished("later");
+  assert.is((await attached.jobs.finished("answer")).result, 42);
+  assert.is((await attached.jobs.finished(run.id)).outcome, "SUCCEEDED");
+  const cancelled = attached.jobs.finished("later");
   for (const waiting of [next, attached]) {
     const aborter = new AbortController();
-    const settled = waiting.finished("later", { signal: aborter.signal }).catch((error: unknown) => error);
+    const settled = waiting.jobs.finished("later", { signal: aborter.signal }).catch((error: unknown) => error);
     aborter.abort(new Error("No longer wanted"));
     assert.is(await settled, aborter.signal.reason);
   }
-  await next.cancel("later");
+  await next.timers.cancel("later");
   assert.is((await cancelled).outcome, "CANCELLED");
   const unclaimed = await next.enqueue("nobody");
   const pending = unclaimed.finished();
-  await next.cancel(unclaimed.id);
+  await next.jobs.cancel(unclaimed.id);
   assert.equal([(await pending).outcome, (await unclaimed.finished()).outcome], ["CANCELLED", "CANCELLED"]);
   await attached.shutdown();
   await next.shutdown();
@@ -287,7 +286,10 @@ test("many concurrent finished() calls don't trigger a Node.js warning", async (
   await attached.start({ attach: true });
   const job = await kron.enqueue("mail");
   const { signal } = new AbortController();
-  const waits = Array.from({ length: 20 }, () => [job.finished({ signal }), attached.finished(job.id, { signal })]);
+  const waits = Array.from({ length: 20 }, () => [
+    job.finished({ signal }),
+    attached.jobs.finished(job.id, { signal }),
+  ]);
   kron.task("mail", noop);
   await Promise.all(waits.flat());
   await attached.shutdown();
@@ -362,12 +364,12 @@ test("each attempt uses its task's current options unless the job overrides them
   attached.task("mail", { timeout: "5s", retry: { maxAttempts: 7, base: "1s" } }, record);
   await attached.start({ attach: true });
   await kron.enqueue("mail", undefined, { id: "late" });
-  for (const id of ["early", "own", "own timeout", "late"]) await kron.finished(id);
+  for (const id of ["early", "own", "own timeout", "late"]) await kron.jobs.finished(id);
   assert.equal(seen, { early: 7, own: 3, "own timeout": 7, late: 7 });
   const definitionOf = (id: string) => storedDefinition(kron, id);
   assert.equal([(await definitionOf("early"))?.timeoutMs, (await definitionOf("own timeout"))?.timeoutMs], [5_000, 0]);
   assert.equal((await kron.status("early"))?.payload, { to: "ada" });
-  await (await kron.trigger("hourly")).finished();
+  await (await kron.timers.trigger("hourly")).finished();
   assert.is((await definitionOf("hourly"))?.timeoutMs, 5_000);
   assert.is((await kron.schedule("hourly", { task: "mail", every: "1h" })).action, "unchanged");
   const { options } = (await kron.status("early")) ?? {};
@@ -388,7 +390,7 @@ test("a job with retry: false doesn't run again after its process is killed", as
   const repeated: unknown[] = [];
   kron.task("once", { retry: false }, ({ timerId }) => void repeated.push(timerId));
   await kron.start();
-  assert.is((await kron.finished("charge")).outcome, "DEAD");
+  assert.is((await kron.jobs.finished("charge")).outcome, "DEAD");
   await kron.shutdown();
   assert.equal(repeated, []);
 });

@@ -2,7 +2,8 @@
 
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
+import type { Kron, RunContext, RunEvent, TenantKron } from "../../src/index.ts";
+import { activeJobs } from "../support/inspect.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -13,31 +14,31 @@ test.after(removeDirectories);
 const idsOf = async (timers: Pick<Kron, "list">): Promise<string[]> => (await timers.list()).map(({ id }) => id);
 
 /** Exercises the tenant API, and asserts that other tenants' timers with the same IDs are unaffected. */
-async function checkCalls(kron: Kron, acme: TenantTimers): Promise<void> {
+async function checkCalls(kron: Kron, acme: TenantKron): Promise<void> {
   const other = kron.tenant("other");
   for (const timers of [kron, acme, other]) await timers.schedule("digest", { cron: "0 3 1 1 *" }, noop);
-  assert.equal(await acme.schedule("late", { after: "1h" }, noop), { timerId: "late", action: "created" });
+  assert.equal(await acme.schedule("late", { after: "1h" }, noop), { id: "late", action: "created" });
   assert.equal([await idsOf(acme), await idsOf(other)], [["digest", "late"], ["digest"]]);
   assert.equal(await idsOf(kron), ["digest"]);
-  assert.equal(await acme.pause("digest"), { timerId: "digest", changed: true });
+  assert.equal(await acme.timers.pause("digest"), { id: "digest", changed: true });
   const stateIn = async (timers: Pick<Kron, "status">) => (await timers.status("digest"))?.state;
   assert.equal([await stateIn(acme), await stateIn(other), await stateIn(kron)], ["paused", "scheduled", "scheduled"]);
-  assert.equal(await acme.resume("digest"), { timerId: "digest", changed: true });
-  assert.is((await acme.nextRuns("digest", 3)).length, 3);
-  const run = await acme.trigger("digest");
-  assert.is(run.timerId, "digest");
+  assert.equal(await acme.timers.resume("digest"), { id: "digest", changed: true });
+  assert.is((await acme.timers.nextRuns("digest", 3)).length, 3);
+  const run = await acme.timers.trigger("digest");
+  assert.is((await run.get())?.timerId, "digest");
   assert.is((await run.finished()).outcome, "SUCCEEDED");
-  assert.is((await acme.finished(run.runId)).outcome, "SUCCEEDED");
-  assert.is(await codeOf(() => other.finished(run.runId)), "KRON_RUN_NOT_FOUND");
+  assert.is((await acme.jobs.finished(run.id)).outcome, "SUCCEEDED");
+  assert.is(await codeOf(() => other.jobs.finished(run.id)), "KRON_JOB_NOT_FOUND");
   assert.equal(
-    (await acme.history("digest")).map(({ timerId, runId }) => [timerId, runId]),
-    [["digest", run.runId]],
+    (await acme.timers.history("digest")).map(({ timerId, jobId }) => [timerId, jobId]),
+    [["digest", run.id]],
   );
-  assert.equal(await other.history("digest"), []);
-  assert.is(await codeOf(() => acme.retry("digest")), "KRON_TIMER_STATE");
-  assert.equal(await acme.cancel("late"), { timerId: "late", changed: true });
+  assert.equal(await other.timers.history("digest"), []);
+  assert.is(await codeOf(() => acme.jobs.retry(run.id)), "KRON_JOB_STATE");
+  assert.equal(await acme.timers.cancel("late"), { id: "late", changed: true });
   for (const name of ["late", "other\u241fdigest", "\u241fdigest"]) {
-    assert.is(await codeOf(() => other.cancel(name)), "KRON_TIMER_NOT_FOUND", name);
+    assert.is(await codeOf(() => other.timers.cancel(name)), "KRON_TIMER_NOT_FOUND", name);
   }
 }
 
@@ -81,14 +82,14 @@ test("only a run's tenant can cancel it", async () => {
   await kron.start();
   const [acme, other] = [kron.tenant("acme"), kron.tenant("other")];
   await acme.enqueue("wait", null, { id: "w" });
-  await until(async () => (await acme.runs({ timerId: "w" }))[0]?.state === "running", "the job is running");
-  assert.equal(await other.runs(), []);
-  assert.equal(await kron.runs(), []);
-  const [run] = await acme.runs();
-  assert.is(run?.timerId, "w");
-  assert.is(await codeOf(() => other.cancelRun(run?.runId ?? "")), "KRON_RUN_NOT_FOUND");
-  assert.equal(await acme.cancelRun(run?.runId ?? ""), { timerId: "w", runId: run?.runId, state: "stopping" });
-  assert.is((await acme.finished("w")).outcome, "CANCELLED");
+  await until(async () => (await acme.jobs.get("w"))?.state === "running", "the job is running");
+  assert.equal(await activeJobs(other), []);
+  assert.equal(await activeJobs(kron), []);
+  const [run] = await activeJobs(acme);
+  assert.is(run?.id, "w");
+  assert.is(await codeOf(() => other.jobs.cancel("w")), "KRON_JOB_NOT_FOUND");
+  assert.equal(await acme.jobs.cancel("w", { abort: true }), { id: "w", changed: true });
+  assert.is((await acme.jobs.finished("w")).outcome, "CANCELLED");
   await kron.shutdown();
 });
 
@@ -105,9 +106,9 @@ test("events include the tenant along with the timer ID", async () => {
 test("a tenant's changes before start() are queued like any others", async () => {
   const kron = createKron();
   const acme = kron.tenant("acme");
-  assert.equal(await acme.schedule("a", { every: "1h" }, noop), { timerId: "a", action: "queued" });
+  assert.equal(await acme.schedule("a", { every: "1h" }, noop), { id: "a", action: "queued" });
   assert.equal([await idsOf(acme), await idsOf(kron)], [["a"], []]);
-  assert.is((await acme.pause("a")).changed, true);
+  assert.is((await acme.timers.pause("a")).changed, true);
   await kron.start();
   assert.is((await acme.status("a"))?.state, "paused");
   await kron.shutdown();

@@ -18,7 +18,7 @@ await kron.start();
 renameSync("lib", "replaced");
 await kron.schedule("command", { every: "1h", command: ["true"] });
 await kron.schedule("callback", { every: "1h" }, () => console.log("runs"));
-await (await kron.trigger("callback")).finished();
+await (await kron.timers.trigger("callback")).finished();
 await kron.shutdown();
 console.log("shut down");
 `;

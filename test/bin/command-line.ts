@@ -128,10 +128,10 @@ export async function exampleDirectory(): Promise<string> {
   await runtime.schedule("once", { after: "5m" }, () => undefined);
   await runtime.schedule("gone", { every: "1h" }, () => undefined);
   await runtime.start();
-  await runtime.pause("paused");
+  await runtime.timers.pause("paused");
   await clock.advance("3h");
-  await runtime.cancel("gone");
-  await runtime.trigger("nightly");
+  await runtime.timers.cancel("gone");
+  await runtime.timers.trigger("nightly");
   await clock.advance("24h30m");
   await runtime.shutdown();
   return dataDir;

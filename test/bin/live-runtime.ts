@@ -24,7 +24,7 @@ process.stdin.on("end", () => process.exit(0)).resume();
 if (mode === "checkpoints") {
   const payload = "p".repeat(1_000);
   const keepTriggering = (): void => {
-    const runs = Array.from({ length: 20 }, () => runtime.trigger("busy", { payload }).catch(() => undefined));
+    const runs = Array.from({ length: 20 }, () => runtime.timers.trigger("busy", { payload }).catch(() => undefined));
     void Promise.all(runs).then(() => setImmediate(keepTriggering));
   };
   keepTriggering();

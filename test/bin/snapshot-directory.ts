@@ -45,7 +45,7 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
       onIdle = resolve;
     });
     remaining = ids.length;
-    await Promise.all(ids.map((id) => runtime.trigger(id, { payload: "p".repeat(600) })));
+    await Promise.all(ids.map((id) => runtime.timers.trigger(id, { payload: "p".repeat(600) })));
     await idle;
     if (done % 250 === 0) await runtime.checkpoint();
   }
@@ -55,7 +55,7 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
   // them.
   const filler = new Kron({ dataDir, snapshot, logger: quiet, segmentSize: 65_536, history: { count: 100_000 } });
   await filler.start();
-  for (const length of [60_000, 60_001, 1_000]) await filler.update("flaky", { payload: "p".repeat(length) });
+  for (const length of [60_000, 60_001, 1_000]) await filler.timers.update("flaky", { payload: "p".repeat(length) });
   await filler.shutdown();
   return dataDir;
 }

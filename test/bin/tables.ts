@@ -3,13 +3,13 @@
 import { optionsTable, type ResolvedOption } from "../../bin/commands/config/config-print.ts";
 import { stepsTable } from "../../bin/commands/config/sync.ts";
 import { pendingTable } from "../../bin/commands/data/doctor.ts";
-import { historyTable, runsTable, timersTable } from "../../bin/commands/timers/timers.ts";
+import { historyTable, timersTable } from "../../bin/commands/timers/timers.ts";
 import { type Table, tableLines } from "../../bin/format/table.ts";
 import { withZoneLabels } from "../../bin/format/times.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { SyncStep } from "../../src/core/plan/sync-plan.ts";
-import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import type { AttemptView, HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -84,6 +84,7 @@ function entry(outcome: HistoryEntry["outcome"], agoMs: number, overrides: Parti
   const atMs = nowMs - agoMs;
   return {
     timerId: "backup",
+    jobId: undefined,
     outcome,
     runId: "run_00000000a1",
     isManual: false,
@@ -113,37 +114,6 @@ const history: readonly HistoryEntry[] = [
   entry("SUCCEEDED", 30_000),
   entry("DEAD", 25 * hour, { attempts: 2, failures: [failure] }),
   entry("MISSED", 49 * hour, { runId: undefined, durationMs: undefined, attempts: 0, count: 12, reason: "down" }),
-];
-
-function run(state: RunView["state"], timerId: string, overrides: Partial<RunView> = {}): RunView {
-  return {
-    runId: "run_00000000a1",
-    timerId,
-    state,
-    isManual: false,
-    attempt: 1,
-    maxAttempts: 3,
-    scheduledAtMs: nowMs - minute,
-    dueAtMs: nowMs - minute,
-    startedAtMs: nowMs - 59_000,
-    retryAtMs: undefined,
-    missedCount: 0,
-    target: "callback",
-    tenant: null,
-    task: undefined,
-    workerId: undefined,
-    fencingToken: 0,
-    leaseEndsAtMs: undefined,
-    progress: undefined,
-    failures: [],
-    ...overrides,
-  };
-}
-
-const runs: readonly RunView[] = [
-  run("running", "backup:nightly"),
-  run("retrying", "reports/a-very-long-name", { attempt: 2, retryAtMs: nowMs + 2 * hour }),
-  run("waiting", "再試行-日本語", { isManual: true, attempt: 0, startedAtMs: undefined }),
 ];
 
 const declared = (id: string, options: ScheduleOptions) => {
@@ -190,7 +160,6 @@ lab.create("backup:nightly", definitionOf({ every: "1h" }), nowMs);
 export const tables: Readonly<Record<string, Table>> = {
   "job-list": timersTable(timers, zone, nowMs),
   "job-history": historyTable(history, zone, nowMs),
-  "run-list": runsTable(runs, zone, nowMs),
   sync: stepsTable({ steps, isDone: true }, zone),
   "config-print": optionsTable(resolvedOptions),
   "doctor-pending": pendingTable(pending, { state: lab.state, zone, runtime }, nowMs).table,

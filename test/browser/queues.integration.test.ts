@@ -94,9 +94,9 @@ class App {
     if (state === "waiting") await kron.queue(queue).pause();
     const dependsOn = state === "blocked" ? [await kron.enqueue(queue, { behavior }, { after: "1h" })] : undefined;
     await kron.enqueue(queue, { behavior, size: 1n }, { id, dependsOn, ...options });
-    if (state === "paused") await kron.pause(id);
-    if (state === "cancelled") await kron.cancel(id);
-    if (state === "dismissed") await this.waitForState(id, "dead").then(() => kron.dismiss(id));
+    if (state === "paused") await kron.timers.pause(id);
+    if (state === "cancelled") await kron.timers.cancel(id);
+    if (state === "dismissed") await this.waitForState(id, "dead").then(() => kron.timers.dismiss(id));
     if (behavior !== "succeed") await until(() => this.idsRunIn(queue).includes(id), `${id} starts`);
     await this.waitForState(id, state === "snoozed" ? "scheduled" : state);
     return id;
@@ -293,7 +293,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await app.waitForState(newer, "dead");
       await rig.button("Retry…").click();
       await rig.button("Retry 55 jobs").waitFor();
-      await kron.dismiss(`${queue}:acme:0000`);
+      await kron.timers.dismiss(`${queue}:acme:0000`);
       const count = app.idsRunIn(queue).length;
       await rig.confirm("Retry 55 jobs");
       await rig.waitForText("Queued 54 jobs. 1 was no longer dead.");
@@ -403,7 +403,7 @@ test("files", "a job that starts while its cancellation is being confirmed keeps
   await rig.confirm("Cancel job");
   await rig.waitForText("so nothing changed");
   assert.is((await app.kron.status(id))?.state, "running");
-  await app.kron.cancel(id, { abort: true });
+  await app.kron.timers.cancel(id, { abort: true });
 });
 
 test(
@@ -419,7 +419,7 @@ test(
     await rig.link("Previous").click();
     await page.getByLabel(`Select ${queue}:acme:0000`).check();
     await page.getByLabel("Filter jobs").click();
-    await app.kron.cancel(`${queue}:acme:0001`);
+    await app.kron.timers.cancel(`${queue}:acme:0001`);
     await rig.link("waiting 59").waitFor();
     assert.is(await rig.link(`${queue}:acme:0001`).count(), 1);
     await page.getByLabel("Filter jobs").fill("since:whenever");
@@ -505,7 +505,7 @@ test("files", "busy queues come first, and the list can be filtered", async (app
   const shown = rig.page.locator(".queue-table tbody b");
   await until(async () => (await shown.count()) === names.length, "the filter applies");
   assert.is(await shown.first().textContent(), "region-37");
-  await app.kron.cancel("busy", { abort: true });
+  await app.kron.jobs.cancel("busy", { abort: true });
 });
 
 test("files", "jobs can be filtered and retried across queues", async (app, queue) => {
@@ -538,8 +538,8 @@ test("files", "every link to a job leads to its one page, which also shows earli
     await rig.link(id).waitFor();
   }
 
-  const [first] = await app.kron.history(id);
-  await app.kron.retry(id);
+  const [first] = await app.kron.timers.history(id);
+  await app.kron.jobs.retry(id);
   await app.waitForState(id, "completed");
   await app.open(`run/${id}?run=${first?.runId}`);
   await page.locator(".error").getByText("no route to host").waitFor();
@@ -560,7 +560,7 @@ test("files", "a job has the same state in Search, in lists, and on its page", a
     await rig.link(`${state} 1`).waitFor();
     await rig.link(id).click();
     assert.is(await rig.page.locator(".badge").textContent(), state);
-    if (state === "running") await app.kron.cancel(id, { abort: true });
+    if (state === "running") await app.kron.timers.cancel(id, { abort: true });
   }
 });
 
@@ -579,7 +579,7 @@ test("files", "a failed pipeline leads to its root cause and cursor, and one ret
   await rig.page.getByText("1 of 2 completed", { exact: true }).waitFor();
   await rig.assertUsable();
 
-  await kron.promote(root.id);
+  await kron.jobs.promote(root.id);
   await publish.finished();
   await rig.link(publish.id).click();
   await rig.link(merge.id).waitFor();

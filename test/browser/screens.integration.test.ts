@@ -14,6 +14,7 @@ import { sleep } from "../../src/system/waiting.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
+import { search } from "../support/inspect.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { PageRig } from "./page-rig.ts";
@@ -178,10 +179,10 @@ test("keeps jobs out of Timers, and elides the middle of a long ID", async () =>
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
   await open("timers?tenant=jobs&q=order");
   await pageRig.waitForText("No timers match this filter.");
-  await shop.kron.tenant("jobs").trigger(id);
+  await shop.kron.tenant("jobs").timers.trigger(id);
   await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
   await waitForHeading("order/01234567890123456789012345…90123456789/last");
-  await shop.kron.tenant("jobs").cancel(id);
+  await shop.kron.tenant("jobs").timers.cancel(id);
 });
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
@@ -262,7 +263,7 @@ test("renders IDs, payloads, errors and log lines as text, never as HTML", async
     log.info(markup);
     throw new Error(markup);
   });
-  await shop.kron.trigger(id);
+  await shop.kron.timers.trigger(id);
   await shop.clock.advance("1s");
   for (const route of ["overview", "failures", "search?q=onerror", `run/${encodeURIComponent(id)}`]) {
     await open(route);
@@ -284,7 +285,7 @@ test("holds back new rows while the pointer is over the list, and reuses existin
   await button("1 new").click();
   await link("soon").waitFor();
   assert.is(await row?.evaluate((element) => element.isConnected), true);
-  await shop.kron.cancel("soon");
+  await shop.kron.timers.cancel("soon");
 });
 
 test("pauses, resumes and triggers a timer, then cancels its run", async () => {
@@ -363,7 +364,7 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await pageRig.confirm("Run");
   await shop.clock.advance("1s");
   await page.locator(".badge").getByText("completed").waitFor();
-  assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);
+  assert.is((await search(shop.kron, "ada@mail.example succeeded")).items.length, 1);
   await button("Copy").click();
   await button("Copied").waitFor();
 });
@@ -377,14 +378,14 @@ test("search counts reruns as runs, not jobs", async () => {
 
 test("an action's result stays visible on a URL without a run ID", async () => {
   await shop.kron.schedule("recount", { every: "1d" }, () => sleep(shop.clock, 500));
-  await shop.kron.trigger("recount");
+  await shop.kron.timers.trigger("recount");
   await shop.clock.advance("1s");
   await open("run/recount");
   await confirm("Run again…", "Run again");
   await pageRig.waitForText("Triggered by you");
   await shop.clock.advance("1s");
   await page.getByRole("status").getByText("Succeeded at").waitFor();
-  await shop.kron.cancel("recount");
+  await shop.kron.timers.cancel("recount");
 });
 
 test("keeps its data and disables actions while disconnected", async () => {

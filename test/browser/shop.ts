@@ -104,7 +104,7 @@ export class Shop {
     this.#timerCount = nightly.length + rows.length;
     await this.#declare(rows);
     await this.#simulateOrders(at(23, 14, 3));
-    await this.kron.pause("review-request");
+    await this.kron.timers.pause("review-request");
     await this.#restart([...nightly, ...rows], at(23, 14, 3) + 8_000);
     await this.#simulateOrders(at(24, 4, 12));
     await this.#restart([...nightly, ...rows], at(24, 4, 47));

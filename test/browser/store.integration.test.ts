@@ -51,7 +51,7 @@ test("the dashboard works for existing and new tenants, and survives a failover"
     await kron.start();
     for (const timers of [kron, kron.tenant("acme")]) {
       await timers.schedule("digest", { task: "fail", every: "1h", retry: false });
-      await timers.trigger("digest");
+      await timers.timers.trigger("digest");
     }
     const pageErrors: unknown[] = [];
     const link = (await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "";

@@ -23,10 +23,10 @@ async function startWithSpilledJob(kron: Kron, faults: SpillDisk): Promise<void>
 }
 
 const readers: Readonly<Record<string, (kron: Kron) => Promise<unknown>>> = {
-  "an attempt": (kron) => kron.promote("last").catch(() => undefined),
+  "an attempt": (kron) => kron.jobs.promote("last").catch(() => undefined),
   "a query": (kron) => rejects(kron.status("last"), { code: "KRON_JOURNAL_FAILED" }),
   "a checkpoint": (kron) => rejects(kron.checkpoint(), { code: "KRON_JOURNAL_FAILED" }),
-  "the history": (kron) => rejects(kron.cancel("last"), { code: "KRON_OUTCOME_UNKNOWN" }),
+  "the history": (kron) => rejects(kron.jobs.cancel("last"), { code: "KRON_OUTCOME_UNKNOWN" }),
 };
 
 for (const [reader, read] of Object.entries(readers)) {
@@ -50,7 +50,7 @@ for (const [reader, read] of Object.entries(readers)) {
     const restarted = createKron({ dataDir });
     restarted.task("measure", ({ payload }) => (payload as string).length);
     await restarted.start();
-    if (reader === "an attempt") equal((await restarted.finished("last")).result, text.length);
+    if (reader === "an attempt") equal((await restarted.jobs.finished("last")).result, text.length);
     equal((await restarted.status("last"))?.payload, text);
     await restarted.shutdown();
   });
@@ -73,8 +73,8 @@ test("makes a PostgreSQL leader step down and load the state again", async () =>
     equal((await kron.status("last"))?.payload, text);
     equal(faults.fault, undefined, "the leader has stepped down");
 
-    await kron.promote("last");
-    equal((await kron.finished("last")).result, text.length);
+    await kron.jobs.promote("last");
+    equal((await kron.jobs.finished("last")).result, text.length);
   } finally {
     await kron.shutdown();
     await server.remove();

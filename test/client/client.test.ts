@@ -28,14 +28,6 @@ const timer = {
   running_count: 1,
   fencing_token: 9,
 };
-const run = {
-  run_id: "run_1",
-  timer_id: "digest",
-  tenant_id: "shop",
-  state: "running",
-  started_at: null,
-  lease_ends_at: null,
-};
 
 /** Runs `call` against a server that responds with `json`, and returns the result along with the request it sent. */
 async function capture(json: unknown, call: () => Promise<unknown>) {
@@ -51,8 +43,8 @@ test("schedule() converts options to snake_case but leaves the payload untouched
   const { result, line, body } = await capture(timer, () => client.schedule("a/b ü", options));
   assert.match(line, /^PUT \/v1\/timers\/a%2Fb%20%C3%BC\?request_id=\w+$/);
   assert.equal(body, { cron: "0 8 * * *", day_match: "and", retry: { max_attempts: 5 }, task: "mail", payload });
-  const { timerId, action, timer: created } = result as Awaited<ReturnType<typeof client.schedule>>;
-  assert.equal([timerId, action], ["digest", "created"]);
+  const { id, action, timer: created } = result as Awaited<ReturnType<typeof client.schedule>>;
+  assert.equal([id, action], ["digest", "created"]);
   assert.equal([created.id, created.tenant, created.state, created.runningCount], ["digest", null, "waiting", 1]);
   assert.equal(
     [created.createdAtMs, created.nextRunAtMs, created.retriesIn7Days],
@@ -76,37 +68,37 @@ test("schedule() serializes dates and sends ifAbsent as a query parameter", asyn
 });
 
 test("pause(), resume(), cancel() and update() send the right requests and report whether anything changed", async () => {
-  const changed = { timer_id: "a", changed: true };
-  const paused = await capture(changed, () => client.pause("a"));
+  const changed = { id: "a", changed: true };
+  const paused = await capture(changed, () => client.timers.pause("a"));
   assert.equal(
     [paused.result, paused.line, Object.keys(paused.body as object)],
-    [{ timerId: "a", changed: true }, "POST /v1/timers/a/pause", ["request_id"]],
+    [{ id: "a", changed: true }, "POST /v1/timers/a/pause", ["request_id"]],
   );
-  assert.equal((await capture({ ...changed, changed: false }, () => client.resume("a"))).result, {
-    timerId: "a",
+  assert.equal((await capture({ ...changed, changed: false }, () => client.timers.resume("a"))).result, {
+    id: "a",
     changed: false,
   });
-  const resumed = await capture(changed, () => client.resume("a", { catchUp: true }));
+  const resumed = await capture(changed, () => client.timers.resume("a", { catchUp: true }));
   assert.is((resumed.body as { catch_up?: boolean }).catch_up, true);
-  const cancelled = await capture(changed, () => client.cancel("a", { abort: true }));
+  const cancelled = await capture(changed, () => client.timers.cancel("a", { abort: true }));
   assert.match(cancelled.line, /^DELETE \/v1\/timers\/a\?abort=true&request_id=\w+$/);
-  const { line, body } = await capture(timer, () => client.update("a", { every: "1m", timeout: null }));
+  const { line, body } = await capture(timer, () => client.timers.update("a", { every: "1m", timeout: null }));
   assert.match(line, /^PATCH \/v1\/timers\/a\?request_id=/);
   assert.equal(body, { every: "1m", timeout: null });
 });
 
 test("a resend adds its age to its request ID, in the body or the query", async () => {
   replies.push("hangUp");
-  const response = { timer_id: "a", run_id: "run_1", state: "waiting" };
-  const { result } = await capture(response, () => client.trigger("a", { payload: 5 }));
-  assert.equal(result, { timerId: "a", runId: "run_1", state: "waiting" });
+  const response = { id: "a", job_id: "a@run_1", run_id: "run_1", state: "waiting" };
+  const { result } = await capture(response, () => client.timers.trigger("a", { payload: 5 }));
+  assert.equal({ ...(result as object) }, { id: "a@run_1", action: "created" });
   const [first, second] = server.received.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
   assert.is(first?.payload, 5);
   assert.type(first?.request_id, "string");
   assert.match(second?.request_id ?? "", new RegExp(`^${first?.request_id}_\\d+$`));
 
   replies.push("hangUp");
-  await capture({ timer_id: "a", changed: true }, () => client.cancel("a"));
+  await capture({ id: "a", changed: true }, () => client.timers.cancel("a"));
   const [original, resent] = server.received.slice(-2);
   assert.is(resent?.path.replace(/_\d+$/, ""), original?.path);
 });
@@ -137,29 +129,14 @@ test("list() follows pagination links to the end", async () => {
   ]);
 });
 
-test("converts runs and workers to the library's field names", async () => {
-  const runs = await capture([run], () => client.runs({ timerId: "digest" }));
-  assert.is(runs.line, "GET /v1/runs?limit=1000&all_tenants=false&timer_id=digest");
-  const [first] = runs.result as Awaited<ReturnType<typeof client.runs>>;
-  assert.equal(first, {
-    runId: "run_1",
-    timerId: "digest",
-    tenant: "shop",
-    state: "running",
-    startedAtMs: undefined,
-    leaseEndsAtMs: undefined,
-    progress: undefined,
-  });
-  assert.is((await capture(null, () => client.getRun("run_1"))).result, undefined);
+test("converts workers to the library's field names", async () => {
   assert.is((await capture(null, () => client.status("a"))).result, undefined);
-  const stopping = await capture({ run_id: "run_1", state: "stopping" }, () => client.cancelRun("run_1"));
-  assert.equal(stopping.result, { runId: "run_1", state: "stopping" });
   const worker = { id: "w", tenant_id: null, running_count: 3, last_seen_at: "1970-01-01T00:00:01Z" };
   assert.equal((await capture([worker], () => client.workers())).result, [
     { id: "w", tenant: null, runningCount: 3, lastSeenAtMs: 1_000 },
   ]);
   const due = ["1970-01-01T00:00:01Z"];
-  assert.equal((await capture(due, () => client.nextRuns("a", 1))).result, [new Date(1_000)]);
+  assert.equal((await capture(due, () => client.timers.nextRuns("a", 1))).result, [new Date(1_000)]);
 });
 
 test("a tenant client sends its tenant ID with each request", async () => {
@@ -180,15 +157,15 @@ test("trims a token's trailing newline and rejects empty or malformed tokens", a
 
 test("rejects invalid arguments without sending a request", async () => {
   const invalidCalls: readonly [string, () => Promise<unknown>][] = [
-    ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: new Map() as unknown })],
-    ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: [2n ** 64n] })],
-    ["KRON_OPTION_INVALID", () => client.trigger("a", { to: "ada" } as object)],
+    ["KRON_PAYLOAD_INVALID", () => client.timers.trigger("a", { payload: new Map() as unknown })],
+    ["KRON_PAYLOAD_INVALID", () => client.timers.trigger("a", { payload: [2n ** 64n] })],
+    ["KRON_OPTION_INVALID", () => client.timers.trigger("a", { to: "ada" } as object)],
     ["KRON_PAYLOAD_INVALID", () => client.enqueue("mail", Number.NaN)],
     ["KRON_OPTION_INVALID", () => client.enqueue("mail", 1, { every: "1h" } as object)],
-    ["KRON_OPTION_INVALID", () => client.cancel("a", { aborted: true } as object)],
+    ["KRON_OPTION_INVALID", () => client.timers.cancel("a", { aborted: true } as object)],
     ["KRON_PAYLOAD_INVALID", () => client.schedule("a", { every: "1m", payload: new Date("never") })],
     ["KRON_OPTION_INVALID", () => client.schedule("a", { at: "tomorrow" })],
-    ["KRON_OPTION_INVALID", () => client.status("")],
+    ["KRON_ID_INVALID", () => client.status("")],
     ["KRON_ID_INVALID", () => client.status("\ud800")],
   ];
   const before = server.received.length;

@@ -43,7 +43,7 @@ test("a tenant that learns another's request ID can neither read its result nor 
 
 test("a repeated PUT doesn't bring back a removed timer, and says that it took effect", async () => {
   await put("gone?request_id=a");
-  await client.remove("gone");
+  await client.timers.remove("gone");
 
   const { code, details } = await put("gone?request_id=a");
   assert.deepEqual([code, details], ["KRON_TIMER_NOT_FOUND", { action: "created" }]);
@@ -69,8 +69,8 @@ test("unawaited calls take effect once and in order through a proxy that drops e
   const [first, second, paused, updated] = await Promise.all([
     flaky.enqueue("sync", 1, options),
     flaky.enqueue("sync", 2, options),
-    flaky.pause("sync"),
-    flaky.update("sync", { payload }),
+    flaky.jobs.pause("sync"),
+    flaky.jobs.update("sync", { payload }),
   ]);
   flaky.close();
   proxy.close();

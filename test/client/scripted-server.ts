@@ -129,6 +129,7 @@ export class ScriptedServer implements WorkerTransport {
 export function claimOf(task: string, fencingToken: number, overrides: Partial<Claim> = {}): Claim {
   return {
     timerId: `${task}-timer`,
+    jobId: `${task}-timer`,
     tenantId: null,
     runId: `run_${String(fencingToken).padStart(10, "0")}`,
     task,

@@ -49,7 +49,7 @@ function createWorker(options: WorkerOptions = {}): Worker {
 /** Waits until the timer has a history entry, and returns the newest. */
 async function waitForResult(id: string) {
   for (;;) {
-    const [newest] = await client.history(id);
+    const [newest] = await client.timers.history(id);
     if (newest !== undefined) return newest;
     await new Promise((resolve) => setImmediate(resolve));
   }
@@ -150,24 +150,24 @@ test("a client coalesces, promotes and removes a job, and workers snooze it", as
   };
   await client.enqueue("nap", 1, { id: "nap", after: "1h" });
   assert.is((await client.enqueue("nap", 2, { id: "nap", unique: "waiting" })).action, "updated");
-  assert.is((await client.promote("nap")).changed, true);
+  assert.is((await client.jobs.promote("nap")).changed, true);
   const { run_id: runId, fencing_token: token } = await post("/v1/workers/poll", { tasks: ["nap"] });
   await post(`/v1/runs/${runId}/snooze`, { fencing_token: token, snooze_ms: 3_600_000 });
   assert.is((await client.status("nap"))?.state, "scheduled");
-  await client.promote("nap");
+  await client.jobs.promote("nap");
   const worker = createWorker();
   worker.task("nap", { retry: { when: () => false } }, ({ payload, attempt, snoozeCount }) => {
     if (snoozeCount < 2) throw new SnoozeError(0);
     return [payload, attempt, snoozeCount];
   });
   void worker.run();
-  const { result, error } = await client.finished("nap");
+  const { result, error } = await client.jobs.finished("nap");
   assert.equal([result, error], [[2, 1, 2], undefined]);
-  await client.remove("nap");
+  await client.timers.remove("nap");
   assert.is(await client.status("nap"), undefined);
   const declare = async () => (await client.schedule("nap", { task: "nap", after: "1h", declare: true })).action;
   assert.equal([await declare(), await declare()], ["created", "unchanged"]);
-  await client.remove("nap");
+  await client.timers.remove("nap");
 });
 
 test("jobs inherit the tags of a worker's task across server restarts, but not from other tenants", async () => {
@@ -177,7 +177,7 @@ test("jobs inherit the tags of a worker's task across server restarts, but not f
   await rig.stop();
   await rig.start();
   await client.enqueue("parcel", 2, { id: "parcel:late" });
-  const tagsOfJobs = async () => (await client.search("task:parcel")).items.map(({ tags }) => tags.join());
+  const tagsOfJobs = async () => (await client.jobs.list("task:parcel")).items.map(({ tags }) => tags.join());
   assert.equal(await tagsOfJobs(), ["post,eu", "post,eu,own"]);
   const registered = await fetch(`http://${rig.address}/v1/workers/register?tenant_id=acme`, {
     method: "POST",
@@ -262,7 +262,7 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
   const counts: number[] = [];
   for (const call of calls) {
     await call();
-    await client.finished("page");
+    await client.jobs.finished("page");
     counts.push(keys.size);
   }
   assert.equal(counts, [1, 2, 3, 3]);
@@ -287,7 +287,7 @@ test("distinguishes null from undefined in payloads and results", async () => {
   const results = [
     (await (await client.enqueue("echo", null)).finished()).result,
     (await (await client.enqueue("echo")).finished()).result,
-    (await (await client.trigger("echoing", { payload: null })).finished()).result,
+    (await (await client.timers.trigger("echoing", { payload: null })).finished()).result,
   ];
   assert.equal(seen, [null, undefined, null]);
   assert.equal(results, seen);
@@ -318,7 +318,7 @@ test("a client and a worker share a task's definition", async () => {
 
   assert.is(await (await client.enqueue(square, 3)).result(), 9);
   await client.schedule("square", { task: square, after: 0, payload: 4 });
-  assert.is((await client.finished("square")).result, 16);
+  assert.is((await client.jobs.finished("square")).result, 16);
 
   await rejects(client.enqueueMany([{ task: square, payload: -1 }]), { code: "KRON_PAYLOAD_INVALID" });
   await rejects(client.schedule("square", { task: square, after: 0, payload: -1 }), { code: "KRON_PAYLOAD_INVALID" });
@@ -354,7 +354,7 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   assert.equal(counts, { started: 3, active: 0, peak: 1 });
   assert.is(await client.jobs.count({ state: "waiting" }), 2);
   assert.match((await client.status(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate /);
-  for (const { id } of jobs.slice(4)) await client.cancel(id);
+  for (const { id } of jobs.slice(4)) await client.timers.cancel(id);
 });
 
 test("a worker calls retry.when for each error", async () => {
@@ -381,7 +381,7 @@ test("a worker's handler knows its job and queue, and can report a progress obje
   void worker.run();
 
   await (await client.enqueue("export", undefined, { id: "export:1" })).finished();
-  const [entry] = await client.history("export:1");
+  const [entry] = await client.timers.history("export:1");
   assert.equal(entry?.progress, { jobId: "export:1", task: "export", queue: "exports" });
 });
 
@@ -400,10 +400,8 @@ test("cancelling a run aborts its signal on the worker", async () => {
   });
   void worker.run();
   await client.schedule(id, { after: 1, task: "long" });
-  let [run] = await client.runs({ timerId: id });
-  while (run?.state !== "running") [run] = await client.runs({ timerId: id });
-  assert.is(run.workerId, worker.id);
-  assert.equal(await client.cancelRun(run.runId), { timerId: id, runId: run.runId, state: "stopping" });
+  while ((await client.jobs.get(id))?.state !== "running");
+  assert.equal(await client.jobs.cancel(id, { abort: true }), { id, changed: true });
   assert.is((await waitForResult(id)).outcome, "CANCELLED");
   assert.is(isKronError(reason) ? reason.code : reason, "KRON_CANCELLED");
 });
@@ -415,7 +413,7 @@ test("a run survives a server restart and reports its result afterward", async (
   worker.task("survivor", () => new Promise<void>((resolve) => (finish = resolve)));
   void worker.run();
   await client.schedule(id, { after: 1, task: "survivor" });
-  while ((await client.runs({ timerId: id }))[0]?.state !== "running");
+  while ((await client.jobs.get(id))?.state !== "running");
   await rig.stop();
   finish();
   await rig.start();
@@ -434,14 +432,10 @@ test("finished() waits for a job or run, even across a server restart", async ()
     .task("greet", ({ payload }) => `Hello ${payload}`)
     .run();
   assert.equal(await finished, { state: "completed", outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
-  const { runId } = await client.trigger(job.id, { payload: "eve" });
-  assert.is((await client.finished(runId)).result, "Hello eve");
-  assert.is((await client.finished(job.id, { runId })).result, "Hello eve");
-  assert.is(await codeOf(() => client.finished("nothing")), "KRON_TIMER_NOT_FOUND");
-  assert.is(await codeOf(() => client.finished("run_00000000zz")), "KRON_RUN_NOT_FOUND");
+  assert.is(await (await client.timers.trigger(job.id, { payload: "eve" })).result(), "Hello eve");
+  assert.is(await codeOf(() => client.jobs.finished("nothing")), "KRON_JOB_NOT_FOUND");
   const tenantClient = new Client(rig.address, { token: adminToken, tenant: "acme" });
-  assert.is(await codeOf(() => tenantClient.finished(runId)), "KRON_RUN_NOT_FOUND");
-  assert.is(await codeOf(() => tenantClient.finished(job.id)), "KRON_TIMER_NOT_FOUND");
+  assert.is(await codeOf(() => tenantClient.jobs.finished(job.id)), "KRON_JOB_NOT_FOUND");
   tenantClient.close();
 });
 
@@ -458,12 +452,12 @@ test("events() streams live and resumes after a server restart", async () => {
     }
   })();
   while (!seen.includes("TIMER_CREATED streamed")) {
-    await client.cancel("streamed").catch(() => undefined);
+    await client.timers.cancel("streamed").catch(() => undefined);
     await client.schedule("streamed", { after: "1h", task: "notify" });
   }
   await rig.stop();
   await rig.start();
-  await client.trigger("streamed");
+  await client.timers.trigger("streamed");
   await reading;
   assert.ok(seen.includes("RUN_CLAIMED streamed"), seen.join());
   const { signal } = controller;
@@ -482,7 +476,7 @@ test("a worker suspended past its lease is fenced after another worker completes
   const suspended = new KronProcess(["worker", "start", module, "--server", rig.address, "--lease", "1s"], { env });
   await suspended.waitForStderr(/Worker started/);
   await client.schedule("slow", { after: 1, task: "slow", retry: { maxAttempts: 2, base: 1 } });
-  while ((await client.runs({ timerId: "slow" }))[0]?.state !== "running");
+  while ((await client.jobs.get("slow"))?.state !== "running");
   suspended.child.kill("SIGSTOP");
   const worker = createWorker().task("slow", () => "in time");
   void worker.run();
@@ -493,7 +487,7 @@ test("a worker suspended past its lease is fenced after another worker completes
   await suspended.waitForStderr(/rejected a run's result/);
   suspended.child.kill("SIGTERM");
   assert.is((await suspended.exited()).exitCode, 0);
-  assert.is((await client.history("slow")).length, 1);
+  assert.is((await client.timers.history("slow")).length, 1);
 });
 
 test("runOnce() claims exactly one run", async () => {

@@ -15,6 +15,7 @@ test.afterEach(async () => {
 
 const run = {
   timer_id: "digest",
+  job_id: "digest@run_1",
   tenant_id: "shop",
   run_id: "run_0000000007",
   task: "mail",

@@ -7,6 +7,7 @@
 import { equal, is, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker } from "../../src/client.ts";
+import { activeJobs } from "../support/inspect.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
 import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./history-checks.ts";
@@ -114,7 +115,7 @@ export class ClusterLab {
     const id = `probe-${this.random.int(0, 2 ** 31)}`;
     await this.schedule(id, { after: 1, task: "note", retry });
     this.#acknowledged.push(id);
-    await until(async () => (await this.client.history(id))[0], `${id} has run`);
+    await until(async () => (await this.client.timers.history(id))[0], `${id} has run`);
   }
 
   /** Schedules a timer, retrying until a leader acknowledges it. */
@@ -136,8 +137,8 @@ export class ClusterLab {
     const { client, nodes } = this;
     this.#isStopping = true;
     await this.#timerCreation;
-    for (const id of [...recurringIds, claimedTimerId]) await client.pause(id);
-    await until(async () => ((await client.runs()).length === 0 ? true : undefined), "all runs have finished");
+    for (const id of [...recurringIds, claimedTimerId]) await client.timers.pause(id);
+    await until(async () => ((await activeJobs(client)).length === 0 ? true : undefined), "all runs have finished");
     const registers = await this.#registers.end();
     for (const calls of registers) throwIfViolated(findRegisterViolation(calls), calls);
     const claims = await this.#claims.end();

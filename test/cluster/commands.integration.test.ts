@@ -185,7 +185,7 @@ test("a follower returns the same read results as the leader", async () => {
     equal([expected.all.map(({ id }) => id), expected.some.length, expected.waiting], [ids, 33, "40"]);
     equal(await readsAt(follower), expected);
   });
-  for (const id of ids) await client.cancel(id).then(() => client.remove(id));
+  for (const id of ids) await client.timers.cancel(id).then(() => client.timers.remove(id));
   client.close();
 });
 

@@ -6,6 +6,7 @@
 import { appendFileSync } from "node:fs";
 import { Ledger } from "../races/ledger.ts";
 import { Racer } from "../races/racer.ts";
+import { liveRuns } from "../support/inspect.ts";
 import { Seeded } from "../support/seeded.ts";
 import { isKronError, Kron, type KronOptions, type RunContext } from "../support/shipped.ts";
 
@@ -61,8 +62,8 @@ async function keepEnqueuing(): Promise<void> {
 
 const methods = {
   enqueue,
-  finished: async (id: string) => (await kron.finished(id)).outcome,
-  history: (id: string) => kron.history(id, { limit: 10_000 }),
+  finished: async (id: string) => (await kron.jobs.finished(id)).outcome,
+  history: (id: string) => kron.timers.history(id, { limit: 10_000 }),
   /** Schedules a job that's only due if a clock is wrong. */
   scheduleLater: async (id: string) => (await kron.schedule(id, { task: "note", after: "3h" })).action,
   async startLoad(everyMs: number) {
@@ -78,12 +79,12 @@ const methods = {
   async stopLoad() {
     isLoading = false;
     await Promise.all([load, racer?.stop()]);
-    if ((await kron.status("tick"))?.state !== "paused") await kron.pause("tick");
+    if ((await kron.status("tick"))?.state !== "paused") await kron.timers.pause("tick");
   },
   /** Blocks the event loop, like a CPU-bound handler. */
   block: async (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms),
   drainRaces: async () => racer?.drain(),
-  runCount: async () => (await kron.runs()).length,
+  runCount: async () => (await liveRuns(kron)).length,
 };
 
 kron.task("note", { retry }, note);

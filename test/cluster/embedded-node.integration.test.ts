@@ -117,20 +117,20 @@ test("a new cluster waits for every node, and rejects one with the wrong secret 
   assert.equal(await codeOf(() => create("n3", { cluster: wrongPeers }).start()), "KRON_PEERS_MISMATCH");
   assert.equal(nodes.n1.state, "starting");
   await Promise.all([started, create("n3").start()]);
-  assert.equal((await nodes.n1.finished("from-before")).result, "n3");
+  assert.equal((await nodes.n1.jobs.finished("from-before")).result, "n3");
   await waitForVoters("n1,n2,n3");
 });
 
 test("cluster status names the nodes that couldn't run a timer", async () => {
   await nodes.n1.schedule("absent", { after: "1h", command: ["/no/such/program"] });
   const { stdout } = await kronAsync(["cluster", "status", "--data-dir", directories.n1]);
-  await nodes.n1.cancel("absent");
+  await nodes.n1.timers.cancel("absent");
   assert.match(stdout, /^Node n\d /m);
 });
 
 test("any node shows the attached apps and a command's output, whichever node ran it", async () => {
   await nodes.n1.schedule("echo", { after: 0, command: ["echo", "soil is dry"] });
-  await nodes.n1.finished("echo");
+  await nodes.n1.jobs.finished("echo");
   const ranOn = await leaderId();
   const run = async (id: Id, ...args: string[]) => (await kronAsync([...args, "--data-dir", directories[id]])).stdout;
   const transferred = await run(ranOn, "cluster", "transfer");
@@ -156,7 +156,7 @@ test("a run survives the leader's shutdown", async () => {
   finish?.("done");
   assert.equal((await job.finished()).result, "done");
   assert.deepEqual(
-    (await follower.history("held")).map(({ attempts }) => attempts),
+    (await follower.timers.history("held")).map(({ attempts }) => attempts),
     [1],
   );
   await create(leader).start();
@@ -179,7 +179,7 @@ test("a cloned directory is rejected, and a blank one rejoins", async () => {
   assert.equal(await codeOf(() => createNode("n2", peers, { dataDir: clone }).start()), "KRON_NODE_CLONED");
   rmSync(directories.n1, { recursive: true });
   await create("n1").start();
-  assert.equal((await nodes.n1.finished("held")).result, "done");
+  assert.equal((await nodes.n1.jobs.finished("held")).result, "done");
   await waitForVoters("n1,n2,n3");
 });
 

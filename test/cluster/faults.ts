@@ -18,7 +18,7 @@ const killOffsetsMs = [-2, 0, 2, 6, 20] as const;
 export const faults = {
   async leaderKilled(lab: ClusterLab) {
     const { leader, others } = await lab.roles();
-    const [dueMs = 0] = (await lab.client.nextRuns("recurring-1", 2)).map(Number).slice(-1);
+    const [dueMs = 0] = (await lab.client.timers.nextRuns("recurring-1", 2)).map(Number).slice(-1);
     await waitMs(Math.max(0, dueMs + lab.random.pick(killOffsetsMs) - Date.now()));
     await leader.kill();
     await leaderOf(others);

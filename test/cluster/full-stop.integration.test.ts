@@ -39,7 +39,7 @@ test("jobs that finish after the majority has stopped don't run again", async ()
   await Promise.all(nodes.map((kron) => kron.shutdown({ timeout: "1s" })));
 
   const [restarted] = await startAll(() => "second");
-  for (const id of busyIds) equal((await restarted?.finished(id))?.result, "first");
+  for (const id of busyIds) equal((await restarted?.jobs.finished(id))?.result, "first");
 });
 
 test.run();

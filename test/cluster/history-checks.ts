@@ -31,7 +31,7 @@ const maxHistory = 10_000;
 
 /** Asserts that the timer's history covers every occurrence exactly once, and returns it oldest first. */
 export async function checkOccurrences(client: Client, id: string, everyMs: number): Promise<readonly HistoryEntry[]> {
-  const history = (await client.history(id, { limit: maxHistory })).toSorted(
+  const history = (await client.timers.history(id, { limit: maxHistory })).toSorted(
     (a, b) => a.scheduledAtMs - b.scheduledAtMs,
   );
   let dueMs = history[0]?.scheduledAtMs ?? Number.NaN;
@@ -57,7 +57,7 @@ export async function checkRecurringTimer(
 
 /** Asserts that the job succeeded and has exactly one outcome. */
 export async function checkJob(client: Client, id: string, executions: Executions): Promise<void> {
-  const history = await client.history(id);
+  const history = await client.timers.history(id);
   equal(
     history.map(({ outcome }) => outcome),
     ["SUCCEEDED"],

@@ -50,8 +50,8 @@ test("a node that catches up from a snapshot has the full history when it become
     await (await client.enqueueMany(jobs)).at(-1)?.finished();
   }
   await client.pauseAll({ for: "2h", reason: "migration" });
-  const { next: cursor } = await client.search({ task: "mail", limit: 3 });
-  const secondPage = await client.search({ task: "mail", limit: 3, cursor });
+  const { cursor } = await client.jobs.list({ task: "mail", limit: 3 });
+  const secondPage = await client.jobs.list({ task: "mail", limit: 3, cursor });
   const isUnresponsive = async () =>
     (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "unresponsive");
   await until(isUnresponsive, "the leader reports the node as unresponsive");
@@ -68,9 +68,9 @@ test("a node that catches up from a snapshot has the full history when it become
   ok(/too far behind/.test(lagging.process.stderr), "the node fetched a snapshot");
   await first.kill();
 
-  equal(await client.search({ task: "mail", limit: 3, cursor }), secondPage);
-  const [found] = (await client.search("dead tag:money contacted")).items;
-  const { log, progress, process: executor } = found?.entry ?? {};
+  equal(await client.jobs.list({ task: "mail", limit: 3, cursor }), secondPage);
+  const [found] = await client.timers.history("refund:42");
+  const { log, progress, process: executor } = found ?? {};
   equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["contacted the bank"]]);
   equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
@@ -78,7 +78,7 @@ test("a node that catches up from a snapshot has the full history when it become
   is(((await second.command("job", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
   is((await lagging.status())?.pauses[0]?.reason, "migration");
   is((await client.resumeAll()).waitingCount, 1);
-  is((await client.finished("refund:42")).outcome, "SUCCEEDED");
+  is((await client.jobs.finished("refund:42")).outcome, "SUCCEEDED");
   equal(refunded, [{ order: 42 }]);
   const { items } = (await second.command("search", "id:refund:42")) as { items: { outcome: string }[] };
   is(items.at(-1)?.outcome, "DEAD");

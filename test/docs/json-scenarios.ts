@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { ok } from "uvu/assert";
 import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { bulkActions, timerChanges } from "../../src/api/contract/operations.ts";
+import { jobActionNames, timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleNow } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import type { JsonOutputs } from "./json-outputs.ts";
@@ -110,7 +110,7 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   await outputs.print(["runtime", "trust-clock", ...targetArgs]);
   await outputs.print(["status", ...targetArgs]);
   for (const { verb, example } of timerChanges) {
-    const [id, schedule] = verb === "promote" || verb === "remove" ? [verb, "--after"] : ["changed", "--every"];
+    const [id, schedule] = verb === "remove" ? [verb, "--after"] : ["changed", "--every"];
     await outputs.print(["timer", "add", id, schedule, "1h", ...targetArgs, "--", "true"]);
     await outputs.print(["timer", verb, id, ...example, ...targetArgs]);
   }
@@ -143,7 +143,7 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
     await outputs.print(["job", ...args, ...targetArgs]);
     await outputs.printLines(["job", ...args, ...targetArgs]);
   }
-  for (const action of bulkActions)
+  for (const action of jobActionNames)
     await outputs.print(["job", action, "--state", "completed", "--dry-run", ...targetArgs]);
   await outputs.print(["logs", ...targetArgs]);
   await outputs.print(["reload", ...targetArgs]);

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { bulkActions, timerChanges } from "../../src/api/contract/operations.ts";
+import { jobActionNames, timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleDirectory, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands } from "../bin/command-tree.ts";
 import { suite } from "../support/suite.ts";
@@ -23,7 +23,7 @@ const types = typesOfCommands(path);
 // The table abbreviates the subcommands that share an output type.
 for (const [listed, names] of [
   ["kron timer pause", timerChanges.map(({ verb }) => `kron timer ${verb}`)],
-  ["kron job retry", bulkActions.map((action) => `kron job ${action}`)],
+  ["kron job retry", jobActionNames.map((action) => `kron job ${action}`)],
 ] as const) {
   const shared = types.get(listed);
   if (shared !== undefined) for (const name of names) types.set(name, types.get(name) ?? shared);

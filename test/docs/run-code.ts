@@ -8,6 +8,7 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { RunEvent, Kron as Runtime } from "../../src/index.ts";
+import { runIdOf } from "../support/inspect.ts";
 import { Kron, kron as shared } from "./names.ts";
 
 const [file = "", ...untriggered] = process.argv.slice(2);
@@ -54,7 +55,7 @@ async function triggerTimers(kron: Runtime, timers: ReadonlySet<string>): Promis
     const isExternal = (timer?.options.task ?? timer?.options.command ?? timer?.options.http) !== undefined;
     const canRun = timer !== undefined && ["scheduled", "waiting", "running", "retrying"].includes(timer.state);
     if (!canRun || isExternal || untriggered.includes(id)) continue;
-    const { runId } = await kron.trigger(id);
+    const runId = runIdOf(await kron.timers.trigger(id));
     while (!results.has(runId)) {
       await new Promise<void>((wake) => {
         notify = wake;

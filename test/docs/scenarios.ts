@@ -58,7 +58,7 @@ async function day(): Promise<RunningScenario> {
   });
   await kron.schedule("tight", { cron: "0 * * * *", misfire: "skip" }, () => "ok");
   await kron.start();
-  await kron.pause("paused");
+  await kron.timers.pause("paused");
   await clock.advance("3h");
   await clock.suspend("5h");
   await clock.advance("2m");
@@ -140,7 +140,7 @@ async function full(): Promise<RunningScenario> {
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
   faults.isFull = true;
-  await kron.pause("report").catch(noop);
+  await kron.timers.pause("report").catch(noop);
   return {
     directory,
     dataDir,
@@ -185,7 +185,7 @@ async function clock(): Promise<RunningScenario> {
   await kron.start();
   await virtual.advance("5m");
   virtual.stepWallClock("-1h");
-  await kron.pause("report");
+  await kron.timers.pause("report");
   await shutDown(kron, virtual);
   return { directory, dataDir, end: noop };
 }

@@ -23,8 +23,8 @@ export async function use(shared: typeof run, client: Client, options: TimerOpti
   const job = await kron.enqueue("mail", { to: "ada", cc: text });
   await kron.schedule("a", { every: "1s", timezone: text, timeout: text }, (context: RunContext) => context.attempt);
   await kron.start({ dataDir: text, attach: flag, signals: flag });
-  await kron.cancel(job.id, { abort: flag });
-  await kron.resume("a", { catchUp: flag });
+  await kron.jobs.cancel(job.id, { abort: flag });
+  await kron.timers.resume("a", { catchUp: flag });
   await shared.shutdown({ drain: count });
   await client.history("a", { limit: count });
 }
@@ -120,7 +120,7 @@ const payload = new Order();
 const ship = kron.task("ship", async ({ payload }: RunContext<{ to: string }>) => new Order());
 typeOf(ship).is<Task<{ to: string }, Arrived>>(true);
 typeOf((await (await ship.within(tx).enqueue({ to: "a" })).finished()).result).is<Arrived | undefined>(true);
-typeOf((await kron.finished<Order>("a")).result).is<Arrived | undefined>(true);
+typeOf((await kron.jobs.finished<Order>("a")).result).is<Arrived | undefined>(true);
 typeOf((await client.finished<Order>("a")).result).is<Arrived | undefined>(true);
 await kron.task<Order>("a", ({ payload }) => typeOf(payload).is<Arrived>(true)).enqueue(payload);
 worker.task<Order>("a", ({ payload }) => typeOf(payload).is<Arrived>(true));
@@ -134,8 +134,8 @@ const everything = { payload, json, tree, loose, bytes: new Uint8Array(1), pair:
 await kron.enqueue("a", everything);
 await kron.within(tx).enqueue("a", everything);
 await client.enqueue("a", everything);
-await kron.trigger("a", { payload: everything });
-await kron.update("a", { payload: everything });
+await kron.timers.trigger("a", { payload: everything });
+await kron.timers.update("a", { payload: everything });
 
 const shipped = await ship.enqueue({ to: "a" });
 typeOf(await shipped.result()).is<Arrived>(true);

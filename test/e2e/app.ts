@@ -20,7 +20,7 @@ const charge = ({ attempt, idempotencyKey, payload }) => {
 kron.task("charge", { retry: { base: "10ms" } }, charge);
 await kron.start({ signals: true });
 await kron.enqueue("charge", { cents: 500 }, { id: "order-42" });
-const { outcome, result } = await kron.finished("order-42");
+const { outcome, result } = await kron.jobs.finished("order-42");
 console.log("finished", outcome, result);
 `;
 

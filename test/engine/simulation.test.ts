@@ -11,10 +11,8 @@ import { awaitsTrustedClock } from "../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { encodeResult } from "../../src/core/model/payload.ts";
 import { Kind } from "../../src/core/model/record.ts";
-import { formatRunId } from "../../src/core/model/runs/run.ts";
 import { overlapPolicies } from "../../src/core/model/timers/definition.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
-import { RunCommands } from "../../src/engine/commands/run-commands.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
 import { EngineRig } from "../support/engine-rig.ts";
@@ -146,10 +144,12 @@ class Simulation implements WorkersHost {
         rig.clock.stepWallClock(random.pick([-3_600_000, 3_600_000]));
         return;
       case 19:
-        void rig.once(`${random.int(0, 20)}`, (call) => this.#runs.retry(id, call)).catch(ignore);
+        for (const { jobId } of rig.history(id).slice(0, 2))
+          void rig.changeJob(jobId ?? id, "retry", { requestId: `${random.int(0, 20)}` }).catch(ignore);
         return;
       case 20:
-        for (const { id } of rig.engine.state.runs.values()) void this.#runs.cancel(formatRunId(id)).catch(ignore);
+        for (const run of rig.engine.state.runs.values())
+          void rig.changeJob(rig.engine.state.jobIdOf(run), "cancel", { abort: true }).catch(ignore);
         return;
       case 10:
         rig.clock.suspend(random.int(1, 120_000));
@@ -178,15 +178,11 @@ class Simulation implements WorkersHost {
         for (const attempt of [...this.#hosted]) attempt.end({ kind: "lost", error: new Error("The host exited") });
         return;
       case 22:
-        void rig.commands.promote(id).catch(ignore);
+        void rig.changeJob(id, "promote").catch(ignore);
         return;
       default:
         await this.#schedule(id);
     }
-  }
-
-  get #runs(): RunCommands {
-    return new RunCommands(this.rig.engine, this.rig.commands, this.rig.runHistory);
   }
 
   async #crash(): Promise<void> {

@@ -116,7 +116,7 @@ async function createFixture(name: string, step: Step): Promise<Fixture> {
     });
     await kron.schedule("later", { task: "idle", at: "9999-12-31T00:00:00Z" });
     await kron.schedule("cancelled", { task: "idle", after: "1d" });
-    await kron.cancel("cancelled");
+    await kron.timers.cancel("cancelled");
     const never = { cron: "0 30 2 25-31 3 0", timezone: "Europe/Berlin", dayMatch: "and", dst: "skip" } as const;
     await step("schedule a cron that is never due", () => kron.schedule("never", { task: "idle", ...never }));
   }
@@ -155,7 +155,7 @@ async function requestOverHttp(fixture: Fixture, name: HttpName, random: Seeded,
   const query = Object.entries(randomObject(querySchema(route), random))
     .flatMap(([key, value]) => [value].flat().map((item) => `${key}=${encode(item)}`))
     .join("&");
-  const signal = name === "events" || name === "run.wait" ? AbortSignal.timeout(abandonAfterMs) : null;
+  const signal = name === "events" || name === "job.wait" ? AbortSignal.timeout(abandonAfterMs) : null;
   return step(`GET ${path}?${query} (${fixture.name})`, async () => {
     try {
       const headers = { authorization: `Bearer ${adminToken}` };

@@ -75,21 +75,7 @@ const echoServer = createServer((request, response) => {
 await once(echoServer, "listening");
 
 /** The methods that the fuzzer calls. Both `Kron` and `Client` have them. */
-type Api = Pick<
-  Kron,
-  | "enqueue"
-  | "cancel"
-  | "schedule"
-  | "update"
-  | "trigger"
-  | "pauseAll"
-  | "resumeAll"
-  | "finished"
-  | "list"
-  | "search"
-  | "jobs"
-  | "status"
->;
+type Api = Pick<Kron, "enqueue" | "timers" | "schedule" | "pauseAll" | "resumeAll" | "list" | "jobs" | "status">;
 
 interface Deployment {
   readonly api: Api;
@@ -131,15 +117,15 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
     await api.schedule(id, { ...schedule, ...target, [name]: option } as Parameters<Api["schedule"]>[1] & {
       task: string;
     });
-    await api.cancel(id);
+    await api.timers.cancel(id);
   },
   async update({ api, id }, value) {
     await api.schedule(id, { task: "echo", after: "1h" });
-    await api.update(id, { payload: value as object });
+    await api.timers.update(id, { payload: value as object });
   },
   async trigger({ api, id }, value, text) {
     await api.schedule(id, { task: "echo", every: "1h" });
-    await (await api.trigger(id, { payload: value as object, by: text })).finished();
+    await (await api.timers.trigger(id, { payload: value as object, by: text })).finished();
   },
   pauseReason: ({ api }, _, text) => api.pauseAll({ reason: text }).then(() => api.resumeAll()),
   headers: ({ api, id }, value, text) =>
@@ -156,7 +142,7 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
       retry: false,
       http: `http://127.0.0.1:${(echoServer.address() as AddressInfo).port}/?${query}`,
     });
-    await api.finished(id);
+    await api.jobs.finished(id);
   },
   async module({ api, id, random }, value) {
     const payload = { json: JSON.stringify(value), fails: random.chance(0.5) };
@@ -167,7 +153,7 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
       export: "echo",
       payload,
     });
-    deepStrictEqual((await api.finished(id)).outcome, payload.fails ? "DEAD" : "SUCCEEDED");
+    deepStrictEqual((await api.jobs.finished(id)).outcome, payload.fails ? "DEAD" : "SUCCEEDED");
   },
 };
 
@@ -272,7 +258,7 @@ async function readAll(api: Api) {
     tags,
     lastError,
   }));
-  return { timers, history: (await api.search({ outcome: ["SUCCEEDED", "DEAD"] })).items };
+  return { timers, history: (await api.jobs.list({ state: ["completed", "dead"], limit: 100 })).items };
 }
 
 function hugeString(random: Seeded): string {

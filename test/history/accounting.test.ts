@@ -9,6 +9,7 @@ import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { kron as command, kronJson, scratchDirectory } from "../bin/command-line.ts";
+import { search } from "../support/inspect.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("history accounting");
@@ -63,7 +64,7 @@ for (const [name, damage] of [
     assert.is(kronJson(["backup", join(scratchDirectory(), "backup"), "--data-dir", dataDir]).isHistoryDamaged, true);
     const { kron, notices } = await start(dataDir);
     await until(() => notices.includes("history-missing"), "the missing history is logged without a query");
-    assert.equal(await kron.search("dead"), { items: [], isDamaged: true });
+    assert.equal(await search(kron, "dead"), { items: [], isDamaged: true });
     await kron.shutdown();
     const { problems, history } = doctor(dataDir, 6);
     assert.equal([problems.map(({ code }) => code), history.missing], [["history-missing"], 5]);
@@ -123,10 +124,10 @@ test.slow(
     const storedBytes = (): number => segmentsOf(dataDir).reduce((sum, path) => sum + sizeOf(path), 0);
     await until(() => notices.includes("dead-runs-pruned") && storedBytes() <= size, "dead jobs are pruned");
     await kron.checkpoint();
-    const { items, prunedUntilMs = 0, isDamaged } = await kron.search({ outcome: "DEAD", limit: 1_000 });
+    const { items, prunedUntilMs = 0, isDamaged } = await search(kron, { outcome: ["DEAD"], limit: 1_000 });
     assert.ok(items.length > 10 && items.length < 40 && prunedUntilMs > 0 && isDamaged === undefined);
-    assert.is((await kron.search({ outcome: "DEAD", since: prunedUntilMs + 1 })).prunedUntilMs, undefined);
-    assert.is((await kron.search({ outcome: "SUCCEEDED" })).prunedUntilMs, undefined);
+    assert.is((await search(kron, { outcome: ["DEAD"], since: prunedUntilMs + 1 })).prunedUntilMs, undefined);
+    assert.is((await search(kron, { outcome: ["SUCCEEDED"] })).prunedUntilMs, undefined);
     await kron.shutdown();
     for (const query of [["search", "dead"], ["history"], ["history", "first"]]) {
       assert.is(kronJson([...query, "--data-dir", dataDir]).prunedUntilMs, prunedUntilMs, query.join(" "));
@@ -147,7 +148,7 @@ test.slow("a finished job expires after history.age, but a declared one-time tim
   await kron.checkpoint();
   assert.equal([await enqueue("work"), await enqueue("fail")], ["unchanged", "unchanged"]);
   await clock.advance("2d");
-  assert.is((await kron.search({ id: "work" })).prunedUntilMs, clock.nowMs() - 30 * 86_400_000);
+  assert.is((await search(kron, { id: "work" })).prunedUntilMs, clock.nowMs() - 30 * 86_400_000);
   await kron.checkpoint();
   const states = await Promise.all(["work", "fail", "migrate"].map(async (id) => (await kron.status(id))?.state));
   assert.equal(states, [undefined, undefined, "completed"]);
@@ -184,7 +185,7 @@ test("a dependency's result outlasts the size limit until its dependent has fini
       await runJobs(kron, "work", 10, 2_000);
       await kron.checkpoint();
     }
-    return (await kron.history("first")).length > 0;
+    return (await kron.timers.history("first")).length > 0;
   };
 
   try {
@@ -192,7 +193,7 @@ test("a dependency's result outlasts the size limit until its dependent has fini
     await kron.enqueue("work", null, { id: "second", dependsOn: ["first"], after: "1h" });
     assert.ok(await isStoredAfterPruning());
 
-    await kron.cancel("second");
+    await kron.jobs.cancel("second");
     assert.not.ok(await isStoredAfterPruning());
   } finally {
     await kron.shutdown();

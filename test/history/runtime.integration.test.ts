@@ -18,11 +18,11 @@ async function start(dataDir: string, options: KronOptions = {}): Promise<Kron> 
 }
 
 async function run(kron: Kron, id: string, ...payloads: readonly number[]): Promise<void> {
-  for (const payload of payloads) await (await kron.trigger(id, { payload })).finished();
+  for (const payload of payloads) await (await kron.timers.trigger(id, { payload })).finished();
 }
 
 async function resultsOf(kron: Kron, id: string): Promise<unknown[]> {
-  return (await kron.history(id)).map(({ result }) => result);
+  return (await kron.timers.history(id)).map(({ result }) => result);
 }
 
 test("history.count limits a timer's rows, and the timer can override it", async () => {
@@ -47,11 +47,11 @@ test("a clock that jumps years ahead doesn't prune rows until it's trusted", asy
   const [first = ""] = readdirSync(join(dataDir, "history"));
   clock.set("2036-01-01T00:00:00Z");
   await clock.advance("10s");
-  await kron.pause("own");
+  await kron.timers.pause("own");
   await kron.checkpoint();
   assert.ok(existsSync(join(dataDir, "history", first)));
   await clock.advance("2m");
-  await kron.resume("own");
+  await kron.timers.resume("own");
   await kron.checkpoint();
   assert.not.ok(existsSync(join(dataDir, "history", first)));
   await kron.shutdown();

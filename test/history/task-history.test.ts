@@ -3,6 +3,7 @@ import { readDirectory } from "../../src/host/storage/read-directory.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
+import { search } from "../support/inspect.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -43,8 +44,8 @@ async function prune(kron: Kron, clock: VirtualClock, duration: string): Promise
   await clock.settle();
 }
 
-async function search(kron: Kron): Promise<string[]> {
-  return (await kron.search("secret")).items.map(({ timerId }) => timerId).sort();
+async function findSecrets(kron: Kron): Promise<string[]> {
+  return (await search(kron, "secret")).items.map(({ timerId }) => timerId).sort();
 }
 
 for (const owner of owners) {
@@ -56,24 +57,24 @@ for (const owner of owners) {
     await kron.enqueue("reset", "secret", { id: "cancelled", after: "1d" });
     await kron.enqueue("reset", "secret", { id: "missed", at: clock.nowMs() - 3_600_000, misfire: "skip" });
     await kron.enqueue("reset", "secret", { id: "kept", history: { age: "1h" } });
-    await kron.cancel("cancelled");
+    await kron.jobs.cancel("cancelled");
 
     await clock.advance("59s");
-    assert.deepEqual(await search(kron), ["cancelled", "completed", "dead", "kept", "missed"]);
+    assert.deepEqual(await findSecrets(kron), ["cancelled", "completed", "dead", "kept", "missed"]);
 
     await clock.advance("2s");
-    assert.deepEqual(await search(kron), ["cancelled", "dead", "kept", "missed"]);
+    assert.deepEqual(await findSecrets(kron), ["cancelled", "dead", "kept", "missed"]);
     assert.equal(await kron.status("completed"), undefined);
     assert.equal((await kron.enqueue("reset", "again", { id: "completed" })).action, "created");
 
     await prune(kron, clock, "29d");
-    assert.deepEqual(await search(kron), ["cancelled", "dead", "missed"]);
+    assert.deepEqual(await findSecrets(kron), ["cancelled", "dead", "missed"]);
     for (const id of ["cancelled", "dead", "missed"]) assert.equal((await kron.jobs.get(id))?.state, id);
     assert.equal((await kron.queue("reset").counts()).dead, 1);
-    assert.equal((await kron.search("dead")).prunedUntilMs, undefined);
+    assert.equal((await search(kron, "dead")).prunedUntilMs, undefined);
 
     await prune(kron, clock, "2d");
-    assert.deepEqual([await search(kron), await kron.jobs.count()], [[], 0]);
+    assert.deepEqual([await findSecrets(kron), await kron.jobs.count({ timer: false })], [[], 0]);
     await kron.shutdown();
   });
 
@@ -88,9 +89,9 @@ for (const owner of owners) {
 
     const kron = await start(clock, "1m", owner, dataDir);
     assert.equal(await kron.jobs.get("first"), undefined);
-    await kron.retry("dead");
+    await kron.jobs.retry("dead");
     await clock.settle();
-    assert.deepEqual((await kron.finished("last")).result, [7, "none"]);
+    assert.deepEqual((await kron.jobs.finished("last")).result, [7, "none"]);
     await kron.shutdown();
   });
 
@@ -115,7 +116,7 @@ for (const owner of owners) {
     const clock = new VirtualClock();
     const kron = await start(clock, "1m", owner);
     // This keeps the successes on disk, since they share a file with it.
-    await kron.cancel((await kron.enqueue("reset", null, { after: "1h" })).id);
+    await kron.timers.cancel((await kron.enqueue("reset", null, { after: "1h" })).id);
     // Payloads this large push each other out.
     for (const id of "abcd") {
       await kron.enqueue("reset", Buffer.alloc(3 << 20), { id });
@@ -146,7 +147,7 @@ for (const owner of owners) {
 test.slow("a cancelled job's file doesn't keep later successes' IDs in memory", async () => {
   const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
   const kron = await start(clock, "1m", "scheduler", dataDir);
-  await kron.cancel((await kron.enqueue("reset", null, { after: "1h" })).id);
+  await kron.timers.cancel((await kron.enqueue("reset", null, { after: "1h" })).id);
   for (const id of "abcd") {
     await kron.enqueue("reset", Buffer.alloc(3 << 20), { id });
     await clock.settle();

@@ -7,7 +7,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("failure logging");
 
 function failureAt(atMs: number, overrides: Partial<RunEvent> = {}): RunEvent {
-  const run = { timerId: "t", runId: "run_1", attempt: 1, scheduledAtMs: 0, missedCount: 0 };
+  const run = { timerId: "t", jobId: "t", runId: "run_1", attempt: 1, scheduledAtMs: 0, missedCount: 0 };
   return { type: "RUN_FAILED", atMs, ...run, ...overrides };
 }
 

@@ -102,7 +102,7 @@ class QueueChecker {
     this.trace.push(`${op} ${job.id} (priority ${job.priority})`);
     // The group may have lost its only candidate, or gained a better one.
     if (op !== "promote") this.#model.forgetTurns();
-    await (op === "update" ? api.update(job.id, { priority: job.priority }) : api[op](job.id));
+    await (op === "update" ? api.jobs.update(job.id, { priority: job.priority }) : api.jobs[op](job.id));
   }
 
   async #updateLimits(): Promise<void> {

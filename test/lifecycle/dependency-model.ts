@@ -54,7 +54,7 @@ export class DependencyModel {
         this.jobs.delete(id);
         return "ok";
       case "dismiss":
-        if (job.phase !== "dead" && job.phase !== "dismissed") return "KRON_TIMER_STATE";
+        if (job.phase !== "dead" && job.phase !== "dismissed") return "KRON_JOB_STATE";
         Object.assign(job, { phase: "dismissed", hasFailed: false });
         return "ok";
       case "retry":
@@ -65,7 +65,7 @@ export class DependencyModel {
         this.#reopen(id, job);
         return "ok";
       default:
-        if (!isPending) return "KRON_TIMER_STATE";
+        if (!isPending) return "KRON_JOB_STATE";
         job.isPaused = op === "pause";
         return "ok";
     }
@@ -96,7 +96,7 @@ export class DependencyModel {
   }
 
   #retry(id: string, job: ModelJob): string {
-    if (job.phase === "pending" || job.phase === "completed") return "KRON_TIMER_STATE";
+    if (job.phase === "pending" || job.phase === "completed") return "KRON_JOB_STATE";
     if (job.awaited.some((other) => this.#leadsTo(other, id))) return "KRON_DEPENDENCY_INVALID";
 
     this.#reopen(id, job);

@@ -4,6 +4,7 @@ import {
   type Client,
   isKronError,
   type JobState,
+  type Jobs,
   type Kron,
   type RunOutcome,
   type ScheduleOptions,
@@ -11,7 +12,7 @@ import {
 import { type Ledger, tickMs } from "./ledger.ts";
 import type { BoundCall } from "./model.ts";
 import { ids, isRecurring, type Settings, type When } from "./sequence.ts";
-import type { Observation, Result } from "./timer-model.ts";
+import { isSame, type Observation, type Result } from "./timer-model.ts";
 
 /** The API under test: an in-process `Kron` or an HTTP `Client`. */
 export type Api = Kron | Client;
@@ -47,7 +48,9 @@ export class Driver {
     const waiter = { result: "pending", controller: new AbortController() };
     this.#waiters.set(id, waiter);
     this.#api()
-      .finished(id, { signal: waiter.controller.signal })
+      .jobs.finished(isRecurring(id) ? this.#ledger.jobIdOf(id, this.#ledger.latestAttempt(id)) : id, {
+        signal: waiter.controller.signal,
+      })
       .then(
         ({ outcome }) => Object.assign(waiter, { result: withoutSkips(outcome) }),
         (error: unknown) => Object.assign(waiter, { result: isKronError(error) ? error.code : String(error) }),
@@ -65,7 +68,11 @@ export class Driver {
       const finished = this.#waiters.get(id)?.result;
       const { payload, runningCount = 0 } = timer ?? {};
       const state = isRecurring(id) ? timer?.state : await this.#agreedState(id, timer?.state);
-      return [id, { state, isRunning: runningCount > 0, payload, history, finished, ...this.#ledger.observe(id) }];
+      const jobs = isRecurring(id) ? await this.#jobsOf(id) : [];
+      return [
+        id,
+        { state, isRunning: runningCount > 0, payload, history, finished, jobs, ...this.#ledger.observe(id) },
+      ];
     };
     return Object.fromEntries(await Promise.all(ids.map(observe)));
   }
@@ -75,24 +82,36 @@ export class Driver {
    */
   async #agreedState(id: string, status: Observation["state"]): Promise<Observation["state"]> {
     const api = this.#api();
-    const [job, list, count, search] = await Promise.all([
+    const [job, list, count] = await Promise.all([
       api.jobs.get(id),
       api.jobs.list({ task, prefix: id }),
       api.jobs.count({ ids: [id], state: status as JobState | undefined }),
-      api.search({ id, state: ["waiting", "running", "retrying", "scheduled", "paused"] }),
     ]);
 
-    // Search lists runs, so a follow-up request is a second item, and a finished job has none in these states.
-    const found: readonly unknown[] = search.items.map(({ state }) => state);
-    const isFound = job === undefined || job.finishedAtMs !== undefined ? found.length === 0 : found.includes(status);
-    const views = { status, get: job?.state, list: list.items[0]?.state, count, found };
-    const doAgree = views.get === status && views.list === status && count === Number(status !== undefined) && isFound;
+    const views = { status, get: job?.state, list: list.items[0]?.state, count };
+    const doAgree = views.get === status && views.list === status && count === Number(status !== undefined);
     return doAgree ? status : (JSON.stringify(views) as JobState);
+  }
+
+  /** Returns the states of a timer's jobs, followed by a description of any other view that disagrees with the list. */
+  async #jobsOf(timer: string): Promise<JobState[]> {
+    const api = this.#api();
+    const { items } = await api.jobs.list({ timer, limit: 1_000 });
+    const states = items.map(({ state }) => state).sort();
+
+    const deadCount = states.filter((state) => state === "dead").length;
+    const listed = { states: items.slice(0, 4).map(({ state }) => state), count: items.length, deadCount };
+    const other = {
+      states: await Promise.all(items.slice(0, 4).map(async ({ id }) => (await api.jobs.get(id))?.state)),
+      count: await api.jobs.count({ timer }),
+      deadCount: (await api.queue(task).counts()).dead - (await api.jobs.count({ timer: false, state: "dead" })),
+    };
+    return isSame(listed, other) ? states : [...states, JSON.stringify(other) as JobState];
   }
 
   async #history(id: string): Promise<Observation["history"]> {
     try {
-      const entries = await this.#api().history(id, { limit: 1_000 });
+      const entries = await this.#api().timers.history(id, { limit: 1_000 });
       return entries
         .reverse()
         .flatMap(({ outcome, count }) => Array.from({ length: count }, () => withoutSkips(outcome)));
@@ -121,27 +140,32 @@ export class Driver {
         return resultOf(await (api as Client).schedule(id, options as ScheduleOptions));
       }
       case "update":
-        await api.update(id, { ...call.settings, ...(call.when && this.#schedule(call.when)) });
+        await (isRecurring(id) ? api.timers : api.jobs).update(id, {
+          ...call.settings,
+          ...(call.when && this.#schedule(call.when)),
+        });
         return "accepted";
-      case "cancelRun":
-        await api.cancelRun(this.#ledger.runIdOf(id, call.latestAttempt));
-        return "accepted";
+      case "changeJob": {
+        const jobId = this.#ledger.jobIdOf(id, call.latestAttempt - call.back);
+        return resultOf(
+          await (call.action === "cancel" ? api.jobs.cancel(jobId, { abort: true }) : api.jobs[call.action](jobId)),
+        );
+      }
       case "end":
         this.#ledger.end(id, call.latestAttempt, call.ending);
         return "accepted";
       default: {
         const { op, bulk, abort, payload } = call;
+        const change = (op === "trigger" || isRecurring(id) ? api.timers : api.jobs)[op as "cancel"] as Jobs["cancel"];
         if (bulk !== undefined) {
           // Wider than the default, to try `retry` in every unfinished state.
           const state = op === "retry" ? retryStates : undefined;
           const selection = bulk === "ids" ? { ids: [id] } : { prefix: id, ...(state && { state }) };
-          const handle = bulk === "ids" || isRecurring(id) ? api.timers : api.jobs;
-          const { changedCount, items } = await handle[op](selection, { abort });
+          const { changedCount, items } = await change(selection, { abort });
           const code = bulk === "ids" ? (items[0]?.code as Result | undefined) : undefined;
           return code ?? resultOf({ changed: changedCount > 0 });
         }
-        if (op === "cancel") return resultOf(await api.cancel(id, { abort }));
-        return resultOf(await (op === "trigger" ? api.trigger(id, { payload }) : api[op](id)));
+        return resultOf(await (op === "trigger" ? api.timers.trigger(id, { payload }) : change(id, { abort })));
       }
     }
   }

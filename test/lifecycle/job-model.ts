@@ -42,6 +42,8 @@ export class JobModel extends TimerModel {
     return this.#pending !== undefined;
   }
 
+  protected readonly jobs = [];
+
   protected get isBusy(): boolean {
     return this.active !== undefined || this.#pending !== undefined;
   }
@@ -49,6 +51,15 @@ export class JobModel extends TimerModel {
   /** After `cancel`, the ID can be reused even while the last attempt is still running. */
   get #isIdFree(): boolean {
     return this.#pending === undefined && (this.state === "cancelled" || this.active?.run.isCancelled === true);
+  }
+
+  wait(): void {
+    if (this.settings === undefined) this.finished = "KRON_JOB_NOT_FOUND";
+    else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.last?.outcome;
+  }
+
+  waitAgain(): void {
+    this.wait();
   }
 
   /** Marks the job as evicted. Returns false if the job can't be evicted. */
@@ -156,7 +167,10 @@ export class JobModel extends TimerModel {
     this.isEvicted = false;
     super.finish(run, outcome);
     if (!run.hasFollowUp) this.reopenable = run.work.scheduledAt > this.world.now ? undefined : run.work;
-    if (!this.isBusy) this.isPaused = false;
+    if (this.isBusy) return;
+
+    this.isPaused = false;
+    if (this.finished === "pending") this.finished = outcome;
   }
 
   #useTime({ isScheduled, work: { scheduledAt, isExact = false }, isKeyUsed }: Run): void {

@@ -59,8 +59,9 @@ export class Ledger {
     return this.#starts.splice(0);
   }
 
-  runIdOf(id: string, attempt: number): string {
-    return this.#entriesOf(id)[attempt]?.context.runId ?? "run_none";
+  /** Returns the ID of the job that a recurring timer's attempt belongs to. */
+  jobIdOf(id: string, attempt: number): string {
+    return this.#entriesOf(id)[attempt]?.context.jobId ?? `${id}@run_zzzzzzzzzz`;
   }
 
   /** Ends an attempt if it's still running. */

@@ -78,19 +78,7 @@ test("retry reopens a timer's dead run after a skipped occurrence", () =>
     { op: "advance" },
     { op: "advance" },
     calls({ id: "timer", op: "end", ending: "die" }),
-    calls({ id: "timer", op: "retry" }),
-  ));
-
-test("finished waits for a due occurrence, even if an older one is skipped first", () =>
-  check(
-    calls({ id: "timer", op: "schedule", when: { cron: true }, settings, declare: false }),
-    { op: "advance" },
-    { op: "pauseAll" },
-    { op: "advance" },
-    calls({ id: "timer", op: "end", ending: "die" }),
-    { op: "advance" },
-    { op: "finished", id: "timer" },
-    { op: "resumeAll" },
+    calls({ id: "timer", op: "changeJob", action: "retry", back: 0 }),
   ));
 
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
@@ -110,7 +98,7 @@ test("an interval counts from a cancelled run, not from an extra run behind it",
     { op: "advance" },
     calls({ id: "timer", op: "end", ending: "snooze" }),
     calls({ id: "timer", op: "trigger" }),
-    calls({ id: "timer", op: "cancelRun" }),
+    calls({ id: "timer", op: "changeJob", action: "cancel", back: 0 }),
     { op: "advance" },
     calls({ id: "timer", op: "end", ending: "succeed" }),
   ));

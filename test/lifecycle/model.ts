@@ -80,12 +80,12 @@ export class Model {
    */
   #withLateWaiters(origin: Model, calls: readonly BoundCall[]): Model[] {
     let models: Model[] = [this];
-    const requests = calls.filter(({ op }) => ["enqueue", "schedule", "trigger", "retry"].includes(op));
+    const requests = calls.filter(({ op }) => ["enqueue", "schedule", "trigger", "retry", "changeJob"].includes(op));
     for (const id of new Set(requests.map(({ id }) => id))) {
       if (origin.timer(id).finished !== "pending" || this.timer(id).finished === "pending") continue;
       models = models.flatMap((model) => {
         const late = clone(model);
-        late.timer(id).wait();
+        late.timer(id).waitAgain();
         return [model, late];
       });
     }
@@ -118,7 +118,15 @@ export class Model {
     return Object.values(this.timers).some((timer) => timer.progress(this.hangs));
   }
 
+  /** Errors are named for the handle that the call goes through. */
   #call(call: BoundCall, settingsAtEnd?: Settings): Result {
+    const result = this.#apply(call, settingsAtEnd);
+    const isTimerCall =
+      call.op === "schedule" || call.op === "trigger" || (isRecurring(call.id) && call.op !== "changeJob");
+    return isTimerCall ? result : (result.replace("KRON_TIMER_", "KRON_JOB_") as Result);
+  }
+
+  #apply(call: BoundCall, settingsAtEnd?: Settings): Result {
     const timer = this.timer(call.id);
     const absolute = (when: When): When => ("at" in when ? { at: this.world.now + when.at } : when);
     switch (call.op) {
@@ -129,14 +137,14 @@ export class Model {
       case "update":
         if (timer.settings === undefined) return "KRON_TIMER_NOT_FOUND";
         return timer.update(call.when && absolute(call.when), call.settings ?? {});
-      case "cancelRun":
-        return timer.cancelRun(call.latestAttempt);
+      case "changeJob":
+        return (timer as RecurringModel).changeJob(call.action, call.latestAttempt - call.back);
       case "end":
         if (timer.attempts.length - 1 === call.latestAttempt) timer.end(call.ending, settingsAtEnd);
         return "accepted";
       default: {
         const act = (): Result =>
-          call.op === "cancel" ? timer.cancel(call.abort === true) : timer[call.op](call.payload);
+          call.op === "cancel" ? timer.cancel(call.abort === true) : (timer as JobModel)[call.op](call.payload);
         if (call.bulk !== "filter") return timer.settings === undefined ? "KRON_TIMER_NOT_FOUND" : act();
         // A filter skips finished jobs, except dead ones for `retry`, and doesn't report the timers that the action
         // doesn't apply to.

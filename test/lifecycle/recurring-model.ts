@@ -1,8 +1,10 @@
 /** The "Recurring timers" table in docs/guide/lifecycle.md, as code. */
 
-import type { RunOutcome, TimerState } from "../../src/index.ts";
-import type { Settings, When } from "./sequence.ts";
-import { isSame, type Result, type Run, TimerModel, wrongState } from "./timer-model.ts";
+import type { JobState, RunOutcome, TimerState } from "../../src/index.ts";
+import type { jobActions, Settings, When } from "./sequence.ts";
+import { isSame, type Result, type Run, TimerModel, type Work, wrongState } from "./timer-model.ts";
+
+const finishedStates: Partial<Record<RunOutcome, JobState>> = { SUCCEEDED: "completed", DEAD: "dead" };
 
 /** A recurring timer with the default policies, `overlap: "delay"` and `misfire: "once"`. */
 export class RecurringModel extends TimerModel {
@@ -17,6 +19,10 @@ export class RecurringModel extends TimerModel {
   protected nextAt: number | undefined;
   /** When the last occurrence's run finished. A cron timer skips the occurrences that fell due before then. */
   protected busyUntil = 0;
+  /** They outlive the timer. */
+  protected readonly finishedJobs: { readonly work?: Work; state: JobState; readonly outcome: RunOutcome }[] = [];
+  /** The key of the job that the latest `finished` call is for. */
+  protected awaitedKey = -1;
 
   get state(): TimerState {
     if (this.isPaused) return "paused";
@@ -30,8 +36,14 @@ export class RecurringModel extends TimerModel {
     return this.isCancelled;
   }
 
-  protected get isBusy(): boolean {
-    return this.active !== undefined || this.queue.length > 0 || (this.#dueCount > 0 && !this.isPaused);
+  protected get jobs(): JobState[] {
+    const due = this.#dueCount > 0 && !this.isPaused && this.#runs.length === 0 ? ["waiting" as const] : [];
+    const live = this.#runs.map((run) => (run === this.active?.run ? "running" : this.pendingState(run)));
+    return [...due, ...live, ...this.finishedJobs.map(({ state }) => state)].sort();
+  }
+
+  get #runs(): Run[] {
+    return this.active === undefined ? this.queue : [this.active.run, ...this.queue];
   }
 
   /** The number of occurrences that are due but haven't become runs. */
@@ -61,10 +73,6 @@ export class RecurringModel extends TimerModel {
     return "accepted";
   }
 
-  promote(): Result {
-    return wrongState;
-  }
-
   trigger(payload: string | undefined): Result {
     if (this.isCancelled) return wrongState;
     if (this.queue.some(({ attempts }) => attempts.length === 0)) return "KRON_QUEUE_FULL";
@@ -74,20 +82,48 @@ export class RecurringModel extends TimerModel {
     return "changed";
   }
 
-  retry(): Result {
-    const { last, queue, world } = this;
-    const [first] = queue;
-    if (first !== undefined && this.isRetrying(first)) first.dueAt = world.now;
-    else if (this.isCancelled || this.active !== undefined || queue.length > 0 || last?.outcome !== "DEAD")
-      return wrongState;
-    else queue.push(this.createRun(world.now, false, last.work));
+  /** Changes the job that the attempt with this index belongs to. */
+  changeJob(action: (typeof jobActions)[number], attempt: number): Result {
+    const key = this.attempts[attempt]?.key ?? -1;
+    const run = this.#runs.find(({ work }) => work.key === key);
+    if (run !== undefined) return this.#changeLiveJob(action, run);
+
+    const job = this.finishedJobs.find(({ work }) => work?.key === key);
+    if (job === undefined) return "KRON_JOB_NOT_FOUND";
+    if (action === "cancel" || (action === "dismiss" && job.state === "dismissed")) return "unchanged";
+    if (action === "promote" || (job.state !== "dead" && job.state !== "dismissed")) return wrongState;
+    if (action === "retry" && (this.isCancelled || this.settings === undefined)) return wrongState;
+
+    if (action === "dismiss") job.state = "dismissed";
+    else this.finishedJobs.splice(this.finishedJobs.indexOf(job), 1);
+    if (action === "retry") this.queue.push(this.createRun(this.world.now, false, job.work));
+    return "changed";
+  }
+
+  #changeLiveJob(action: (typeof jobActions)[number], run: Run): Result {
+    const isActive = run === this.active?.run;
+    if (action === "cancel") {
+      if (isActive) this.cancelActive(true);
+      else this.cancelQueued(run);
+      return "accepted";
+    }
+
+    if (action === "dismiss" || action === "remove") return wrongState;
+    if (action === "retry" && (isActive || !this.isRetrying(run))) return wrongState;
+    if (!isActive) run.dueAt = Math.min(run.dueAt, this.world.now);
     return "accepted";
   }
 
-  override pause(): Result {
-    const result = super.pause();
-    this.notify();
-    return result;
+  wait(): void {
+    if (this.finished === "pending") return;
+    this.awaitedKey = this.attempts.at(-1)?.key ?? -1;
+    this.waitAgain();
+  }
+
+  waitAgain(): void {
+    const job = this.finishedJobs.find(({ work }) => work?.key === this.awaitedKey);
+    const isLive = this.#runs.some(({ work }) => work.key === this.awaitedKey);
+    this.finished = isLive ? "pending" : (job?.outcome ?? "KRON_JOB_NOT_FOUND");
   }
 
   override resume(): Result {
@@ -100,15 +136,14 @@ export class RecurringModel extends TimerModel {
     const wasCancelled = this.isCancelled;
     if (this.#dueCount > 0) {
       this.#skipDue(this.#dueCount);
-      // The occurrence counts as missed, but `finished()` reports the cancellation.
-      this.lastResult = "CANCELLED";
+      // The occurrence counts as missed, but its job was cancelled.
+      this.finishedJobs.push({ state: "cancelled", outcome: "CANCELLED" });
     }
     this.isCancelled = true;
     this.isPaused = false;
     this.nextAt = undefined;
     for (const run of [...this.queue]) this.cancelQueued(run);
     this.cancelActive(abort);
-    this.notify();
     return !wasCancelled ? "changed" : abort && this.active !== undefined ? "accepted" : "unchanged";
   }
 
@@ -116,8 +151,7 @@ export class RecurringModel extends TimerModel {
     const { queue, world } = this;
     if (queue[0] !== undefined) return queue[0].dueAt <= world.now ? queue.shift() : undefined;
     if (this.isPaused || this.nextAt === undefined) return undefined;
-    if (this.#interval === undefined) for (; this.nextAt <= this.busyUntil; this.nextAt++) this.record("MISSED");
-    this.notify();
+    if (this.#interval === undefined) for (; this.nextAt <= this.busyUntil; this.nextAt++) this.history.push("MISSED");
     const { nextAt } = this;
     if (nextAt > world.now) return undefined;
     this.#skipDue(this.#dueCount - 1);
@@ -130,8 +164,9 @@ export class RecurringModel extends TimerModel {
     if (run.isScheduled && !this.isCancelled && this.nextAt === undefined) this.#skipDue(0);
     if (run.isScheduled) this.busyUntil = this.world.now;
     super.finish(run, outcome);
-    // `finished` doesn't go on to wait for the next occurrence.
-    if (this.finished === "pending" && this.active === undefined && this.queue.length === 0) this.finished = outcome;
+
+    this.finishedJobs.push({ work: run.work, state: finishedStates[outcome] ?? "cancelled", outcome });
+    if (this.finished === "pending" && run.work.key === this.awaitedKey) this.finished = outcome;
   }
 
   #reschedule(when: When): void {
@@ -141,12 +176,11 @@ export class RecurringModel extends TimerModel {
     const hasRun = [this.active?.run, ...this.queue].some((run) => run?.isScheduled && !run.isCancelled);
     this.#skipDue(0);
     if (hasRun && this.#interval !== undefined) this.nextAt = undefined;
-    this.notify();
   }
 
   /** Records `missedCount` occurrences as missed, and moves on to the first one in the future. */
   #skipDue(missedCount: number): void {
-    for (let count = 0; count < missedCount; count++) this.record("MISSED");
+    for (let count = 0; count < missedCount; count++) this.history.push("MISSED");
     this.nextAt = this.world.now + (this.#interval ?? 1);
   }
 }

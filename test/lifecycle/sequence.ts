@@ -31,6 +31,9 @@ export type Ending = "succeed" | "fail" | "die" | "snooze";
 /** The operations that also work in bulk. */
 export type Action = "pause" | "resume" | "cancel" | "trigger" | "retry" | "promote" | "remove";
 
+/** The operations on a recurring timer's job. */
+export const jobActions = ["retry", "retry", "retry", "cancel", "promote", "dismiss", "remove"] as const;
+
 /** An operation on one job or timer. */
 export type Call = { readonly id: string } & (
   | { readonly op: "enqueue"; readonly when: When; readonly settings: Settings; readonly unique: "ever" | "waiting" }
@@ -43,8 +46,9 @@ export type Call = { readonly id: string } & (
       readonly abort?: true;
       readonly payload?: string;
     }
-  /** These two apply to the latest attempt that started before the step. */
-  | { readonly op: "cancelRun" }
+  /** Applies to the job of the recurring timer's latest attempt, or of the one that's `back` attempts before it. */
+  | { readonly op: "changeJob"; readonly action: (typeof jobActions)[number]; readonly back: number }
+  /** Applies to the latest attempt that started before the step. */
   | { readonly op: "end"; readonly ending: Ending }
 );
 
@@ -54,6 +58,7 @@ export type Fault = "restart" | "crash" | "failover";
 /** One step of a sequence. `calls` are made concurrently. */
 export type Step =
   | { readonly op: "calls"; readonly calls: readonly Call[] }
+  /** For a recurring timer, it waits for the job of its latest attempt. */
   | { readonly op: "finished"; readonly id: string }
   /** Every running handler saves this cursor, unless it has been aborted. */
   | { readonly op: "saveCursors"; readonly cursor: number }
@@ -119,7 +124,10 @@ function generateCall(random: Seeded, id: string): Call {
     return { when: time, settings: { payload: payload(), maxAttempts, timesOut: random.chance(0.1), hasCutoff } };
   };
   const action = (op: Action): Call =>
-    random.chance(0.25) ? { id, op, bulk: random.pick(["ids", "filter"] as const) } : { id, op };
+    random.chance(0.25) ? { id, op, bulk: random.pick(bulkKindsOf(op)) } : { id, op };
+  // Only `timers` can trigger, and its filters don't match enqueued jobs.
+  const bulkKindsOf = (op: Action) =>
+    op === "trigger" && !isRecurring(id) ? (["ids"] as const) : (["ids", "filter"] as const);
   const jobsOnly = (weight: number): number => (isRecurring(id) ? 0 : weight);
   return choose<Call>(random, [
     [jobsOnly(5), () => ({ id, op: "enqueue", ...request(), unique: "ever" })],
@@ -128,15 +136,18 @@ function generateCall(random: Seeded, id: string): Call {
     [3, () => ({ id, op: "update", when: notPast(when()) })],
     [3, () => ({ id, op: "update", settings: { payload: payload() } })],
     [2, () => ({ id, op: "update", settings: { maxAttempts: random.int(1, 3) } })],
-    [isRecurring(id) ? 1 : 4, () => action("promote")],
+    [jobsOnly(4), () => action("promote")],
     [5, () => action("trigger")],
     [1, () => ({ id, op: "trigger", payload: payload() })],
-    [7, () => action("retry")],
+    [jobsOnly(7), () => action("retry")],
     [3, () => action("pause")],
     [4, () => action("resume")],
     [3, () => action("cancel")],
     [2, () => ({ ...action("cancel"), abort: true })],
-    [2, () => ({ id, op: "cancelRun" })],
+    [
+      12 - jobsOnly(12),
+      () => ({ id, op: "changeJob", action: random.pick(jobActions), back: random.pick([0, 0, 1, 2]) }),
+    ],
     [2, () => action("remove")],
     [
       28,

@@ -3,7 +3,7 @@
  * run's outcome.
  */
 
-import type { RunOutcome, TimerState } from "../../src/index.ts";
+import type { JobState, RunOutcome, TimerState } from "../../src/index.ts";
 import type { Ending, Settings, When } from "./sequence.ts";
 
 /** A call's result. `accepted` means that it succeeds, but doesn't have to say whether it changed anything. */
@@ -70,6 +70,8 @@ export interface Observation {
   readonly history: readonly RunOutcome[] | "KRON_TIMER_NOT_FOUND";
   /** What the latest `finished` call returned: an outcome, an error code, or `pending`. */
   readonly finished: string | undefined;
+  /** The states of a recurring timer's jobs, sorted. */
+  readonly jobs: readonly JobState[];
   readonly attempts: readonly Attempt[];
   readonly handler: "idle" | "running" | "aborted";
 }
@@ -90,8 +92,6 @@ export abstract class TimerModel {
   /** The run that finished last. */
   last: { readonly work: Work; readonly outcome: RunOutcome } | undefined;
   finished: string | undefined;
-  /** What `finished` returns once it has nothing to wait for. */
-  protected lastResult: RunOutcome | "KRON_RUN_NOT_FOUND" = "KRON_RUN_NOT_FOUND";
   protected readonly world: World;
 
   constructor(world: World) {
@@ -102,9 +102,7 @@ export abstract class TimerModel {
   abstract get state(): TimerState;
   abstract schedule(when: When, settings: Settings, isDeclaration: boolean): Result;
   abstract update(when: When | undefined, settings: Partial<Settings>): Result;
-  abstract promote(): Result;
   abstract trigger(payload: string | undefined): Result;
-  abstract retry(): Result;
   abstract cancel(abort: boolean): Result;
   /**
    * Takes the next run if it's due and the timer can start it. Records occurrences that are too late to run as missed.
@@ -114,8 +112,12 @@ export abstract class TimerModel {
   protected abstract get queue(): Run[];
   /** Whether a newer run replaces the active run's retries. */
   protected abstract get isSuperseded(): boolean;
-  /** Whether `finished` has to wait. */
-  protected abstract get isBusy(): boolean;
+  /** Calls `finished`, unless an earlier call is still waiting. */
+  abstract wait(): void;
+  /** Repeats the latest `finished` call. */
+  abstract waitAgain(): void;
+  /** The states of the jobs that a recurring timer has created, sorted. */
+  protected abstract get jobs(): readonly JobState[];
 
   get isFinished(): boolean {
     return ["completed", "dead", "missed", "cancelled"].includes(this.state);
@@ -146,23 +148,7 @@ export abstract class TimerModel {
     if (this.active !== undefined) return wrongState;
     this.cancel(false);
     this.settings = this.when = this.last = undefined;
-    this.lastResult = "KRON_RUN_NOT_FOUND";
     return "changed";
-  }
-
-  /** Cancels the run that the attempt with this index belongs to. */
-  cancelRun(attempt: number): Result {
-    const run = [this.active?.run, ...this.queue].find((other) => other?.attempts.includes(attempt));
-    if (run === undefined) return "KRON_RUN_NOT_FOUND";
-    if (run === this.active?.run) this.cancelActive(true);
-    else this.cancelQueued(run);
-    return "accepted";
-  }
-
-  /** Calls `finished`, unless an earlier call is still waiting. */
-  wait(): void {
-    if (this.settings === undefined) this.finished = "KRON_TIMER_NOT_FOUND";
-    else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.lastResult;
   }
 
   /**
@@ -239,6 +225,7 @@ export abstract class TimerModel {
       payload: settings?.payload,
       history: settings === undefined ? "KRON_TIMER_NOT_FOUND" : this.history,
       finished,
+      jobs: this.jobs,
       attempts,
       handler: active === undefined ? "idle" : active.abortedBy === undefined ? "running" : "aborted",
     };
@@ -265,7 +252,7 @@ export abstract class TimerModel {
     return run !== undefined && run.attempts.length > 0 && !run.isSnoozed;
   }
 
-  protected pendingState(run: Run): TimerState {
+  protected pendingState(run: Run): JobState & TimerState {
     if (run.dueAt <= this.world.now) return "waiting";
     return this.isRetrying(run) ? "retrying" : "scheduled";
   }
@@ -281,20 +268,9 @@ export abstract class TimerModel {
     this.finish(run, "CANCELLED");
   }
 
-  protected record(outcome: RunOutcome): void {
-    this.history.push(outcome);
-    this.lastResult = outcome;
-  }
-
   protected finish(run: Run, outcome: RunOutcome): void {
-    this.record(outcome);
+    this.history.push(outcome);
     this.last = { work: run.work, outcome };
-    this.notify();
-  }
-
-  /** Resolves a pending `finished` call if it has nothing left to wait for. */
-  protected notify(): void {
-    if (this.finished === "pending" && !this.isBusy) this.finished = this.lastResult;
   }
 }
 

@@ -8,7 +8,7 @@ import { NestFactory, REQUEST } from "@nestjs/core";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import { type JobEvent, Kron, type Queue, type RunContext } from "../../src/index.ts";
+import { Kron, type Queue, type RunContext, type RunEvent } from "../../src/index.ts";
 import {
   Cron,
   getQueueToken,
@@ -66,7 +66,7 @@ test("a handler that outlasts the drain is logged, and runs again after a restar
   assert.ok(first.logged.length > 0);
 
   const second = await bootWith(options, providers);
-  assert.is((await second.kron.finished("job")).result, "done");
+  assert.is((await second.kron.jobs.finished("job")).result, "done");
   await second.app.close();
 });
 
@@ -124,7 +124,7 @@ test("an inherited, aliased, request-scoped handler gets an instance per attempt
 });
 
 test("listeners get matching events, and their rejections are logged", async () => {
-  const reject = ({ jobId }: JobEvent) => Promise.reject(new Error(`saw ${jobId}`));
+  const reject = ({ jobId }: RunEvent) => Promise.reject(new Error(`saw ${jobId}`));
   const { app, kron, logged } = await boot({
     imports: [KronModule.forTest()],
     providers: [
@@ -307,7 +307,7 @@ test("apps in a cluster keep running jobs and timers after their leader closes",
   const survivors = nodes.filter((node) => node !== leader);
   for (const { kron } of survivors) {
     assert.is(await (await kron.enqueue("work")).result(), "done");
-    assert.is(await (await kron.trigger("digest")).result(), "sent");
+    assert.is(await (await kron.timers.trigger("digest")).result(), "sent");
   }
   await Promise.all(survivors.map(({ app }) => app.close()));
 });

@@ -148,7 +148,7 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
     };
     await Promise.all(Object.entries(timers).map(([id, options]) => kron.schedule(id, { after: 0, ...options })));
     for (const id of Object.keys(timers)) {
-      console.log(id, JSON.stringify(await kron.finished(id)));
+      console.log(id, JSON.stringify(await kron.jobs.finished(id)));
     }
     await kron.checkpoint();
     await kron.shutdown();

@@ -7,6 +7,7 @@ import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
+import { search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -37,7 +38,7 @@ class Shop {
   }
 
   async charge(): Promise<void> {
-    for (let remaining = 3; remaining > 0; remaining -= 1) await (await this.kron.trigger("charge")).finished();
+    for (let remaining = 3; remaining > 0; remaining -= 1) await (await this.kron.timers.trigger("charge")).finished();
   }
 }
 
@@ -81,7 +82,7 @@ test("a dump contains every timer that existed when it started, despite later ch
       (await listAll(restored)).map(({ id }) => id),
       ["a", "b", "c"].slice(0, index + 1),
     );
-    equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, index + 1));
+    equal((await search(restored)).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, index + 1));
     await restored.shutdown();
   }
 });

@@ -39,12 +39,12 @@ async function checkSucceeds(code: string, { setup = "", toArguments = evaluate 
     const kron = new Kron({ store: { pool, schema: "${stores.schema}" }, logger: false });
     kron.start().then(async () => {
       ${code}
-      await kron.finished("job");
+      await kron.jobs.finished("job");
       await kron.shutdown();
     });`;
   await promisify(execFile)(process.execPath, toArguments(source), { cwd, timeout: 120_000 });
 
-  const [run] = await leader.history("job");
+  const [run] = await leader.timers.history("job");
   await leader.shutdown();
   is(run?.outcome, "SUCCEEDED");
 }

@@ -190,7 +190,7 @@ test("a copy of the database, made from a dump or its files, is an independent s
     const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
     const copy = createKron({ dataDir: undefined, store: { url, schema: "copied", lease: "1h" }, logger });
     await copy.start();
-    is((await copy.cancel("mail")).changed, true);
+    is((await copy.timers.cancel("mail")).changed, true);
     await copy.shutdown();
     match(warnings.join(), /If it's a copy/);
   }
@@ -216,7 +216,7 @@ test("a handler that blocks the event loop for longer than the lease succeeds on
   const blocked = started.at(-1)?.leader as Kron;
   blocked.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
   await (await blocked.enqueue("report", 0, { id: "report" })).finished();
-  const { outcome, attempts } = (await blocked.history("report"))[0] ?? {};
+  const { outcome, attempts } = (await blocked.timers.history("report"))[0] ?? {};
   equal([outcome, attempts], ["SUCCEEDED", 1]);
   for (const { leader, table, before, other } of started) {
     is((await table.head()).epoch, before.epoch, table.schema);

@@ -16,6 +16,7 @@ import { findLastWaiting } from "../../src/postgres/tables/outbox-table.ts";
 import { hasRow } from "../../src/postgres/tables/read-log.ts";
 import { RelayTables } from "../../src/postgres/tables/relay-tables.ts";
 import { kron as command } from "../bin/command-line.ts";
+import { search } from "../support/inspect.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -96,7 +97,7 @@ async function runWorkload(server: PostgresServer, url: string): Promise<void> {
 
     await leader.shutdown();
     await (await follower.enqueue("note", 4)).finished();
-    await follower.search({ tags: ["tag"] });
+    await search(follower, { tags: ["tag"] });
     await follower.health();
 
     // These only run after a fault, or under load.

@@ -21,6 +21,7 @@ import { StoreNode } from "../../src/postgres/store-node.ts";
 import { RelayTables } from "../../src/postgres/tables/relay-tables.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { module } from "../runners/module/task-handlers.ts";
+import { activeJobs } from "../support/inspect.ts";
 import { Relay } from "../support/link.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
@@ -84,7 +85,7 @@ test("processes attach, fail over and write snapshots after their temp files are
     await first.checkpoint();
     clean();
     await first.shutdown();
-    for (const kron of [second, third]) is((await kron.history("early"))[0]?.result, 1);
+    for (const kron of [second, third]) is((await kron.timers.history("early"))[0]?.result, 1);
     await third.checkpoint();
     for (const kron of [second, third]) await kron.shutdown();
   });
@@ -179,7 +180,7 @@ test("a timer's module keeps saving its cursor after its engine is replaced", as
   await until(async () => (await stores.pool.query(published)).rowCount === 1, "the leader has named its connection");
 
   const stopPath = freshDirectory();
-  const savedPage = async () => Number((await follower.runs())[0]?.cursor);
+  const savedPage = async () => Number((await activeJobs(follower))[0]?.cursor);
   await leader.schedule("scan", { after: 0, module, export: "saveUntil", payload: stopPath, declare: true });
   await until(async () => (await savedPage()) > 0, "the first save");
 
@@ -191,8 +192,8 @@ test("a timer's module keeps saving its cursor after its engine is replaced", as
   await until(async () => (await savedPage()) > page, "the new leader has a save");
 
   mkdirSync(stopPath);
-  const { state } = await follower.finished("scan");
-  equal([state, (await follower.history("scan"))[0]?.attempts], ["completed", 1]);
+  const { state } = await follower.jobs.finished("scan");
+  equal([state, (await follower.timers.history("scan"))[0]?.attempts], ["completed", 1]);
   for (const kron of [leader, follower]) await kron.shutdown();
   relay.close();
 });
@@ -319,11 +320,11 @@ test("start() retries when the response to a change queued before start() is los
   await acme.schedule("answered", { every: "1h" }, () => "ran");
   // A change to all timers waits for the responses to earlier changes.
   await joining.resumeAll();
-  await joining.pause("digest");
+  await joining.timers.pause("digest");
   const disconnect = () => stores.server.sqlSync("delete from restarted.relay_connection");
   leader.on("timer", ({ type }) => type === "TIMER_PAUSED" && disconnect());
   await joining.start();
-  is((await (await acme.trigger("answered")).finished()).result, "ran");
+  is((await (await acme.timers.trigger("answered")).finished()).result, "ran");
   is((await joining.status("digest"))?.state, "paused");
   for (const kron of [joining, leader]) await kron.shutdown();
 });
@@ -346,7 +347,7 @@ test("a leader whose clock is ahead or gets stepped uses the database's time and
   await ahead.shutdown();
   const before = ticks;
   await until(() => ticks > before, "the timer runs on the next leader");
-  ok((await next.history("tick")).every(({ scheduledAtMs }) => scheduledAtMs <= Date.now()));
+  ok((await next.timers.history("tick")).every(({ scheduledAtMs }) => scheduledAtMs <= Date.now()));
   await next.shutdown();
 });
 

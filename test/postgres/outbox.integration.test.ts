@@ -253,10 +253,10 @@ test('a row with unique: "waiting" adds one run, even if it\'s processed twice',
     await tx.query(`create table ${schema}.copy as select * from ${schema}.outbox`);
   });
   await untilEmpty(schema);
-  await kron.finished("a");
+  await kron.jobs.finished("a");
   await pool.query(`insert into ${schema}.outbox overriding system value select * from ${schema}.copy`);
   await untilEmpty(schema);
-  await kron.finished("a");
+  await kron.jobs.finished("a");
   equal(payloads, [1, 2]);
   await kron.shutdown();
 });
@@ -277,7 +277,7 @@ test("creates a job exactly once if its transaction commits, and never if it rol
   });
   await until(() => payloads.length === 3, "three jobs");
   equal(payloads, [{ name: "Ada's $1 ? \\ \u0000 é" }, 1, 2]);
-  is((await kron.finished(id)).outcome, "SUCCEEDED");
+  is((await kron.jobs.finished(id)).outcome, "SUCCEEDED");
   is((await kron.status("later"))?.state, "scheduled");
   await untilEmpty(schema);
   await kron.shutdown();
@@ -303,7 +303,7 @@ test("start() succeeds while the database is down, and the next within() creates
   const { kron } = await start({ outbox: { pool: flaky, schema: newSchema() } });
   isDown = false;
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", 1, { id: "first" }));
-  is((await kron.finished("first")).outcome, "SUCCEEDED");
+  is((await kron.jobs.finished("first")).outcome, "SUCCEEDED");
   await kron.shutdown();
 });
 
@@ -352,7 +352,7 @@ test("a Prisma URL never puts Kron's tables in the app's schema", async () => {
     for (const schema of ["schema=public", "schema=shop&kron_schema=kron"]) {
       const { kron } = await startAt(`connection_limit=1&${schema}&pool_timeout=0&pgbouncer=true&socket_timeout=3`);
       const { id } = await kron.within(shop).enqueue("note");
-      is((await kron.finished(id)).outcome, "SUCCEEDED");
+      is((await kron.jobs.finished(id)).outcome, "SUCCEEDED");
       await kron.shutdown();
     }
   }
@@ -377,9 +377,9 @@ test("a job runs no matter how late it's picked up, unless it has a misfire cuto
     [jobs],
   );
   await untilEmpty(schema);
-  is((await kron.finished("after")).outcome, "SUCCEEDED");
-  is((await kron.finished("at")).outcome, "SUCCEEDED");
-  is((await kron.finished("limit")).outcome, "MISSED");
+  is((await kron.jobs.finished("after")).outcome, "SUCCEEDED");
+  is((await kron.jobs.finished("at")).outcome, "SUCCEEDED");
+  is((await kron.jobs.finished("limit")).outcome, "MISSED");
   await kron.shutdown();
 });
 
@@ -392,8 +392,8 @@ test("every process finds a job as soon as its transaction has committed", async
       await kron.within(tx).schedule(`later-${index}`, { task: "note", after: "1h" });
     });
     const [first, second] = index % 2 === 0 ? processes : [...processes].reverse();
-    is((await first?.finished(`job-${index}`))?.outcome, "SUCCEEDED");
-    is((await second?.cancel(`later-${index}`))?.changed, true);
+    is((await first?.jobs.finished(`job-${index}`))?.outcome, "SUCCEEDED");
+    is((await second?.timers.cancel(`later-${index}`))?.changed, true);
   }
   await Promise.all(processes.map((kron) => kron.shutdown()));
 });
@@ -413,9 +413,10 @@ test("a bulk change by ID finds a job that another process has just committed", 
 test("a change that looks for its timer in the outbox isn't overtaken by a later call", async () => {
   const { kron } = await start({ outbox: { pool, schema: newSchema() } });
   for (const verb of ["trigger", "promote", "retry", "pause", "cancel"] as const) {
-    const codes = [codeOf(() => kron[verb](verb)), codeOf(() => kron[verb](verb))];
+    const change = () => (verb === "trigger" ? kron.timers.trigger(verb) : kron.jobs[verb](verb));
+    const codes = [codeOf(change), codeOf(change)];
     await kron.enqueue("note", null, { id: verb, after: "1h" });
-    for (const code of codes) is(await code, "KRON_TIMER_NOT_FOUND", verb);
+    for (const code of codes) is(await code, verb === "trigger" ? "KRON_TIMER_NOT_FOUND" : "KRON_JOB_NOT_FOUND", verb);
     is((await kron.status(verb))?.state, "scheduled", verb);
   }
   await kron.shutdown();
@@ -446,7 +447,7 @@ const callsAfterCommit: Record<string, (kron: Kron, commit: () => Promise<void>)
   async "cancel() of an existing timer"(kron, commit) {
     await kron.schedule("due", { task: "note", at: otherAt });
     await commit();
-    await kron.cancel("due");
+    await kron.timers.cancel("due");
     await kron.status("job");
     is((await kron.status("due"))?.state, "cancelled");
   },
@@ -457,12 +458,12 @@ const callsAfterCommit: Record<string, (kron: Kron, commit: () => Promise<void>)
   },
   async "finished() of a timer that ran before"(kron, commit) {
     await kron.schedule("due", { task: "note", after: 0 });
-    await kron.finished("due");
+    await kron.jobs.finished("due");
     await commit();
 
-    const finished = kron.finished("due");
+    const finished = kron.jobs.finished("due");
     await kron.status("job");
-    await kron.cancel("due");
+    await kron.timers.cancel("due");
     is((await finished).state, "cancelled");
   },
 };
@@ -488,7 +489,7 @@ test("a transaction doesn't overtake a change that's waiting for the outbox", as
   const { kron } = await start({ outbox: { url: server.url, schema: newSchema() } });
   await kron.within(pool).schedule("due", { task: "note", at: otherAt });
 
-  const cancelled = kron.cancel("due");
+  const cancelled = kron.timers.cancel("due");
   await kron.within(pool).schedule("due", { task: "note", at: committedAt });
   await cancelled;
 
@@ -543,7 +544,7 @@ test("a row locked by a suspended process doesn't block other jobs", async () =>
   await lockHolder.query("begin");
   await lockHolder.query(`select 1 from ${schema}.outbox for update`);
   const { kron, payloads } = await start(options);
-  is(await codeOf(() => kron.history("missing")), "KRON_TIMER_NOT_FOUND");
+  is(await codeOf(() => kron.timers.history("missing")), "KRON_TIMER_NOT_FOUND");
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "free"));
   await until(() => payloads.length === 1, "the unlocked job");
   equal([payloads, warnings], [["free"], []]);
@@ -564,11 +565,11 @@ test("finished() and status() report why a committed job can't be picked up, rat
   isFull = true;
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "late", { id: "job" }));
   // The first call discovers the error, and the second reuses it without polling again.
-  for (let times = 0; times < 2; times += 1) is(await codeOf(() => kron.finished("job")), "KRON_DISK_FULL");
+  for (let times = 0; times < 2; times += 1) is(await codeOf(() => kron.jobs.finished("job")), "KRON_DISK_FULL");
   is(await codeOf(() => kron.status("job")), "KRON_DISK_FULL");
   isFull = false;
   await until(() => payloads.length === 1, "the job");
-  is((await kron.finished("job")).outcome, "SUCCEEDED");
+  is((await kron.jobs.finished("job")).outcome, "SUCCEEDED");
   await kron.shutdown();
 });
 
@@ -581,7 +582,7 @@ test("jobs and timers created through a tenant belong to that tenant", async () 
     await acme.within(tx).schedule("later", { task: "note", after: "1h" });
   });
   await untilEmpty(schema);
-  is((await acme.finished("job")).outcome, "SUCCEEDED");
+  is((await acme.jobs.finished("job")).outcome, "SUCCEEDED");
   equal(payloads, ["job"]);
   equal([(await listAll(acme)).map(({ id }) => id).sort(), await listAll(kron)], [["job", "later"], []]);
   await kron.shutdown();
@@ -844,7 +845,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     settings,
     recurrences: new Recurrences(systemZones()),
     tasks: { check: () => undefined },
-    finished: () => Promise.reject(new Error("Unexpected call")),
+    jobsOf: () => ({}) as never,
     starting: () => undefined,
     earlierChanges: () => undefined,
     isPrimaryPoller: () => true,

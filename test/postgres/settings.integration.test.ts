@@ -38,7 +38,7 @@ async function exerciseStore(store: StoreOptions, application: Database): Promis
   const [first, second] = [node(store), node(store)];
   for (const kron of [first, second]) await kron.start();
   await application.transaction((query) => second.within({ query }).enqueue("echo", payload, { id: "copied" }));
-  await second.finished("copied");
+  await second.jobs.finished("copied");
   await first.checkpoint();
   await (await second.enqueue("echo", payload, { id: "logged" })).finished();
   await first.checkpoint();
@@ -46,7 +46,7 @@ async function exerciseStore(store: StoreOptions, application: Database): Promis
   for (const kron of [second, first]) await kron.shutdown();
   const next = node(store);
   await next.start();
-  for (const id of ["copied", "logged", "last"]) is((await next.history(id))[0]?.result, payload);
+  for (const id of ["copied", "logged", "last"]) is((await next.timers.history(id))[0]?.result, payload);
   await next.shutdown();
 }
 

@@ -13,6 +13,7 @@ import type { Kron, RunContext } from "../../src/index.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { startHeldJob } from "../app/held-job.ts";
+import { activeJobs, runIdOf } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron as makeLocal } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -53,14 +54,14 @@ async function isPruned(schema: string): Promise<boolean> {
  * Triggers a timer on every event loop iteration until the first call settles, and asserts that the runs were created
  * in call order.
  */
-async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
-  const calls: Promise<{ readonly runId: string }>[] = [];
+async function checkOrder({ timers }: Pick<Kron, "timers">): Promise<void> {
+  const calls: Promise<{ readonly id: string }>[] = [];
   let hasSettled = false;
   while (!hasSettled) {
     calls.push(timers.trigger("t").finally(() => (hasSettled = true)));
     await setImmediate();
   }
-  const numbers = (await Promise.all(calls)).map(({ runId }) => parseRunId(runId) ?? 0);
+  const numbers = (await Promise.all(calls)).map((job) => parseRunId(runIdOf(job)) ?? 0);
   is(
     numbers.findIndex((number, index) => number < (numbers[index - 1] ?? 0)),
     -1,
@@ -131,12 +132,12 @@ test("jobs enqueued for tenants while the only process is draining run after the
     for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
   });
   const stopped = old.shutdown();
-  const rejected = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
+  const rejected = codeOf(() => old.jobs.finished("later")).then((code) => [code, old.state]);
   proceed();
   await stopped;
   equal(await rejected, ["KRON_STOPPED", "draining"]);
   await next.start();
-  is((await next.finished("held")).outcome, "SUCCEEDED");
+  is((await next.jobs.finished("held")).outcome, "SUCCEEDED");
   await until(() => ran.length === 3, "all three jobs have run");
   equal(ran, ["next", "next", "next"]);
   await next.shutdown();
@@ -152,7 +153,7 @@ test("two instances run each occurrence exactly once, and the second continues a
   await first.shutdown();
   const before = counts.size;
   await until(() => counts.size >= before + 2, "two more occurrences");
-  const history = await second.history("tick");
+  const history = await second.timers.history("tick");
   await second.shutdown();
   ok([...counts.values()].every((count) => count === 1));
   checkEverySecond(history);
@@ -173,11 +174,11 @@ test("runs in other processes continue when the leader shuts down", async () => 
   const { id } = await third.enqueue("encode");
   await until(() => context !== undefined, "the run has started");
   await first.shutdown();
-  is((await second.runs()).length, 1);
+  is((await activeJobs(second)).length, 1);
   finish();
-  await third.finished(id);
+  await third.jobs.finished(id);
   equal(
-    (await second.history(id)).map(({ outcome, attempts }) => [outcome, attempts]),
+    (await second.timers.history(id)).map(({ outcome, attempts }) => [outcome, attempts]),
     [["SUCCEEDED", 1]],
   );
   is(context?.signal.aborted, false);
@@ -199,7 +200,7 @@ test("every instance accepts reads and writes, whichever one is the leader", asy
   equal([outcome, result, payload], ["SUCCEEDED", "hello", { name: "Ada" }]);
   await second.schedule("later", { after: "1h" }, () => undefined);
   is((await first.status("later"))?.state, "scheduled");
-  await first.pause("later");
+  await first.timers.pause("later");
   is((await second.status("later"))?.state, "paused");
   await Promise.all([first.shutdown(), second.shutdown()]);
 });
@@ -230,7 +231,7 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
   const second = make();
   await second.start();
   equal(await listAll(second), before);
-  is((await second.history("job-7"))[0]?.result, 7);
+  is((await second.timers.history("job-7"))[0]?.result, 7);
   await second.shutdown();
 });
 
@@ -298,7 +299,7 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
   await last.start();
   for (const id of ["copied", "logged", "late"])
     equal(
-      (await last.history(id)).map(({ result }) => result),
+      (await last.timers.history(id)).map(({ result }) => result),
       [id],
     );
   match(String((await last.status("large"))?.payload), /^24 /);
@@ -352,11 +353,11 @@ test("finished() keeps waiting across a failover", async () => {
   });
   const job = await second.enqueue("wait");
   const finished = job.finished();
-  await until(async () => (await second.runs()).some(({ state }) => state === "running"), "the job is running");
+  await until(async () => (await activeJobs(second)).some(({ state }) => state === "running"), "the job is running");
   await first.shutdown({ drain: 0 });
   isDone = true;
   is((await finished).result, "done");
-  is((await second.trigger(job.id)).timerId, job.id);
+  is((await second.timers.trigger(job.id)).id, job.id);
   await second.shutdown();
 });
 

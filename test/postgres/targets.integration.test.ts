@@ -32,7 +32,7 @@ async function joinStore(options: KronOptions): Promise<Kron> {
 
 /** Runs a timer, and returns its error code or outcome. */
 async function outcomeOf(kron: Kron, id: string, payload?: unknown): Promise<string> {
-  const { outcome, error } = await (await kron.trigger(id, { payload })).finished();
+  const { outcome, error } = await (await kron.timers.trigger(id, { payload })).finished();
   return String(error?.code ?? outcome);
 }
 
@@ -133,8 +133,8 @@ test("a run that the previous release refuses is retried by the one that declare
   await until(async () => (await next.status("migrate"))?.state === "retrying", "the previous release has refused it");
 
   await previous.shutdown();
-  await next.promote("migrate");
-  is((await next.finished("migrate")).outcome, "SUCCEEDED");
+  await next.jobs.promote("migrate");
+  is((await next.jobs.finished("migrate")).outcome, "SUCCEEDED");
   await next.shutdown();
 });
 

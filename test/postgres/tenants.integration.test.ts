@@ -3,6 +3,7 @@
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { activeJobs } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -79,7 +80,7 @@ async function checkStarts(limit: { concurrency: number } | { rate: string }, ex
   // Once a later job has finished, only the limit can be holding the earlier ones back.
   for (const tenant of tenants) await (await follower.tenant(tenant).enqueue("marker")).finished();
   await until(() => startCount >= expected, "the first jobs have started");
-  const runs = (await Promise.all(tenants.map((tenant) => leader.tenant(tenant).runs()))).flat();
+  const runs = (await Promise.all(tenants.map((tenant) => activeJobs(leader.tenant(tenant))))).flat();
   const counts = [startCount, runs.filter(({ state }) => state === "running").length];
   finish();
   await Promise.all([leader.shutdown(), follower.shutdown()]);

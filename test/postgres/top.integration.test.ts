@@ -3,6 +3,7 @@
 import { match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { activeJobs } from "../support/inspect.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Stores } from "./stores.ts";
@@ -34,7 +35,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await second.start();
   await first.shutdown();
   const [acme, globex] = [second.tenant("acme"), second.tenant("globex")];
-  await acme.trigger("digest");
+  await acme.timers.trigger("digest");
   await globex.list();
   await terminal.shows(/● live[\s\S]*digest failed.*acme.*\n.*no route/);
   command("/dead");
@@ -51,7 +52,10 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   terminal.press("5");
   await terminal.shows(/acme.job[\s\S]*globex.job|globex.job[\s\S]*acme.job/);
   terminal.press("End", "x", "y");
-  await until(async () => (await acme.runs()).length + (await globex.runs()).length === 1, "one run is cancelled");
+  await until(
+    async () => (await activeJobs(acme)).length + (await activeJobs(globex)).length === 1,
+    "one run is cancelled",
+  );
   terminal.press("x", "y");
   command(":pause all ");
   await terminal.shows(/Pause \d timers?\?/);

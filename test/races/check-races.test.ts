@@ -84,7 +84,7 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "cursor from other work": [enqueue, attempt(3, { cursor: 2 }), final(3)],
   "success repeated": [enqueue, attempt(2), attempt(3), final(3)],
   "no run after a unique enqueue": [call("enqueue", "unique:1"), final(2, "unique:1")],
-  "call overtook an enqueue": [enqueue, call("cancel", id, { code: "KRON_TIMER_NOT_FOUND" }), final(2)],
+  "call overtook an enqueue": [enqueue, call("cancel", id, { code: "KRON_JOB_NOT_FOUND" }), final(2)],
   "started after cancel": [enqueue, call("cancel"), marker, attempt(2), final(2)],
   "started while paused": [enqueue, call("pause"), marker, attempt(2), final(2)],
   "stale payload": [enqueue, call("update"), marker, attempt(2), final(2)],

@@ -155,7 +155,7 @@ function* checkCallEffects({ kind, calls, attempts }: Job): Generator<string> {
   const isServed = (call: RaceCall): boolean => attempts.some(({ atMs }) => atMs > call.atMs);
   if (kind === "unique" && !enqueues.every(isServed)) yield "no run after a unique enqueue";
 
-  const misses = calls.filter(({ reply }) => reply.code === "KRON_TIMER_NOT_FOUND");
+  const misses = calls.filter(({ reply }) => reply.code === "KRON_JOB_NOT_FOUND");
   if (misses.some((miss) => enqueues.some((enqueue) => precedes(enqueue, miss)))) yield "call overtook an enqueue";
 
   const revivals = possibleCalls(calls, "enqueue", "retry").filter(({ reply }) => reply.action !== "unchanged");
@@ -261,7 +261,7 @@ function findExcess(attempts: readonly Attempt[], limit: number, timeline: Timel
 function isLinearizable(calls: readonly RaceCall[]): boolean {
   // Other rejections say nothing about the job, and neither does a read without a reply.
   const informative = calls.filter(({ status, operation, reply }) =>
-    status === "unknown" ? operation !== "status" : (reply.code?.startsWith("KRON_TIMER_") ?? true),
+    status === "unknown" ? operation !== "status" : (reply.code?.startsWith("KRON_JOB_") ?? true),
   );
   const history = informative.map((call) => ({
     by: String(call.pid),
@@ -293,10 +293,10 @@ function applyToFutureJob(job: FutureJob, { operation, script }: Request): reado
     return [{ state: "scheduled", version: script?.version }, { action: "created" }];
   }
 
-  if (state === undefined) return [job, { code: "KRON_TIMER_NOT_FOUND" }];
+  if (state === undefined) return [job, { code: "KRON_JOB_NOT_FOUND" }];
   if (operation === "update") return [{ state, version: script?.version }, {}];
   if (operation === "cancel") return [{ state: "cancelled", version }, { changed: state !== "cancelled" }];
-  if (state === "cancelled") return [job, { code: "KRON_TIMER_STATE" }];
+  if (state === "cancelled") return [job, { code: "KRON_JOB_STATE" }];
 
   const next = operation === "pause" ? "paused" : "scheduled";
   return [{ state: next, version }, { changed: state !== next }];

@@ -5,7 +5,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { SnoozeError } from "../../src/core/model/timers/retry.ts";
-import type { Kron, RunContext, TenantTimers } from "../../src/index.ts";
+import type { Kron, RunContext, TenantKron } from "../../src/index.ts";
 import type { Seeded } from "../support/seeded.ts";
 import {
   type JobKind,
@@ -45,7 +45,7 @@ const maxStallMs = 40_000;
 export class Racer {
   readonly #kron: Kron;
   /** A tenant keeps these jobs apart from the campaign's others. */
-  readonly #tenant: TenantTimers;
+  readonly #tenant: TenantKron;
   readonly #ledger: Ledger;
   readonly #random: Seeded;
   readonly #inFlight = new Set<Promise<void>>();
@@ -131,7 +131,7 @@ export class Racer {
     const status = await this.#tenant.status(id);
     if (status === undefined) return;
 
-    const entries = await this.#tenant.history(id, { limit: 1_000 });
+    const entries = await this.#tenant.timers.history(id, { limit: 1_000 });
     const history = entries.map(({ runId, outcome, result }) => ({ runId, outcome, result }));
     this.#ledger.record({ kind: "final", id, queue: String(status.options.task), state: status.state, history });
   }
@@ -261,10 +261,11 @@ export class Racer {
     const [tenant, random] = [this.#tenant, this.#random];
     const script = this.#randomScript("global");
     this.#call([{ operation, id, ...(operation === "update" && { script }) }], () => {
-      if (operation === "update") return tenant.update(id, { payload: script });
-      if (operation === "move") return tenant.update(id, { after: random.int(1, 600), priority: random.int(0, 2) });
-      if (operation === "cancel") return tenant.cancel(id, { abort: random.chance(0.3) });
-      return tenant[operation](id);
+      if (operation === "update") return tenant.jobs.update(id, { payload: script });
+      if (operation === "move")
+        return tenant.jobs.update(id, { after: random.int(1, 600), priority: random.int(0, 2) });
+      if (operation === "cancel") return tenant.jobs.cancel(id, { abort: random.chance(0.3) });
+      return operation === "status" ? tenant.status(id) : tenant.jobs[operation](id);
     });
   }
 

@@ -29,8 +29,8 @@ export interface Attempt extends Start, Span {
 
 /** Errors that promise that the call had no effect. */
 const rejectionCodes = [
-  "KRON_TIMER_STATE",
-  "KRON_TIMER_NOT_FOUND",
+  "KRON_JOB_STATE",
+  "KRON_JOB_NOT_FOUND",
   "KRON_CONFLICT",
   "KRON_QUEUE_FULL",
   "KRON_DISK_FULL",

@@ -28,7 +28,7 @@ const routes = {
       const instance = new Kron({ ...options, isolate });
       await instance.start();
       await instance.schedule(isolate, { after: 0, module: process.env.JOB, retry: false });
-      const { outcome, error } = await instance.finished(isolate);
+      const { outcome, error } = await instance.jobs.finished(isolate);
       outcomes.push(error?.message ?? outcome);
       await instance.checkpoint();
       await instance.shutdown();
@@ -47,7 +47,7 @@ const routes = {
       await new Promise((resolve) => process.stdin.once("data", resolve));
     });
     return true;`,
-  history: 'return (await kron.history("slow")).map(({ outcome, attempts }) => [outcome, attempts]);',
+  history: 'return (await kron.timers.history("slow")).map(({ outcome, attempts }) => [outcome, attempts]);',
 };
 
 test.before(() => {

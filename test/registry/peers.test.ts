@@ -193,12 +193,12 @@ async function runInKron(): Promise<Required<ExampleResults>> {
     isOnTime = Number(scheduledAt) === at.getTime();
   });
   await kron.start();
-  const next = (await kron.nextRuns("report", 5)).map(Number);
+  const next = (await kron.timers.nextRuns("report", 5)).map(Number);
   const { result } = await (await kron.enqueue("report", { to: "ada" })).finished();
   for (const _ of [1, 2]) await kron.enqueue("once", undefined, { id: "once" });
   const { error } = await (await kron.enqueue("bad", undefined, { id: "bad" })).finished();
   await (await kron.enqueue("bad", undefined, { id: "final" })).finished();
-  for (const id of ["once", "at"]) await kron.finished(id);
+  for (const id of ["once", "at"]) await kron.jobs.finished(id);
   await kron.shutdown();
   const [attempts = 0, finalAttempts = 0, duplicateIdRuns = 0] = ["bad", "final", "once"].map((id) => counts.get(id));
   return { next, received, error: error?.message ?? "", isOnTime, attempts, finalAttempts, duplicateIdRuns, result };
@@ -264,8 +264,8 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
         await job.fireOnTick();
         console.log(JSON.stringify(job.nextDates(5).map(Number)));`
       : `const kron = app.get(Kron);
-        await (await kron.trigger("report")).finished();
-        console.log(JSON.stringify((await kron.nextRuns("report", 5)).map(Number)));`;
+        await (await kron.timers.trigger("report")).finished();
+        console.log(JSON.stringify((await kron.timers.nextRuns("report", 5)).map(Number)));`;
   const program = `
     import "reflect-metadata";
     import { Injectable, Module } from "@nestjs/common";

@@ -22,7 +22,7 @@ let remaining: number = isolations.length;
 kron.on("run", async ({ type, timerId, error }) => {
   if (type === "RUN_DEAD") console.log(error);
   if (type !== "RUN_SUCCEEDED") return;
-  const [run] = await kron.history(timerId);
+  const [run] = await kron.timers.history(timerId);
   console.log(run?.result);
   remaining -= 1;
   if (remaining === 0) await kron.shutdown();

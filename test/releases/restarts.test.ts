@@ -119,11 +119,11 @@ test.slow("an old release that takes over gives the new one time to connect befo
   await leader.enqueue("mail", "new", { id: "receipt" });
   await leader.shutdown();
 
-  const rejected = Promise.race([nextRun(previous, "RUN_SNOOZED"), previous.finished("receipt")]);
+  const rejected = Promise.race([nextRun(previous, "RUN_SNOOZED"), previous.jobs.finished("receipt")]);
   await previous.queue("mail").resume();
   await rejected;
   await next.start({ attach: true });
-  is((await next.finished("receipt")).outcome, "SUCCEEDED");
+  is((await next.jobs.finished("receipt")).outcome, "SUCCEEDED");
   await next.shutdown();
   await previous.shutdown();
 });

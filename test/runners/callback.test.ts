@@ -14,6 +14,7 @@ const test = suite("callback runner");
 
 const spec: AttemptSpec = {
   timerIndex: 3,
+  jobId: "t",
   timerId: "t",
   target: { kind: "callback" },
   runId: "run_1",

@@ -125,6 +125,7 @@ export class ModuleFiles {
     return {
       timerIndex: 1,
       timerId: "job",
+      jobId: "job",
       runId: `run_${this.#count}`,
       attempt: 1,
       maxAttempts: 3,

@@ -78,6 +78,7 @@ export function specOf(options: object, { payload, ...overrides }: SpecOverrides
   return {
     timerIndex: 0,
     timerId: "t",
+    jobId: "t",
     runId: "run_1",
     attempt: 1,
     maxAttempts: 3,

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import type * as Package from "../../src/index.ts";
+import { activeJobs, search } from "../support/inspect.ts";
 import { Seeded } from "../support/seeded.ts";
 import { onceRate, type ReplicaFact } from "../torture/replica-checker.ts";
 import { reportFact } from "../torture/report-fact.ts";
@@ -58,10 +59,16 @@ const methods = {
   /** Returns the history since `sinceMs`. */
   async rows(sinceMs: number) {
     const rows: Extract<ReplicaFact, { kind: "row" }>[] = [];
-    for (const timers of tenants) {
+    for (const tenant of ["", "acme"]) {
       let cursor: string | undefined;
       do {
-        const page = await timers.search({ state: "finished", since: sinceMs, limit: 1_000, cursor });
+        const page = await search(kron, {
+          tenant,
+          state: ["finished"],
+          since: new Date(sinceMs).toISOString(),
+          limit: 1_000,
+          cursor,
+        });
         if (page.isDamaged) throw new Error("Search reports damaged history");
         for (const { tenant, timerId, entry } of page.items) {
           const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } =
@@ -79,12 +86,12 @@ const methods = {
   async stopLoad() {
     isGeneratingLoad = false;
     await load;
-    for (const timers of tenants) await timers.pause("tick");
+    for (const { timers } of tenants) await timers.pause("tick");
   },
 
   async isIdle() {
     const counts = await Promise.all(["mail", "reports", "once"].map((queue) => kron.queue(queue).counts()));
-    const runs = await Promise.all(tenants.map((timers) => timers.runs()));
+    const runs = await Promise.all(tenants.map((timers) => activeJobs(timers)));
     return runs.flat().length === 0 && counts.every(({ waiting, scheduled }) => waiting + scheduled === 0);
   },
 };
@@ -134,7 +141,7 @@ async function enqueue(): Promise<void> {
 
 async function enqueueAndCancel(): Promise<void> {
   const { id } = await kron.enqueue("reminder", { order: createOrder(random.int(0, 2 ** 30)) }, { after: "30d" });
-  await kron.cancel(id);
+  await kron.timers.cancel(id);
 }
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */

@@ -63,7 +63,7 @@ test("a run has one outcome if the app dies between finishing it and reporting i
     assert.is((await succeeded).runId, runId);
     await ready;
   }
-  const entries = await attached.history("job");
+  const entries = await attached.timers.history("job");
   assert.equal(
     entries.map(({ outcome }) => outcome),
     Array(5).fill("SUCCEEDED"),
@@ -100,7 +100,7 @@ test("kills an app that's stuck in an infinite loop, and records a timeout", asy
   await timedOut;
   await ready;
   assert.is(supervised.appPids.length, 2);
-  const [entry] = await attached.history("short");
+  const [entry] = await attached.timers.history("short");
   assert.is(entry?.failures[0]?.outcome, "TIMED_OUT");
   await supervised.stop();
   supervised.assertHealthy();
@@ -110,10 +110,10 @@ test("abandons a callback that ignores its signal, and leaves the app running", 
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   const cancelled = nextEvent(attached, "RUN_CANCELLED", "short");
-  await attached.cancelRun(await supervised.startRun("ignore", "short"));
+  await attached.jobs.cancel(`short@${await supervised.startRun("ignore", "short")}`, { abort: true });
   assert.is((await cancelled).termination, "abandoned");
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
-  await attached.trigger("job");
+  await attached.timers.trigger("job");
   assert.is((await succeeded).result, supervised.appPids[0]);
   await supervised.stop();
 });

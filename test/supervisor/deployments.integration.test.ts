@@ -10,6 +10,7 @@ import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { snapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
+import { runIdOf, search } from "../support/inspect.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
@@ -156,7 +157,7 @@ test("the supervisor still reloads, runs timers and checkpoints after its own fi
   };
   assert.equal(await resultOf("command", { command: ["pwd", "-P"] }), { exitCode: 0, stdout: `${directory}/two\n` });
   assert.is(await resultOf("first", { module: join(current, "job.mjs") }), "two");
-  assert.is((await kron.search({ id: "first" })).items.length, 1);
+  assert.is((await search(kron, { id: "first" })).items.length, 1);
   assert.is((await kron.timers.pause({ prefix: "none" }, { dryRun: true })).matchedCount, 0);
   assert.match(await kron.metrics(), "kron_");
   release("three");
@@ -199,7 +200,7 @@ test("a new supervisor waits for a killed supervisor's app to exit before starti
   const next = Supervised.start("plain", [], { directory: killed.directory });
   await next.line(/supervising/);
   const kron = await next.kron();
-  const { runId } = await kron.trigger("short");
+  const runId = runIdOf(await kron.timers.trigger("short"));
   await next.line(/generation/);
   assert.not.ok(isAlive(killed.appPid));
   await next.line(new RegExp(`${runId} attempt 1`));

@@ -104,7 +104,7 @@ test("the app keeps running after the scheduler fails, and gets SIGTERM when the
   const supervised = await Supervised.ready("drain");
   const attached = await supervised.kron();
   rmSync(supervised.dataDir, { recursive: true });
-  assert.is(await attached.pause("job").catch(({ code }) => code), "KRON_DIR_LOST");
+  assert.is(await attached.timers.pause("job").catch(({ code }) => code), "KRON_DIR_LOST");
   await supervised.line(/the app keeps running/);
   await supervised.stop(1);
   await supervised.line(/drained/);

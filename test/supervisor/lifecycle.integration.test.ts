@@ -14,7 +14,7 @@ test("callbacks run in the app, and the supervisor serves CLI commands", async (
   const supervised = await Supervised.ready("plain", ["--concurrency", "7"]);
   const attached = await supervised.kron();
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
-  await attached.trigger("job");
+  await attached.timers.trigger("job");
   assert.is((await succeeded).result, supervised.appPid);
   const listed = kronJson(["timer", "list", "--data-dir", supervised.dataDir]) as { timers: { id: string }[] };
   assert.equal(

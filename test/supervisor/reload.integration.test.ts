@@ -49,10 +49,10 @@ test("an active run finishes in the old process while the new one takes new runs
   await supervised.line(/app-0 .*is ready and has replaced/);
   const [old, current] = supervised.appPids as [number, number];
   const next = nextEvent(attached, "RUN_SUCCEEDED");
-  await attached.trigger("job");
+  await attached.timers.trigger("job");
   assert.is((await next).result, current);
   process.kill(old, "SIGUSR2");
-  const { outcome } = await attached.finished(runId);
+  const { outcome } = await attached.jobs.finished(runId);
   assert.equal([outcome, supervised.recordedAttempts().at(-1)], ["SUCCEEDED", `done ${runId} 1 ${old}`]);
   await until(() => !isRunning(old), "the old process has exited");
   await supervised.stop();
@@ -71,7 +71,7 @@ test("if the new process crashes or isn't ready, the reload fails with the reaso
   assert.is(late.exitCode, 1);
   assert.match(late.stderr, /wasn't ready within 5s/);
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
-  await attached.trigger("job");
+  await attached.timers.trigger("job");
   assert.is((await succeeded).result, supervised.appPids[0]);
   await supervised.stop();
 });

@@ -9,6 +9,7 @@ import { isAlive } from "../../scripts/harness/processes.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { programPath, kron as runKron, scratchDirectory } from "../bin/command-line.ts";
+import { runIdOf } from "../support/inspect.ts";
 import { Kron, type RunEvent } from "../support/shipped.ts";
 
 const appPath = repositoryPath("dist/test/supervisor/app.js");
@@ -141,7 +142,7 @@ export class Supervised {
 
   /** Triggers a timer, waits for its first attempt to start, and returns the run ID. */
   async startRun(what: string, timer = "job"): Promise<string> {
-    const { runId } = await (await this.kron()).trigger(timer, { payload: { what } });
+    const runId = runIdOf(await (await this.kron()).timers.trigger(timer, { payload: { what } }));
     await this.line(new RegExp(`${what} ${runId} attempt 1`));
     return runId;
   }

@@ -70,7 +70,10 @@ test("killed before recording a result: the app spools it for the next superviso
   await until(() => !isAlive(supervised.appPid), "the app has exited");
   const restarted = await Supervised.ready("plain", [], supervised.directory);
   const kron = await restarted.kron();
-  const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the result is recorded");
+  const { outcome, attempts } = await until(
+    async () => (await kron.timers.history("job"))[0],
+    "the result is recorded",
+  );
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
   await restarted.stop();
 });

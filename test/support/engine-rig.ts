@@ -3,6 +3,8 @@
  * `start` simulates a restart by creating a new engine on the same log.
  */
 
+import type { InputOf } from "../../src/api/contract/operations.ts";
+import { executeOperation } from "../../src/api/handlers/handlers.ts";
 import type { AppAttempts } from "../../src/attach/app-attempts.ts";
 import { defaultRetention } from "../../src/core/model/runs/history.ts";
 import { definitionKey } from "../../src/core/model/timers/definition-codec.ts";
@@ -22,6 +24,7 @@ import type { ScheduleResult } from "../../src/engine/commands/schedules.ts";
 import type { Call } from "../../src/engine/commands/sessions.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventName } from "../../src/engine/events/event-hub.ts";
+import { EventHub } from "../../src/engine/events/event-hub.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
@@ -281,6 +284,13 @@ export class EngineRig {
     return this.engine.sessions.run(requestId, [], null, change);
   }
 
+  /** Changes a job, whether it was enqueued or a timer created it. */
+  changeJob(id: string, action: InputOf<"job.act">["action"], options: Partial<InputOf<"job.act">> = {}) {
+    const events = new EventHub({ has: () => false, emit: () => undefined });
+    const context = { engine: this.engine, commands: this.commands, history: this.runHistory, events };
+    return executeOperation(context, "job.act", { id, action, ...options }, null);
+  }
+
   /** Builds the registration that a `schedule` call would submit at the current time. */
   registrationOf(id: string, options: ScheduleOptions): Registration {
     const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
@@ -345,7 +355,7 @@ export class EngineRig {
     findTimer(state, id);
     return recentRows(state, { timerId: id })
       .slice(0, 1_000)
-      .map((row) => viewRow(id, row));
+      .map((row) => viewRow(row));
   }
 
   /** Returns the history, oldest first, with each row formatted as `OUTCOME(reason) <count>x@<seconds since start>`. */

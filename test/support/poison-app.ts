@@ -4,6 +4,7 @@
  */
 
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { activeJobs } from "./inspect.ts";
 import { Kron } from "./shipped.ts";
 
 const [flag, location] = process.argv.slice(2) as [string, string];
@@ -13,6 +14,6 @@ kron.task("fragile", async ({ payload, attempt }) => {
   if (payload === "poison") process.kill(process.pid, "SIGKILL");
   // The first crash always finds the other jobs running.
   if (attempt === 1) await new Promise(() => undefined);
-  await kron.runs();
+  await activeJobs(kron);
 });
 await kron.start(flag === "--store" ? {} : { attach: true });

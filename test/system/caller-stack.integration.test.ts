@@ -42,12 +42,12 @@ test("an error's stack starts at the caller's line, whether it's thrown synchron
     () => kron.tenant("acme").schedule("t", { every: "1h", payload }, noop),
     () => kron.enqueue("mail", payload),
     () => task.enqueue(payload),
-    () => client.pause(""),
-    () => client.search("unreachable server"),
+    () => client.timers.pause(""),
+    () => client.jobs.list("unreachable server"),
     () => dashboard(kron as never, {} as never),
-    () => kron.pause("unknown"),
-    () => kron.tenant("acme").trigger("unknown"),
-    () => task.finished("unknown"),
+    () => kron.timers.pause("unknown"),
+    () => kron.tenant("acme").timers.trigger("unknown"),
+    () => task.jobs.finished("unknown"),
     () => new Kron({ dataDir }).start(),
   ]) {
     const [first = ""] = await stackOf(call);
@@ -83,12 +83,12 @@ test("an uncaught error prints the app's line, or at most a single line of Kron'
   };
   for (const line of [
     'kron.schedule("t", { every: "5 parsecs" }, () => {});',
-    'await kron.start(); await kron.pause("t");',
+    'await kron.start(); await kron.timers.pause("t");',
   ]) {
     assert.equal(printed("app.mjs", line), line);
   }
   assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^\s*throw withCallerStack\(\w+, \w+\);$/);
-  assert.match(printed("late.cjs", 'void kron.start(); void kron.pause("t");'), /\bnew KronError\(/);
+  assert.match(printed("late.cjs", 'void kron.start(); void kron.timers.pause("t");'), /\bnew KronError\(/);
 });
 
 test.run();

@@ -131,7 +131,7 @@ test("logger: false disables logging in both Kron and Worker", async () => {
     const kron = new Kron({ dataDir: ${JSON.stringify(freshDirectory())}, snapshot: "file", logger: ${logger} });
     await kron.start();
     await kron.schedule("fails", { after: 0, retry: false }, () => { throw new Error("Gateway down"); });
-    await kron.finished("fails");
+    await kron.jobs.finished("fails");
     await kron.shutdown();`;
   assert.match(await stderrOf(codeWith("undefined")), /"total":2.*Gateway down/s);
   assert.is(await stderrOf(codeWith("false"), "debug"), "");

@@ -4,11 +4,12 @@
  * `node replica.js <plan as JSON>`.
  */
 
-import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";
+import { isKronError, Kron, type RunContext, type TenantKron } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { poolWith } from "../postgres/pools.ts";
 import { Ledger } from "../races/ledger.ts";
 import { Racer } from "../races/racer.ts";
+import { liveRuns, search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
@@ -69,6 +70,8 @@ const ownTimers = 3;
 const rejectionCodes = [
   "KRON_TIMER_NOT_FOUND",
   "KRON_TIMER_STATE",
+  "KRON_JOB_NOT_FOUND",
+  "KRON_JOB_STATE",
   "KRON_CONFLICT",
   "KRON_QUEUE_FULL",
   "KRON_DISK_FULL",
@@ -191,14 +194,14 @@ async function change(index: number): Promise<void> {
     request({ kind: "change", id, action, status: "requested", isJob: ownJobIds.has(id) }, work);
   switch (random.int(0, 5)) {
     case 0:
-      return applyChange("paused", () => kron.pause(id));
+      return applyChange("paused", () => kron.timers.pause(id));
     case 1:
-      return applyChange("active", () => kron.resume(id));
+      return applyChange("active", () => kron.timers.resume(id));
     case 2:
-      return applyChange("cancelled", () => kron.cancel(id));
+      return applyChange("cancelled", () => kron.timers.cancel(id));
     case 3: {
       const mark = nextMark();
-      const trigger = () => kron.trigger(id, { payload: { requestMark: mark, mark } });
+      const trigger = () => kron.timers.trigger(id, { payload: { requestMark: mark, mark } });
       // Triggering a finished job reactivates it and replaces its payload.
       return ownJobIds.has(id) ? applyChange({ mark }, trigger) : request(undefined, trigger);
     }
@@ -270,27 +273,35 @@ async function drain(): Promise<void> {
     await sleep(100);
   }
   for (const tenant of tenants) {
-    const timers = timersFor(tenant);
-    for (const { id, state, payload } of await listAll(timers)) {
+    const scoped = timersFor(tenant);
+    for (const { id, state, payload } of await listAll(scoped)) {
       const isJob = typeof payload === "string";
       const { mark } = (payload ?? {}) as { readonly mark?: string };
       if (!isJob) reportFact({ kind: "timer", id, state, mark });
       // `pause` rejects if the timer has finished.
-      if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
+      if (!isJob)
+        await scoped.timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
     // A job is `waiting` while its task is at its rate limit.
     const isPending = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
     while (
-      (await timers.runs()).length > 0 ||
-      (await timers.list()).some(isPending) ||
-      (await timers.jobs.count("scheduled waiting")) > 0
+      (await liveRuns(kron, tenant)).length > 0 ||
+      (await scoped.list()).some(isPending) ||
+      (await scoped.jobs.count("scheduled waiting")) > 0
     ) {
-      await resumeHeldJobs(timers);
+      await resumeHeldJobs(tenant);
       await sleep(100);
     }
-    const searchCounts = await countSearchResults(timers);
-    for (const { id } of await listAll(timers)) {
-      for (const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } of await timers.history(id, {
+    const searchCounts = await countSearchResults(tenant);
+    for (const { id } of await listAll(scoped)) {
+      for (const {
+        runId,
+        outcome,
+        result,
+        scheduledAtMs,
+        lastScheduledAtMs,
+        startedAtMs,
+      } of await scoped.timers.history(id, {
         limit: 100_000,
       })) {
         const times = { firstMs: scheduledAtMs, lastMs: lastScheduledAtMs, startedMs: startedAtMs };
@@ -307,19 +318,25 @@ async function drain(): Promise<void> {
 }
 
 /** Pausing a job also holds its retry. One that was running doesn't show as `paused` until that attempt fails. */
-async function resumeHeldJobs(timers: TenantTimers): Promise<void> {
-  for (const { id, state, options } of await timers.list()) {
+async function resumeHeldJobs(tenant: Tenant): Promise<void> {
+  const scoped = timersFor(tenant);
+  for (const { id, state, options } of await scoped.list()) {
     const isHeld = state === "paused" && (options.after ?? options.at) !== undefined;
-    if (isHeld && (await timers.runs()).some(({ timerId }) => timerId === id))
-      await timers.resume(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
+    if (isHeld && (await liveRuns(kron, tenant)).some(({ timerId }) => timerId === id))
+      await scoped.timers.resume(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
   }
 }
 
 /** How often a search finds each finished run, keyed by timer ID and run ID. */
-async function countSearchResults(timers: TenantTimers): Promise<ReadonlyMap<string, number>> {
+async function countSearchResults(tenant: Tenant): Promise<ReadonlyMap<string, number>> {
   const counts = new Map<string, number>();
   for (let cursor: string | undefined; ; ) {
-    const { items, next, isDamaged } = await timers.search({ state: "finished", limit: 1_000, cursor });
+    const { items, next, isDamaged } = await search(kron, {
+      tenant: tenant ?? "",
+      state: ["finished"],
+      limit: 1_000,
+      cursor,
+    });
     if (isDamaged) reportError(new Error("Search reports damaged history"));
     for (const key of items.map(({ timerId, runId }) => `${timerId} ${runId}`))
       counts.set(key, (counts.get(key) ?? 0) + 1);
@@ -332,7 +349,7 @@ function runKey(tenant: string | null, timerId: string, runId: string): string {
   return `${tenant}/${timerId} ${runId}`;
 }
 
-function timersFor(tenant: Tenant): TenantTimers {
+function timersFor(tenant: Tenant): TenantKron {
   return tenant === null ? kron : kron.tenant(tenant);
 }
 

@@ -1,5 +1,6 @@
 /** Sends changes to Kron, reporting each request before it's sent and its result afterward. */
 
+import { internalsOf } from "../../src/app/kron-internals.ts";
 import {
   type Callback,
   isKronError,
@@ -70,7 +71,8 @@ export class Requester {
 
   async trigger(id: string, payload: unknown): Promise<void> {
     await this.#request("trigger", id, {}, async () => {
-      const { runId } = await this.#kron.trigger(id, { payload });
+      // Unlike `timers.trigger`, the operation names the run, even for a one-time timer.
+      const { runId } = await internalsOf(this.#kron).execute("timer.trigger", { id, payload }, null);
       return { changed: true, runId };
     });
   }

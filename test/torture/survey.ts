@@ -3,6 +3,7 @@
 import type { JitterOptions } from "../../src/core/options/timer-options.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
 import type { HistoryEntry, Kron } from "../../src/index.ts";
+import { liveRuns, search } from "../support/inspect.ts";
 import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
 
 const maxRows = 100_000;
@@ -25,10 +26,10 @@ export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Prom
       nextMs: nextRunAtMs,
       jitterMs: options.jitter === undefined ? 0 : parseDuration((options.jitter as JitterOptions).maxDelay, "jitter"),
       live: runningCount + waitingCount,
-      rows: (await kron.history(id, { limit: maxRows })).map(surveyRow).reverse(),
+      rows: (await kron.timers.history(id, { limit: maxRows })).map(surveyRow).reverse(),
     };
   });
-  for (const { timerId, runId, isManual, scheduledAtMs, dueAtMs } of await kron.runs()) {
+  for (const { timerId, runId, isManual, scheduledAtMs, dueAtMs } of await liveRuns(kron)) {
     if (!isManual) reportFact({ kind: "unfinished", timerId, runId, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
   }
   reportFact({ kind: "survey", timers: await Promise.all(timers) });
@@ -38,7 +39,7 @@ export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Prom
 async function searchAll(kron: Kron): Promise<Fact> {
   const runs: FoundRun[] = [];
   for (let cursor: string | undefined; ; ) {
-    const { items, next, searchedToMs: _, ...gaps } = await kron.search({ state: "finished", limit: 500, cursor });
+    const { items, next, searchedToMs: _, ...gaps } = await search(kron, { state: ["finished"], limit: 500, cursor });
     for (const { runId, outcome, atMs } of items) if (runId && outcome) runs.push({ runId, outcome, atMs });
     if (next === undefined) return { kind: "searched", runs, ...gaps };
     cursor = next;

@@ -4,6 +4,7 @@
  */
 
 import { isKronError, Kron, type RunContext, type ScheduleOptions } from "../../src/index.ts";
+import { liveRuns } from "../support/inspect.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { Mark } from "./facts.ts";
 import { faultyDisk } from "./faulty-disk.ts";
@@ -106,15 +107,15 @@ function sendRandomRequest(): void {
   const id = random.pick(ids);
   switch (random.int(0, 7)) {
     case 0:
-      void requester.change("pause", id, () => kron.pause(id));
+      void requester.change("pause", id, () => kron.timers.pause(id));
       break;
     case 1:
     case 2:
-      void requester.change("resume", id, () => kron.resume(id));
+      void requester.change("resume", id, () => kron.timers.resume(id));
       break;
     case 3: {
       const abort = random.chance(0.5);
-      void requester.change("cancel", id, () => kron.cancel(id, { abort }));
+      void requester.change("cancel", id, () => kron.timers.cancel(id, { abort }));
       break;
     }
     case 4:
@@ -143,15 +144,15 @@ function nextMark(): string {
 async function drain(): Promise<void> {
   for (const { id, state } of await kron.list()) {
     if (!["cancelled", "completed", "dead", "missed"].includes(state))
-      void requester.change("pause", id, () => kron.pause(id));
+      void requester.change("pause", id, () => kron.timers.pause(id));
   }
-  const hasUnfinishedRuns = async (): Promise<boolean> => (await kron.runs()).length > 0;
+  const hasUnfinishedRuns = async (): Promise<boolean> => (await liveRuns(kron)).length > 0;
   for (;;) {
     // A paused job starts no attempts, so its run would never finish.
-    for (const { timerId } of await kron.runs()) {
+    for (const { timerId } of await liveRuns(kron)) {
       const { state, payload } = (await kron.status(timerId)) ?? {};
       if (state === "paused" && (payload as Mark).rule.kind === "once")
-        await requester.change("resume", timerId, () => kron.resume(timerId));
+        await requester.change("resume", timerId, () => kron.timers.resume(timerId));
     }
     // The log is ordered, so once this is durable, so is everything proposed before it.
     const wasBusy = requester.isBusy || (await hasUnfinishedRuns());

@@ -162,7 +162,6 @@ export function jobAt(at: number, state: JobState): JobRow {
     task,
     queue: isDead ? "billing" : "media",
     state,
-    isRecurring: false,
     payloadPreview: JSON.stringify(isDead ? { order: 4_711 + at } : { file: `IMG_${2_040 + at}.jpg` }),
     group: at % 4 === 0 ? "globex" : "acme",
     priority: isDead || at < 2 ? 0 : 10,
@@ -227,7 +226,8 @@ export function jobResponse(job: JobRow, overrides: Partial<JobInfo> = {}): TuiE
     asOfMs: nowMs,
     job,
     // The layout only uses what the source has already formatted.
-    timer: {} as JobInfo["timer"],
+    payload: undefined,
+    tags: [],
     history: isDead ? [{ attempts: 3, failures: [1, 2, 3].map(failure), log } as never] : [],
     snoozeCount: 0,
     conditions: isDead

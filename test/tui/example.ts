@@ -203,13 +203,12 @@ export function timerResponses(model: Model): TuiEvent[] {
 
 const run = (overrides: Partial<RunInfo> & Pick<RunInfo, "runId" | "timerId">): RunInfo => ({
   state: "running",
-  isManual: false,
+  jobId: `${overrides.timerId}@${overrides.runId}`,
   attempt: 1,
   maxAttempts: 3,
   dueAtMs: nowMs - 20_000,
   startedAtMs: nowMs - 19_000,
   retryAtMs: undefined,
-  target: "callback",
   ...overrides,
 });
 
@@ -225,9 +224,9 @@ export const tasks: readonly TaskView[] = [
 /** Runs in flight. */
 export const runs: readonly RunInfo[] = [
   run({ runId: "run_00000a1b2c", timerId: "charge-cards" }),
-  run({ runId: "run_00000a1b3f", timerId: "import-inventory", target: "module", startedAtMs: nowMs - 754_000 }),
+  run({ runId: "run_00000a1b3f", timerId: "import-inventory", startedAtMs: nowMs - 754_000 }),
   run({ runId: "run_00000a1b4k", timerId: "rates-ecb", state: "retrying", attempt: 2, retryAtMs: nowMs + 42_000 }),
-  run({ runId: "run_00000a1b50", timerId: "mail-digest", isManual: true, target: "http" }),
+  run({ runId: "run_00000a1b50", timerId: "mail-digest" }),
   run({ runId: "run_00000a1b51", timerId: "thumbnails", state: "waiting", attempt: 0, startedAtMs: undefined }),
 ];
 

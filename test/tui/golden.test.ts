@@ -52,13 +52,13 @@ test("the Cluster view identifies nodes by name", () => {
   assert.ok(cluster);
   const nodes = cluster.nodes.map((node) => ({ ...node, name: `board-${5 - node.id}` }));
   const stats = { ...base, status: { ...base.status, cluster: { ...cluster, nodes } } };
-  const model = modelOf(80, 24, ...connected, { kind: "stats", stats }, ...keys("8"));
+  const model = modelOf(80, 24, ...connected, { kind: "stats", stats }, ...keys("7"));
   const text = layout(model, 80, 24).map(rowText).join("\n");
   assert.match(text, /node board-4.*board-4 \(here\) +leader.*board-2 +voter +down/s);
 });
 
 test("the Apps view shows no scheduler process for saved data", () => {
-  const live = modelOf(80, 24, ...connected, ...keys("6"));
+  const live = modelOf(80, 24, ...connected, ...keys("5"));
   const saved = { ...live, connection: { kind: "files", holder: undefined } } as const;
   assert.match(layout(live, 80, 24).map(rowText).slice(2).join("\n"), /pid \d/);
   assert.not.match(layout(saved, 80, 24).map(rowText).slice(2).join("\n"), /pid \d/);

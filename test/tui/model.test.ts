@@ -16,7 +16,6 @@ import {
   keys,
   modelOf,
   nowMs,
-  runs,
   statsAt,
   timerResponses,
   timers,
@@ -52,11 +51,7 @@ test("requests only the data that's visible", () => {
   equal(Object.keys(subscriptionsFor(after(model, ...keys("3")))), ["timers"]);
   equal(subscriptionsFor(timerListModel()).outcomes?.length, 18);
   equal(Object.keys(subscriptionsFor(after(model, ...keys("4")))), ["timeline"]);
-  equal(subscriptionsFor(after(model, ...keys("5"))), {
-    runs: true,
-    events: { timerId: undefined, types: ["PROGRESS"] },
-  });
-  equal(Object.keys(subscriptionsFor(after(model, ...keys("7")))), ["events"]);
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("6")))), ["events"]);
   is(subscriptionsFor(after(timerListModel(), ...keys("enter"))).detail, "backup-database");
 });
 
@@ -133,7 +128,7 @@ test("ignores a response to an outdated query", () => {
 
 test("search runs on Enter, ignores stale responses, and opens an item's details", () => {
   const typing = after(timerListModel(), ...keys("5", "/", ..."dead"));
-  is(typing.view, "runs");
+  is(typing.view, "apps");
   const submitted = after(typing, ...keys("enter"));
   const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
   const response = { items: [item, { ...item, lines: ["all about b"] }], isPartial: false };
@@ -141,7 +136,7 @@ test("search runs on Enter, ignores stale responses, and opens an item's details
     after(submitted, { kind: "search", query: { words: "dead", serial }, response });
   is(withResponse(0).search.results, undefined);
   is(JSON.stringify(after(withResponse(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
-  is(after(withResponse(1), ...keys("/", "enter", "escape")).view, "runs");
+  is(after(withResponse(1), ...keys("/", "enter", "escape")).view, "apps");
 });
 
 test("a filter can be typed, applied and cleared", () => {
@@ -169,9 +164,6 @@ test("risky actions need confirmation, and only y confirms", () => {
   equal(effectsOf(timerListModel(), "X", "y"), [
     { kind: "execute", action: { kind: "timer.cancel", timerId: "backup-database" } },
   ]);
-  equal(effectsOf(timerListModel(), "R", "y"), [
-    { kind: "execute", action: { kind: "timer.retry", timerId: "backup-database" } },
-  ]);
   equal(effectsOf(timerListModel(), "C", "y"), [{ kind: "execute", action: { kind: "journal.compact" } }]);
   equal(effectsOf(timerListModel(), "L", "y"), [{ kind: "execute", action: { kind: "supervisor.reload" } }]);
 });
@@ -188,19 +180,6 @@ test("the pause timer command doesn't resume a timer that's already paused", () 
   const paused = after(timerListModel(), ...keys("down", "down", "down", "down", "down"));
   equal(effectsOf(paused, ...":pause timer", "enter"), [
     { kind: "execute", action: { kind: "timer.pause", timerId: "reindex-search" } },
-  ]);
-});
-
-test("cancel applies to the selected run, even after it moves", () => {
-  let model = after(
-    timerListModel(),
-    ...keys("5"),
-    { kind: "runs", query: true, response: { runs, isPartial: false } },
-    ...keys("down"),
-  );
-  model = after(model, { kind: "runs", query: true, response: { runs: runs.slice(1), isPartial: false } });
-  equal(effectsOf(model, "x", "y"), [
-    { kind: "execute", action: { kind: "run.cancel", timerId: "import-inventory", runId: "run_00000a1b3f" } },
   ]);
 });
 
@@ -226,14 +205,14 @@ test("the palette pauses and resumes everything, starting with a dry run", () =>
 });
 
 test("the palette changes a selection after a dry run and a confirmation", () => {
-  const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
-  const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };
+  const typed = [":", ..."dismiss m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
+  const input = { action: "dismiss", task: "mail", state: ["dead"], error: "no route", dryRun: true };
   equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
     { kind: "execute", action: { kind: "timer.change", input } },
   ]);
   match(after(timerListModel(), ...keys(":", ..."pause many tsak:mail", "enter")).notice?.text ?? "", "got tsak:mail");
-  const action = { kind: "timer.change", input: { action: "retry", ids: ["a"] } } as const;
-  const prompt = { kind: "confirm", prompt: "Retry 1 timer (a)?", action } as const;
+  const action = { kind: "timer.change", input: { action: "pause", ids: ["a"] } } as const;
+  const prompt = { kind: "confirm", prompt: "Pause 1 timer (a)?", action } as const;
   equal(effectsOf(after(timerListModel(), prompt), "y"), [{ kind: "execute", action }]);
   equal(effectsOf(after(timerListModel(), ...keys("/"), prompt), "y"), []);
 });
@@ -278,7 +257,7 @@ test("doesn't report an unresponsive scheduler as stopped", () => {
 });
 
 test("pausing the event feed freezes it and counts new events", () => {
-  const shown = after(timerListModel(), ...keys("7"), { kind: "events", timerId: undefined, items: events });
+  const shown = after(timerListModel(), ...keys("6"), { kind: "events", timerId: undefined, items: events });
   const paused = after(shown, ...keys(" "), { kind: "events", timerId: undefined, items: events.slice(0, 2) });
   equal([paused.events.items.length, paused.events.unseen], [events.length, 2]);
   equal(subscriptionsFor(paused), subscriptionsFor(shown), "events keep arriving");
@@ -306,19 +285,19 @@ test("the cluster view shows nodes by name", () => {
   ok(cluster);
   const nodes = cluster.nodes.map((node) => ({ ...node, name: `board-${5 - node.id}` }));
   const status = { ...stats.status, cluster: { ...cluster, nodes } };
-  const model = after(modelOf(80, 24, ...connected), { kind: "stats", stats: { ...stats, status } }, ...keys("8"));
+  const model = after(modelOf(80, 24, ...connected), { kind: "stats", stats: { ...stats, status } }, ...keys("7"));
   const text = layout(model, 80, 24).map(rowText).join("\n");
   for (const pattern of [/node board-4/, /board-4 \(here\) leader/, /board-1 +learner/]) ok(pattern.test(text), text);
 });
 
 test("shows the cluster tab only for a cluster", () => {
   const standalone = modelOf(80, 24, ...connected);
-  is(after(standalone, ...keys("8")).view, "overview");
+  is(after(standalone, ...keys("7")).view, "overview");
   is(after(standalone, ...keys("left")).view, "events");
   const submitted = after(standalone, ...keys(":", ..."cluster", "enter"));
   ok(layout(submitted, 80, 24).some((line) => rowText(line).includes("Not part of a cluster")));
   const clustered = after(standalone, { kind: "stats", stats: clusteredStats() });
-  is(after(clustered, ...keys("8")).view, "cluster");
+  is(after(clustered, ...keys("7")).view, "cluster");
   is(after(clustered, ...keys("left")).view, "cluster");
 });
 

@@ -192,7 +192,7 @@ test("reports a missing timer without disconnecting", async () => {
 
 test("leaves no requests or timers behind when it stops", async () => {
   const { clock, poller, source } = rig();
-  poller.subscribe({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
+  poller.subscribe({ timers: query, events: { timerId: undefined, types: undefined } });
   await clock.advance("1ms");
   await poller.stop();
   is(clock.pendingTimeouts, 0);

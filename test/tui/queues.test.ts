@@ -109,7 +109,7 @@ test("a job that's opened from another view gets the job view, and Esc goes back
   const model = after(loading, { kind: "detail", query: "video:7", response: { ...detail, isJob: true } });
 
   is(subscriptionsFor(model).job, "video:7");
-  is(after(model, ...keys("escape")).view, "runs");
+  is(after(model, ...keys("escape")).view, "apps");
 });
 
 test("every issue can be scrolled into view", () => {

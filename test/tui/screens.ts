@@ -14,8 +14,6 @@ import {
   keys,
   modelOf,
   nowMs,
-  progress,
-  runs,
   tasks,
   timelineOf,
   timerResponses,
@@ -123,17 +121,10 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
     const query = { horizonMs: 3_600_000, buckets };
     return after(live(columns, rows), ...keys("4"), { kind: "timeline", query, response: timelineOf(buckets) });
   },
-  runs: (columns, rows) =>
-    after(
-      live(columns, rows),
-      ...keys("5"),
-      { kind: "runs", query: true, response: { runs, isPartial: false } },
-      progress,
-    ),
-  apps: withEvents(...keys("6"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
-  events: withEvents(...keys("7"), { kind: "events", timerId: undefined, items: events }),
-  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("8")),
-  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("8")),
+  apps: withEvents(...keys("5"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
+  events: withEvents(...keys("6"), { kind: "events", timerId: undefined, items: events }),
+  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
+  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),
   detail: detailLive,
   "detail-error": (columns, rows) => after(detailLive(columns, rows), ...keys("enter")),
   help: withEvents(...keys("?")),

@@ -143,7 +143,7 @@ test("no dashboard user can control what gets executed", async () => {
     payload: 1,
     by: "eve",
   });
-  await kron.finished(runId);
+  await kron.jobs.finished(runId);
   const { entry, payload } = await as("reader").call<RunExplanation>("run.explain", { id: "report", runId });
   assert.equal([entry?.startedBy, payload], ["ada", 1]);
 });
@@ -222,7 +222,7 @@ test("a tenant can access only its own timers", async () => {
   assert.equal((await acme.call<{ items: unknown }>("timer.change", all)).items, [{ id: "own", changed: true }]);
   assert.equal((await acme.call<ProcessList>("process.list")).processes, []);
   assert.is(((await acme.post("session")).json as Session).source, null);
-  assert.equal(await acme.call("timer.pause", { id: "own" }), { timerId: "own", changed: true });
+  assert.equal(await acme.call("timer.pause", { id: "own" }), { id: "own", changed: true });
   await acme.call("all.pause", { tenant: "other" });
   assert.equal(
     (await kron.pauses()).map(({ tenant }) => tenant),
@@ -241,7 +241,7 @@ test("a tenant can't read the state of another tenant's jobs", async () => {
 });
 
 test("redacts secrets in responses and returns markup as plain data", async () => {
-  for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
+  for (const id of ["hook", "echo"]) await (await kron.timers.trigger(id)).finished();
   const reader = as("reader");
   const timerQueries = ["timer.get", "job.explain", "timer.history", "run.explain"];
   const responses = await Promise.all([
@@ -330,7 +330,7 @@ test("a tenant's request IDs don't affect another's, in the leader or an attache
       const { fetch } = dashboard(instance, { authorize: () => ({ role: "operator", tenant }) });
       const init = { method: "POST", body: JSON.stringify({ id, requestId }), headers: { "x-kron": "1" } };
       const response = await fetch(new Request("http://localhost/?call=timer.pause", init));
-      assert.equal(await response.json(), { timerId: id, changed: true });
+      assert.equal(await response.json(), { id, changed: true });
     }
   }
   await attached.shutdown();

@@ -131,7 +131,7 @@ else {
     const kron = stores.createFactory()();
     await kron.start();
     await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, noop);
-    await (await kron.tenant("acme").trigger("own")).finished();
+    await (await kron.tenant("acme").timers.trigger("own")).finished();
     const { ui, page } = await open("--allow-changes", "--store", `${stores.url}?kron_schema=${stores.schema}`);
     const countsOf = async (query: string): Promise<number[]> => {
       const { timerCount } = await page.call<Overview>(`overview${query}`);

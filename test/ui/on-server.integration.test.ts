@@ -80,8 +80,8 @@ test("enforces a token's role and tenant, and audits its calls", async () => {
 test("a tenant's calls use its own sessions, which it shares with its calls to the API", async () => {
   const requestId = `kron_${"a".repeat(20)}_1_1`;
   const pause = (name: string, id: string, more = {}) => as(name).post("call=timer.pause", { id, requestId, ...more });
-  assert.equal((await pause("operator", "report")).json, { timerId: "report", changed: false });
-  assert.equal((await pause("acme", "own")).json, { timerId: "own", changed: true });
+  assert.equal((await pause("operator", "report")).json, { id: "report", changed: false });
+  assert.equal((await pause("acme", "own")).json, { id: "own", changed: true });
   assert.is((await pause("acme", "own", { callerTenant: "" })).status, 400);
 
   const options = { token: tokens.get("acme"), body: { request_id: requestId } };

@@ -11,6 +11,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { kronAsync } from "../bin/kron-process.ts";
+import { liveRuns } from "../support/inspect.ts";
 import { type Kron, type KronOptions, SnoozeError } from "../support/shipped.ts";
 
 /** Has a subdirectory for each release. */
@@ -59,7 +60,7 @@ export async function writeFrozenData(kron: Kron, dataDir?: string): Promise<voi
 async function writeGeneration(kron: Kron, generation: string): Promise<void> {
   const id = (name: string): string => `${generation}:${name}`;
   const waitForRun = (name: string, state: string) =>
-    until(async () => (await kron.runs()).some((run) => run.timerId === id(name) && run.state === state), id(name));
+    until(async () => (await liveRuns(kron)).some((run) => run.timerId === id(name) && run.state === state), id(name));
   await kron.schedule(id("cron"), {
     ...cron,
     task: "succeed",
@@ -68,21 +69,21 @@ async function writeGeneration(kron: Kron, generation: string): Promise<void> {
     misfire: "all",
     timeout: "5m",
   });
-  await (await kron.trigger(id("cron"))).finished();
-  await kron.pause(id("cron"));
+  await (await kron.timers.trigger(id("cron"))).finished();
+  await kron.timers.pause(id("cron"));
   await kron.schedule(id("http"), { every: "36500d", http: "https://example.org/ping" });
   await kron.schedule(id("command"), { at: farFuture, command: ["echo", "hello"], cwd: "/" });
   await kron.tenant("acme").enqueue("succeed", generation, { id: id("cron"), at: farFuture });
 
   await kron.enqueue("succeed", 1, { id: id("edited"), at: farFuture, group: "ada" });
-  await kron.update(id("edited"), { payload: 2, priority: -3 });
+  await kron.timers.update(id("edited"), { payload: 2, priority: -3 });
   await kron.enqueue("succeed", null, { id: id("cancelled"), at: farFuture });
-  await kron.cancel(id("cancelled"));
+  await kron.timers.cancel(id("cancelled"));
   await kron.enqueue("succeed", null, { id: id("promoted"), at: farFuture });
-  await kron.promote(id("promoted"));
+  await kron.jobs.promote(id("promoted"));
   await kron.enqueueMany(["dead", "dismissed"].map((name) => ({ task: "fail", id: id(name) })));
-  for (const name of ["promoted", "dead", "dismissed"]) await kron.finished(id(name));
-  await kron.dismiss(id("dismissed"));
+  for (const name of ["promoted", "dead", "dismissed"]) await kron.jobs.finished(id(name));
+  await kron.timers.dismiss(id("dismissed"));
   await kron.enqueue("snooze", null, { id: id("snoozed") });
   await waitForRun("snoozed", "scheduled");
   await kron.enqueue("hang", null, { id: id("interrupted") });
@@ -105,7 +106,7 @@ async function writeFormat2Data(kron: Kron, generation: string): Promise<void> {
   await until(async () => (await kron.jobs.get(id("resumed")))?.cursor !== undefined, "the cursor is saved");
   await kron.enqueue("collect", null, { id: id("blocked"), dependsOn: [echoed, id("resumed")] });
   await kron.enqueue("collect", null, { id: id("orphaned"), dependsOn: [id("dead")] });
-  await kron.finished(id("orphaned"));
+  await kron.jobs.finished(id("orphaned"));
 
   const queue = kron.queue(id("groups"), { groupRate: "10/1s" });
   await queue.update({ groupRate: "5/1s" });
@@ -122,7 +123,11 @@ export async function checkFormat2Data(kron: Kron): Promise<void> {
 
   for (const generation of generations) {
     const id = (name: string): string => `${generation}:${name}`;
-    assertContains(await kron.finished(id("blocked")), { result: [order, { since: order.paidAt }] }, id("blocked"));
+    assertContains(
+      await kron.jobs.finished(id("blocked")),
+      { result: [order, { since: order.paidAt }] },
+      id("blocked"),
+    );
     assertContains(await kron.status(id("echoed")), { options: { history: { age: "30000d" } } }, id("echoed"));
     assertContains(await kron.jobs.get(id("orphaned")), { error: { code: "KRON_DEPENDENCY_FAILED" } }, id("orphaned"));
 
@@ -131,7 +136,7 @@ export async function checkFormat2Data(kron: Kron): Promise<void> {
     const status = { override: { limits: { groupRate: "5/1s" } }, pausedGroups: [{ group: "ada", reason: "429" }] };
     assertContains(await queue.status(), status, id("groups"));
     await queue.resume({ group: "ada" });
-    assertContains(await kron.finished(id("held")), { result: order }, id("held"));
+    assertContains(await kron.jobs.finished(id("held")), { result: order }, id("held"));
   }
 }
 
@@ -142,7 +147,7 @@ export async function checkFrozenData(kron: Kron, dataDir?: string): Promise<voi
     const id = (name: string): string => `${generation}:${name}`;
     const check = async (name: string, timer: object, ...history: readonly object[]): Promise<void> => {
       assertContains(await kron.status(id(name)), timer, id(name));
-      assertContains(await kron.history(id(name)), history, `the history of ${id(name)}`);
+      assertContains(await kron.timers.history(id(name)), history, `the history of ${id(name)}`);
     };
     const succeeded = { outcome: "SUCCEEDED", result: { sent: 1 } };
     const failure = { error: { message: "Mailbox is full", code: "FULL" } };
@@ -165,9 +170,9 @@ export async function checkFrozenData(kron: Kron, dataDir?: string): Promise<voi
       { payload: generation, nextRunAtMs },
       "a tenant's job",
     );
-    const snoozed = (await kron.runs()).find(({ timerId }) => timerId === id("snoozed"));
+    const snoozed = (await liveRuns(kron)).find(({ timerId }) => timerId === id("snoozed"));
     assertContains(snoozed, { state: "scheduled" }, id("snoozed"));
-    assertContains(await kron.finished(id("interrupted")), { outcome: "SUCCEEDED", result: 2 }, id("interrupted"));
+    assertContains(await kron.jobs.finished(id("interrupted")), { outcome: "SUCCEEDED", result: 2 }, id("interrupted"));
     assert.equal((await kron.enqueue("succeed", null, { id: id("promoted") })).action, "unchanged");
 
     const queue = kron.queue(id("queue"), { concurrency: 2 });
@@ -181,7 +186,7 @@ export async function checkFrozenData(kron: Kron, dataDir?: string): Promise<voi
       id("queue"),
     );
     await queue.resume();
-    await kron.finished(id("waiting"));
+    await kron.jobs.finished(id("waiting"));
     assertContains(received, payload, id("waiting"));
   }
   if (dataDir === undefined) return;

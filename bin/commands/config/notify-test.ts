@@ -20,7 +20,7 @@ export async function notifyTest(context: CommandContext, options: Options<"conf
   const config = await loadCommandConfig(context, options);
   const configuredContext = withConfiguredDirectory(context, config);
   const runtimeResult = await tryRuntime(configuredContext, async ({ client }) => {
-    const waitFor = (id: string) => callOperation(client, "run.wait", { id }, { deadlineMs: 0 });
+    const waitFor = (id: string) => callOperation(client, "job.wait", { id }, { deadlineMs: 0 });
     return await waitForDeliveries(await client.call("notify.test", {}), waitFor);
   });
 

@@ -71,7 +71,7 @@ async function printExport(
     output.message(`note: ${what} included in the export; use \`kron backup\` for a full copy`);
   }
 
-  const tombstoneCount = state.tombstones.size;
+  const tombstoneCount = Object.values(state.tombstones.counts).reduce((sum, count) => sum + count);
   if (tombstoneCount > 0) {
     output.message(
       `note: the export omits ${pluralize(tombstoneCount, "older finished job")}; use \`kron backup\` for a full copy`,

@@ -108,7 +108,7 @@ async function replay(context: CommandContext, query: ReplayQuery, printEvent: P
 
   if (output.options.isJson) printEvent({ type: "DROPPED", event: pruned });
   output.message(
-    `note: events up to ${formatLocalTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows the outcomes of those runs`,
+    `note: events up to ${formatLocalTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron timer history\` shows the outcomes of those runs`,
   );
   return readResult;
 }

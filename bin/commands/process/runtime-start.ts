@@ -311,7 +311,7 @@ function asTimerStore(kron: Kron, runtime: Pick<Runtime, "execute">): TimerStore
   return timerStore({
     find: async (id) => toStoredTimer(await runtime.execute("timer.get", { id, orNull: true }, null)),
     schedule: (id, options) => kron.schedule(id, options),
-    cancel: (id) => kron.cancel(id),
+    cancel: (id) => kron.timers.cancel(id),
     marks: () => runtime.execute("sync.marks", {}, null),
     mark: (marks) => runtime.execute("sync.mark", { marks }, null),
   });

@@ -40,7 +40,7 @@ export async function fetchJobs(
 
 /** Returns the labeled lines in a job's Details section. */
 export function jobDetailRows(
-  { job, timer, run, conditions, idempotencyKey, history, snoozeCount }: JobDetails,
+  { job, payload, tags, run, conditions, idempotencyKey, history, snoozeCount }: JobDetails,
   zone: DisplayZone,
 ): (readonly [name: string, value: string])[] {
   const json = (value: unknown): string | false =>
@@ -50,14 +50,15 @@ export function jobDetailRows(
   const current = run ?? (conditions.length === 0 ? history[0] : undefined);
 
   const facts = {
-    task: `${job.task} (${placement.filter(Boolean).join(", ")})`,
-    payload: json(timer.payload),
+    timer: job.timerId,
+    task: job.task && `${job.task} (${placement.filter(Boolean).join(", ")})`,
+    payload: json(payload),
     result: job.state === "completed" && json(history[0]?.result),
     progress: json(job.progress),
     cursor: json(current?.cursor),
     attempts: `${job.attempt} of ${job.maxAttempts}${snoozeCount === 0 ? "" : `, snoozes: ${snoozeCount}`}`,
     enqueued: formatLocalTime(job.createdAtMs, zone),
-    tags: timer.tags.join(", "),
+    tags: tags.join(", "),
     key: idempotencyKey,
   };
   return Object.entries(facts).flatMap(([name, value]) => (value ? [[name, printable(value)] as const] : []));
@@ -69,7 +70,7 @@ export async function changeJob(
   { action, state, id }: Extract<Action, { readonly kind: "job.change" }>,
 ): Promise<string> {
   const input = { ...jobActions[action].change, ids: [id], state: [state], allTenants: true, by: userName() };
-  const { changedCount } = await client.call("timer.change", input);
+  const { changedCount } = await client.call("job.change", input);
   return describeJobResult(action, state, id, changedCount);
 }
 

@@ -97,13 +97,8 @@ export class LiveSource implements Source {
     switch (action.kind) {
       case "timer.trigger": {
         const result = await client.call(action.kind, { id: action.timerId, by: userName() });
-        const [promoted, unchanged] = operations["timer.promote"].messages;
-        const text = { promoted, unchanged, none: `triggered ${result.runId}` }[result.action ?? "none"];
-        return `${printable(action.timerId)}: ${text}`;
-      }
-      case "timer.retry": {
-        const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
-        return `${printable(action.timerId)}: retrying ${runId}`;
+        const text = result.action === "unchanged" ? "was already due or running" : (result.action ?? "triggered");
+        return `${printable(result.jobId)}: ${text}`;
       }
       case "timer.change": {
         const { kind, input } = action;
@@ -135,10 +130,6 @@ export class LiveSource implements Source {
       case "queue.update": {
         const { queue } = await client.call(action.kind, { ...action.input, by: userName() });
         return `Limits for ${queue.name}: ${formatLimits(queue.limits) || "none"}.`;
-      }
-      case "run.cancel": {
-        const { state } = await client.call(action.kind, { runId: action.runId });
-        return `${action.runId}: ${state}`;
       }
       case "journal.compact":
         return formatCompaction(await client.call(action.kind, null, { deadlineMs: longCallTimeoutMs }));
@@ -186,7 +177,8 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
     job: (id, signal) =>
       timed(async () => {
         const details = await client.call("job.explain", { id }, { signal });
-        const error = details.job.error && (details.timer.lastError ?? details.job.error);
+        const error =
+          details.job.error && ((details.run ?? details.history[0])?.failures.at(-1)?.error ?? details.job.error);
         return { ...details, fields: jobDetailRows(details, zone), errorLines: errorLines(error) };
       }),
     async upcoming(limit, signal) {
@@ -247,12 +239,6 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         return { items: [], isPartial: false, error: printable(error.message) };
       }
     },
-    async runs(_all, signal) {
-      const runs = await callOperation(client, "run.list", { limit: maxRuns }, { signal });
-      const jobs = await fetchJobStates(client, runs, signal);
-      const shown = runs.map(withTenant).map((run) => ({ ...run, jobState: jobs.get(run.timerId)?.state }));
-      return { runs: shown, isPartial: runs.length === maxRuns };
-    },
     tasks: (_all, signal) => timed(async () => ({ tasks: await client.call("task.list", undefined, { signal }) })),
   };
 }
@@ -275,7 +261,7 @@ const maxSearchResults = 200;
 /** Returns the jobs that these runs belong to, by tenant-qualified ID. */
 async function fetchJobStates(
   client: OperationClient,
-  runs: readonly (RunView | SearchItem)[],
+  runs: readonly SearchItem[],
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, JobSummary>> {
   const ids = runs.flatMap(({ tenant, timerId }) => lookupId(tenant, timerId) ?? []);
@@ -297,7 +283,7 @@ function toSearchResult(item: SearchItem, job: JobSummary | undefined, zone: Dis
 
 /** The dashboard identifies timers by their tenant-qualified ID. */
 function withTenant(run: RunView): RunView {
-  return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
+  return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "", jobId: lookupId(run.tenant, run.jobId) ?? "" };
 }
 
 /** After a dry run, returns a confirmation prompt for the timers that would change. Otherwise, describes the result. */

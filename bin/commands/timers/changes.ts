@@ -1,4 +1,4 @@
-/** Commands that change a single timer or run, and the `--wait` support that `kron enqueue` shares. */
+/** Commands that change a single timer, and the `--wait` support that `kron enqueue` shares. */
 
 import { isGone } from "../../../src/admin/storage.ts";
 import { callOperation } from "../../../src/api/contract/call-operation.ts";
@@ -55,26 +55,8 @@ export async function timerChange(
   }));
 
   printResult(context, { runtime, ...result }, () =>
-    context.output.line(`${printable(result.timerId)}: ${messages[result.changed ? 0 : 1]}`),
+    context.output.line(`${printable(result.id)}: ${messages[result.changed ? 0 : 1]}`),
   );
-}
-
-/** Retries a failed run. */
-export function timerRetry(context: CommandContext, id: string): Promise<void> {
-  return withConnection(context, "runtime", async (connection) => {
-    const result = await connection.client.call("timer.retry", { id, by: userName() });
-    const subject = result.isNewRun ? `reopened as ${result.runId}, which` : `the next attempt of ${result.runId}`;
-    print(context, connection, result, `${printable(id)}: ${subject} ${formatStartState(result)}`);
-  });
-}
-
-/** Cancels a pending run, or signals a running one to stop. */
-export function runCancel(context: CommandContext, runId: string): Promise<void> {
-  return withConnection(context, "runtime", async (connection) => {
-    const result = await connection.client.call("run.cancel", { runId });
-    const status = result.state === "cancelled" ? "cancelled" : "signaled to stop";
-    print(context, connection, result, `${result.runId} (${printable(result.timerId)}): ${status}`);
-  });
 }
 
 function print(context: CommandContext, connection: RuntimeConnection, result: object, text: string): void {
@@ -107,13 +89,12 @@ export async function timerTrigger(
     const prefix = { promoted: "promoted; ", unchanged: "was already due or running; ", none: "" }[
       triggered.action ?? "none"
     ];
-    const line = (status: string): string => `${printable(id)}: ${prefix}${triggered.runId} ${status}`;
+    const line = (status: string): string => `${printable(triggered.jobId)}: ${prefix}${status}`;
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));
 
-    // A promoted run may be queued behind the active one and have no run ID yet.
-    const run = { timerId: id, ...(triggered.action === undefined && { runId: triggered.runId }) };
-    const finishedRun = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
+    const finishedRun =
+      timeoutMs === undefined ? undefined : await waitForResult(context, connection, triggered.jobId, timeoutMs);
 
     const text = line(finishedRun === undefined ? formatStartState(triggered) : formatRunResult(finishedRun));
     print(context, connection, { ...triggered, delayedBy, finishedRun }, text);
@@ -127,11 +108,6 @@ const reconnectDelayMs = 200;
 /** How often to poll for failed attempts. */
 const pollIntervalMs = 1_000;
 
-interface AwaitedRun {
-  readonly timerId: string;
-  readonly runId?: string;
-}
-
 /** Returns the wait timeout, or undefined without `--wait`. */
 export function parseWaitTimeout({ wait = false, waitTimeout }: WaitOptions): number | undefined {
   if (wait) return parseDuration(waitTimeout ?? "24h", "--wait-timeout", { minMs: 1, maxMs: maxWaitMs });
@@ -140,33 +116,27 @@ export function parseWaitTimeout({ wait = false, waitTimeout }: WaitOptions): nu
 }
 
 /**
- * Waits for a run to finish, printing each failed attempt along the way. Without a `runId`, waits for the timer's due
- * or active run, or a pending job's next run, or else returns the latest. Keeps waiting across runtime restarts.
+ * Waits for a job to finish, printing each failed attempt along the way. Keeps waiting across runtime restarts.
  */
 export async function waitForResult(
   context: CommandContext,
   connection: RuntimeConnection,
-  run: AwaitedRun,
+  id: string,
   timeoutMs: number,
 ): Promise<HistoryEntry> {
   const clock = systemClock();
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   let client: RuntimeClient | undefined = connection.client;
-  const failures = new FailureReporter(context, run);
+  const failures = new FailureReporter(context, id);
 
   while (clock.monotonicMs() < deadlineMs) {
     const waiting = new AbortController();
     try {
       client ??= (await waitForRuntime(context, { timeoutMs: deadlineMs - clock.monotonicMs() })).client;
       const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
-      // `run.wait` fails with the same error, and we handle it there.
+      // `job.wait` fails with the same error, and we handle it there.
       failures.follow(client, waiting.signal).catch(() => undefined);
-      const finishedRun = await callOperation(
-        client,
-        "run.wait",
-        { id: run.timerId, runId: run.runId },
-        { deadlineMs: remainingMs },
-      );
+      const finishedRun = await callOperation(client, "job.wait", { id }, { deadlineMs: remainingMs });
 
       failures.report(finishedRun.failures.filter(({ attempt }) => attempt < finishedRun.attempts));
       return finishedRun;
@@ -184,33 +154,28 @@ export async function waitForResult(
 
   throw new CommandError(
     ExitCode.FAILURE,
-    `${run.runId ?? printable(run.timerId)} didn't finish within ${formatDuration(timeoutMs)}`,
-    run.runId === undefined
-      ? "It hasn't been cancelled. Check on it with `kron job status`, or stop it with `kron job cancel --abort`"
-      : "It hasn't been cancelled. Check on it with `kron timer runs`, or stop it with `kron timer cancel --run`",
+    `${printable(id)} didn't finish within ${formatDuration(timeoutMs)}`,
+    "It hasn't been cancelled. Check on it with `kron job status`, or stop it with `kron job cancel --abort`",
   );
 }
 
 /** Prints a run's failed attempts, without repeating any. */
 class FailureReporter {
   readonly #context: CommandContext;
-  readonly #run: AwaitedRun;
+  readonly #id: string;
   #lastReportedAttempt = 0;
 
-  constructor(context: CommandContext, run: AwaitedRun) {
+  constructor(context: CommandContext, id: string) {
     this.#context = context;
-    this.#run = run;
+    this.#id = id;
   }
 
-  /** Polls the run until `signal` aborts. */
+  /** Polls the job until `signal` aborts. */
   async follow(client: RuntimeClient, signal: AbortSignal): Promise<void> {
-    const { timerId, runId } = this.#run;
     for (; !signal.aborted; await sleep(systemClock(), pollIntervalMs, signal)) {
-      const run =
-        runId === undefined
-          ? (await callOperation(client, "run.list", { timerId, limit: 1 }, { signal }))[0]
-          : await callOperation(client, "run.status", { runId }, { signal });
-      if (run && !signal.aborted) this.report(run.failures, run.retryAtMs);
+      const job = await callOperation(client, "job.get", { id: this.#id }, { signal });
+      const isPending = job !== null && job.finishedAtMs === undefined && !signal.aborted;
+      if (isPending) this.report(job.failures, job.state === "retrying" ? job.dueAtMs : undefined);
     }
   }
 
@@ -225,7 +190,7 @@ class FailureReporter {
       const waitMs = retryAtMs === undefined || failure !== failures.at(-1) ? 0 : retryAtMs - nowMs();
       const next = waitMs > 0 ? `, retrying in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
       const reason = errorSummary(error, maxDetailLength);
-      output.message(`${printable(this.#run.timerId)}: attempt ${attempt} failed${next}: ${reason}`);
+      output.message(`${printable(this.#id)}: attempt ${attempt} failed${next}: ${reason}`);
     }
   }
 }

@@ -40,7 +40,7 @@ export async function enqueue(
     // The job was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy = await reportDelay(context, connection, timerId).catch(() => undefined);
     const finishedRun =
-      timeoutMs === undefined ? undefined : await waitForResult(context, connection, { timerId }, timeoutMs);
+      timeoutMs === undefined ? undefined : await waitForResult(context, connection, timerId, timeoutMs);
     return { ...result, delayedBy, finishedRun };
   });
 

@@ -37,6 +37,7 @@ const minPollIntervalMs = 1_000;
 /** After each poll, wait this multiple of its duration. */
 const pollBackoffFactor = 20;
 const waitMs = 300;
+const maxUnfinishedRuns = 1_000;
 /** How many of a timer's most recent runs to search for log lines. */
 const maxRunsSearched = 100;
 
@@ -216,7 +217,7 @@ async function unfinishedRunIds(
 ): Promise<string[]> {
   try {
     const { provenance, runs } = await query(context, async (client) => ({
-      runs: await callOperation(client, "run.list", { timerId: id }),
+      runs: await callOperation(client, "run.list", { timerId: id, limit: maxUnfinishedRuns }),
     }));
     const isRunning = provenance.runtime.state === "running" || provenance.runtime.state === "draining";
     return isRunning ? runs.map(({ runId }) => runId) : [];

@@ -1,4 +1,4 @@
-/** `kron search`, and `kron history` without a timer. Both query runs and jobs across all timers. */
+/** `kron search`, and `kron timer history` without a timer. Both query runs and jobs across all timers. */
 
 import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import type { InputOf } from "../../../src/api/contract/operations.ts";

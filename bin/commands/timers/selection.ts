@@ -3,7 +3,7 @@
  */
 
 import type { BulkAction, BulkResult } from "../../../src/api/contract/handles/job-handle.ts";
-import type { InputOf } from "../../../src/api/contract/operations.ts";
+import type { BulkInput, InputOf } from "../../../src/api/contract/operations.ts";
 import { formatAction, formatSelectionResult } from "../../../src/api/contract/selection-text.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
@@ -15,7 +15,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts"
 import { sendIfConfirmed } from "../../format/confirm.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { runCancel, timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
+import { timerChange, timerTrigger, type WaitOptions } from "./changes.ts";
 import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
 
 /** What a command acts on. */
@@ -23,8 +23,8 @@ export type Noun = "job" | "timer";
 
 type SelectionFlags = FilterFlags &
   WaitOptions &
-  Options<"payload" | "priority" | "run", "all" | "dryRun" | "abort" | "catchUp" | "yes">;
-type Change = InputOf<"job.change">;
+  Options<"payload" | "priority", "all" | "dryRun" | "abort" | "catchUp" | "yes">;
+type TimerAction = InputOf<"timer.change">["action"];
 
 /** A bulk change may have to scan every job first. */
 const deadlineMs = 300_000;
@@ -40,17 +40,10 @@ export async function changeSelection(
   ids: readonly string[],
   flags: SelectionFlags,
 ): Promise<ExitCodeValue> {
-  const { all, dryRun, abort, catchUp, tenant, run } = flags;
+  const { all, dryRun, abort, catchUp, tenant } = flags;
   const { filter, hasCondition } = parseFilterFlags(context, flags);
   const hasFilter = hasCondition || all === true;
   const [id] = ids;
-
-  if (run !== undefined) {
-    if (id !== undefined || hasFilter || dryRun || tenant !== undefined)
-      throw new CommandError(ExitCode.USAGE, "--run can't be combined with a timer, a filter, or --dry-run");
-    await runCancel(context, run);
-    return ExitCode.OK;
-  }
 
   if (id === undefined && !hasFilter) {
     const hint = `Use kron ${noun} ${action} <id>, a filter such as --task or --state, or --all`;
@@ -58,8 +51,8 @@ export async function changeSelection(
   }
 
   const isSingle = id !== undefined && ids.length === 1 && !hasFilter && !dryRun;
-  if (isSingle && noun === "timer" && action !== "prioritize")
-    return changeSingleTimer(context, action, tenant === undefined ? id : scopedId(tenant, id), flags);
+  if (isSingle && noun === "timer")
+    return changeSingleTimer(context, action as TimerAction, tenant === undefined ? id : scopedId(tenant, id), flags);
   if ((flags.payload ?? flags.wait ?? flags.waitTimeout) !== undefined)
     throw new CommandError(ExitCode.USAGE, "--payload and --wait only work with a single timer");
 
@@ -69,7 +62,7 @@ export async function changeSelection(
       : parseCountOption(flags.priority, "--priority", { fallback: 0, min: -(2 ** 31), max: 2 ** 31 - 1 });
   // Without --tenant, an ID names its own tenant, as it does in lists.
   const byId = id !== undefined && { ids, allTenants: tenant === undefined };
-  const change: Change = { action, ...filter, ...byId, all, dryRun, abort, catchUp, priority };
+  const change: BulkInput = { action, ...filter, ...byId, all, dryRun, abort, catchUp, priority };
 
   const isDestructive = (action === "cancel" || action === "remove") && id === undefined && !dryRun;
   const { provenance, ...result } = await sendIfConfirmed(context, {
@@ -82,24 +75,19 @@ export async function changeSelection(
   return provenance.report() || (id === undefined ? ExitCode.OK : exitCodeForIds(result));
 }
 
-async function changeSingleTimer(
-  context: CommandContext,
-  action: Exclude<BulkAction, "prioritize">,
-  id: string,
-  flags: SelectionFlags,
-) {
+async function changeSingleTimer(context: CommandContext, action: TimerAction, id: string, flags: SelectionFlags) {
   if (action === "trigger") return timerTrigger(context, id, flags);
-  await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, flags));
+  await timerChange(context, `timer.${action}`, id, flags);
   return ExitCode.OK;
 }
 
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
-function sendChange(context: CommandContext, noun: Noun, change: Change): Promise<QueryResult<BulkResult>> {
+function sendChange(context: CommandContext, noun: Noun, change: BulkInput): Promise<QueryResult<BulkResult>> {
   const startsRuns = change.action === "trigger" || change.action === "retry";
   const writeAccess = startsRuns ? "runtime" : "write";
   const access = change.dryRun === true ? "read" : writeAccess;
   return withProvenance(context, access, (client) =>
-    client.call(`${noun}.change`, { ...change, by: userName() }, { deadlineMs }),
+    client.call(`${noun}.change`, { ...change, by: userName() } as InputOf<`${Noun}.change`>, { deadlineMs }),
   );
 }
 
@@ -112,10 +100,8 @@ function printChanges({ output }: CommandContext, noun: Noun, result: BulkResult
   if (matchedCount > items.length) output.line("…");
   if (!isSingle) output.line(formatSelectionResult(result, noun));
 
-  const other = noun === "job" ? "timer" : "job";
-  const isMissing = items.every(({ code }) => code === "KRON_JOB_NOT_FOUND");
-  if (isMissing && action !== "prioritize")
-    output.message(`note: for ${other}s, use \`kron ${other} ${action}\`; for a tenant's ${noun}s, use --tenant`);
+  if (items.length === 0 || !items.every(({ code }) => code === "KRON_JOB_NOT_FOUND")) return;
+  output.message(`note: for a timer's jobs, use \`kron job ${action} --timer <id>\`; for a tenant's, use --tenant`);
 }
 
 function exitCodeForIds({ items }: BulkResult): ExitCodeValue {

@@ -1,7 +1,6 @@
-/** The read-only timer commands: `kron timer list`, `status`, `history`, `next` and `runs`. */
+/** The read-only timer commands: `kron timer list`, `status`, `history`, and `next`. */
 
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
-import { lookupId } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../../src/core/views/views.ts";
@@ -47,7 +46,7 @@ import {
 } from "../../format/times.ts";
 
 const maxValueLength = 200;
-/** Limits the runs in `kron timer status`. `kron timer runs` shows them all. */
+/** Limits the runs in `kron timer status`. `kron job list --timer` shows them all. */
 const maxStatusRuns = 100;
 /** The table shows only the size of a larger payload, so that listing a backlog doesn't load it. */
 export const maxPreviewedBytes = 1_024;
@@ -221,7 +220,7 @@ function statusLines(
     ["last_outcome:", timer.lastOutcome],
     ["last_error:", lastError && fullError(lastError, maxValueLength) + errorNote],
     ["next_run:", isDue ? time(timer.nextRunAtMs) : "-"],
-    ...runs.map((run) => ["run:", formatRun(run, time)] as const),
+    ...runs.map((run) => ["job:", formatRun(run, time)] as const),
     ["counts:", `${succeededCount} succeeded, ${deadCount} dead, ${missedCount} missed, ${skippedCount} skipped`],
     ["retries_7d:", String(timer.retriesIn7Days)],
     ["payload:", payload === undefined ? undefined : truncateText(formatJson(payload), maxValueLength)],
@@ -244,7 +243,7 @@ async function describeSchedule({ id, definition, anchorMs }: TimerRow): Promise
 }
 
 function formatRun(run: RunView, time: (ms: number) => string): string {
-  const name = `${run.runId} ${run.isManual ? "triggered" : "due"} ${time(run.dueAtMs)}`;
+  const name = `${printable(run.jobId)} ${run.isManual ? "triggered" : "due"} ${time(run.dueAtMs)}`;
   if (run.retryAtMs !== undefined) return `${name}, attempt ${run.attempt + 1} at ${time(run.retryAtMs ?? 0)}`;
   return run.state === "running" ? `${name}, attempt ${run.attempt} running` : `${name}, waiting`;
 }
@@ -339,53 +338,6 @@ export async function timerNext(
   reportPauses(context, provenance);
   if (runs.length > 0) warnIfNotRunning(context, provenance);
   return provenance.report();
-}
-
-/** Lists unfinished runs in creation order. */
-export async function runList(
-  context: CommandContext,
-  { state, timer }: Options<"timer"> & { readonly state?: readonly RunView["state"][] },
-): Promise<ExitCodeValue> {
-  const { provenance, items: runs } = await query(context, async (client) => ({
-    items: await callOperation(client, "run.list", { timerId: timer, state }),
-  }));
-
-  printList(context, { runtime: provenance.runtime }, ["runs", runs], "(no unfinished runs)", () =>
-    runsTable(runs, displayZone(context), context.nowMs()),
-  );
-  reportPauses(context, provenance);
-  if (runs.length > 0) warnIfNotRunning(context, provenance);
-  return provenance.report();
-}
-
-const runColumns: readonly Column[] = [
-  { heading: "RUN", isId: true },
-  { heading: "TIMER", minWidth: 24, isId: true },
-  { heading: "STATE" },
-  { heading: "ATTEMPT", align: "right", priority: 2 },
-  { heading: "DUE", priority: 5 },
-  { heading: "SINCE" },
-  { heading: "NEXT ATTEMPT", priority: 4 },
-  { heading: "IN", priority: 3 },
-];
-
-/** Builds a table with one row per run. Relative times are measured from `nowMs`. */
-export function runsTable(runs: readonly RunView[], zone: DisplayZone, nowMs: number): Table {
-  const rows = runs.map((run): Cell[] => {
-    const { retryAtMs } = run;
-    const sinceMs = run.state === "running" ? run.startedAtMs : run.dueAtMs;
-    return [
-      run.runId,
-      lookupId(run.tenant, run.timerId) ?? "",
-      [run.state, toneOf(run.state)],
-      `${run.attempt}/${run.maxAttempts}`,
-      run.isManual ? "manual" : formatLocalTime(run.scheduledAtMs, zone),
-      sinceMs === undefined ? "-" : formatRelativeTime(sinceMs, nowMs),
-      retryAtMs === undefined ? "-" : formatLocalTime(retryAtMs, zone),
-      retryAtMs === undefined ? "-" : formatRelativeTime(retryAtMs, nowMs).replace(/^in /, ""),
-    ];
-  });
-  return { columns: runColumns, rows };
 }
 
 /** Warns that the due times shown won't fire because no runtime is running. `detail` completes the sentence. */

@@ -1,6 +1,6 @@
 /** What `Kron` and `Client` tell their `AdmissionQueue` about a call. */
 
-import { decodeTenant, decodeTenantScope, lookupId, tenantOf } from "../../core/model/ids.ts";
+import { decodeTenant, decodeTenantScope, lookupId, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Scope } from "../../primitives/admission-queue.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -20,10 +20,10 @@ const validationTimeoutMs = 30_000;
 /** Returns the scope of a change with this input. One that selects nothing in particular conflicts with every other. */
 export function scopeOf(input: object): Scope {
   const { id, ids, queue, tenant } = input as Selection;
-  if (id !== undefined) return { keys: [id], tenant: tenantOf(id) };
+  if (id !== undefined) return { keys: [timerIdOfJob(id) ?? id], tenant: tenantOf(id) };
 
-  const keys = ids?.flatMap((name) => lookupId(decodeTenant(tenant), name) ?? []);
-  return { keys, queue, tenant: decodeTenantScope(tenant) };
+  const keys = ids?.flatMap((name) => lookupId(decodeTenant(tenant), timerIdOfJob(name) ?? name) ?? []);
+  return { keys: keys && [...new Set(keys)], queue, tenant: decodeTenantScope(tenant) };
 }
 
 /**

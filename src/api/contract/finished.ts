@@ -1,15 +1,16 @@
-/** The handles that `enqueue` and `trigger` return, and the result of `finished()`, shared by `Kron` and `Client`. */
+/** The job that `enqueue` and `timers.trigger` return, and the result of `finished()`, shared by `Kron` and `Client`. */
 
 import { splitScopedId } from "../../core/model/ids.ts";
-import { optionError, parseNonEmptyString, validateOptions } from "../../core/options/option-parser.ts";
+import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
-import type { TriggerResult } from "../../engine/commands/commands.ts";
+import type { ChangeResult } from "../../engine/commands/commands.ts";
 import type { ScheduleResult } from "../../engine/commands/schedules.ts";
-import { describe, quote } from "../../primitives/describe.ts";
-import { isKronError, KronError } from "../../primitives/errors.ts";
+import { describe } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { JobView } from "./job-views.ts";
 
 /**
- * How a job or a timer's run ended. Check `state` to narrow it. `outcome` is what the run's history entry says.
+ * How a job ended. Check `state` to narrow it. `outcome` is what the run's history entry says.
  *
  * - `completed` has the handler's `result`, of up to 256 KiB. If that couldn't be stored, it's undefined and
  *   `resultOmittedReason` says why.
@@ -29,13 +30,8 @@ export type RunResult<Result = unknown> = { readonly resultOmittedReason?: strin
 
 /** Options for `finished()`. */
 export interface FinishedOptions {
-  /** Stops waiting without affecting the run. For example, `AbortSignal.timeout(5_000)`. */
+  /** Stops waiting without affecting the job. For example, `AbortSignal.timeout(5_000)`. */
   readonly signal?: AbortSignal | undefined;
-  /**
-   * The run to wait for. Defaults to the timer's due or unfinished run, a pending job's next run, or else the latest
-   * one.
-   */
-  readonly runId?: string | undefined;
 }
 
 /** What an `enqueue` call did. */
@@ -49,38 +45,35 @@ export interface EnqueueResult {
   readonly action: ScheduleResult["action"];
 }
 
-/** The job that `enqueue` returns. */
+/** The job that `enqueue` or `timers.trigger` returns. */
 export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
+  /** Returns the job as it is now, or undefined if it has been removed or has expired. */
+  get(): Promise<JobView<unknown, Result> | undefined>;
+  /** Cancels the job, like `jobs.cancel(id)`. A running attempt may finish, unless you `abort`. */
+  cancel(options?: { readonly abort?: boolean | undefined }): Promise<ChangeResult>;
   /**
    * Waits for the job to complete, and returns its handler's result.
    *
    * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as
    *   `finished`.
    */
-  result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
+  result(options?: FinishedOptions): Promise<Result>;
   /**
    * Resolves when the job finishes, whatever the outcome.
    *
    * @throws `KRON_JOB_NOT_FOUND` if it was removed or has expired, or the signal's reason.
    */
-  finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
+  finished(options?: FinishedOptions): Promise<RunResult<Result>>;
 }
 
-/** The result of `trigger`. */
-export interface TriggeredRun<Result = unknown> extends TriggerResult {
-  /**
-   * Waits for the run to complete, and returns its handler's result.
-   *
-   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as
-   *   `kron.finished`.
-   */
-  result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
-  /** Resolves when the run finishes, whatever the outcome. */
-  finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
+/** The part of `Jobs` that a job calls. */
+interface JobCalls {
+  get(id: string): Promise<JobView | undefined>;
+  cancel(id: string, options?: { readonly abort?: boolean | undefined }): Promise<ChangeResult>;
+  finished(id: string, options?: FinishedOptions): Promise<RunResult>;
 }
 
-const optionNames: ReadonlySet<string> = new Set(["runId", "signal"]);
-const maxRunIdChars = 100;
+const optionNames: ReadonlySet<string> = new Set(["signal"]);
 const stateByOutcome = {
   SUCCEEDED: "completed",
   DEAD: "dead",
@@ -90,22 +83,15 @@ const stateByOutcome = {
 } as const;
 const unrecordedError: ErrorInfo = { name: "Error", message: "No error was recorded" };
 
-/** Checks that `id` is a plausible run ID. Throws `KRON_OPTION_INVALID` otherwise. */
-export function validateRunId(id: unknown): string {
-  return parseNonEmptyString(id, "runId", maxRunIdChars);
-}
-
 /** Validates the options of `finished()`. Throws `KRON_OPTION_INVALID`. */
 export function parseFinishedOptions(options: unknown): FinishedOptions {
-  const { runId, signal } = validateOptions(options, "the finished() options", "", optionNames);
+  const { signal } = validateOptions(options, "the finished() options", "", optionNames);
   if (signal !== undefined && !(signal instanceof AbortSignal)) {
     const hint = "Write { signal: AbortSignal.timeout(5_000) }";
     throw optionError("signal", `Expected signal to be an AbortSignal, got ${describe(signal)}`, hint);
   }
-  return { runId: runId === undefined ? undefined : validateRunId(runId), signal };
+  return { signal };
 }
-
-type WaitForResult = (id: string, options: FinishedOptions) => Promise<RunResult>;
 
 /** Converts a history entry to a `RunResult`. */
 export function toRunResult({
@@ -113,7 +99,7 @@ export function toRunResult({
   result,
   resultOmittedReason,
   failures,
-}: Omit<HistoryEntry, "timerId">): RunResult {
+}: Pick<HistoryEntry, "outcome" | "result" | "resultOmittedReason" | "failures">): RunResult {
   const error = outcome === "DEAD" ? (failures.at(-1)?.error ?? unrecordedError) : undefined;
   return {
     state: stateByOutcome[outcome],
@@ -140,70 +126,42 @@ function requireResult(id: string, { state, result, resultOmittedReason, error }
   );
 }
 
-/** Returns the handle for a job. `scopedId` is the ID to pass to `waitForResult`, and may include a tenant. */
-export function toEnqueuedJob(
-  scopedId: string,
-  action: EnqueueResult["action"],
-  waitForResult: WaitForResult,
-): EnqueuedJob {
-  return new JobHandle(scopedId, action, waitForResult);
-}
-
-/** Adds `result()` and `finished()` to the result of `trigger`. */
-export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult): TriggeredRun {
-  // A promoted run may be queued behind the active one and have no run ID yet.
-  const runId = run.action === undefined ? run.runId : undefined;
-  return Object.assign(new RunHandle(run.timerId, runId, waitForResult), run);
+/** Returns the handle for a job. `scopedId` may include the tenant that `jobs` belongs to. */
+export function toEnqueuedJob(scopedId: string, action: EnqueueResult["action"], jobs: JobCalls): EnqueuedJob {
+  return new JobHandle(splitScopedId(scopedId).name, action, jobs);
 }
 
 /**
  * The methods are getters on the prototype, so they work when destructured, don't show up when a handle is logged or
  * serialized, and cost nothing unless they're used.
  */
-class RunHandle {
-  readonly #scopedId: string;
-  readonly #runId: string | undefined;
-  readonly #waitForResult: WaitForResult;
+class JobHandle implements EnqueuedJob {
+  readonly id: string;
+  readonly action: EnqueueResult["action"];
+  readonly #jobs: JobCalls;
 
-  constructor(scopedId: string, runId: string | undefined, waitForResult: WaitForResult) {
-    this.#scopedId = scopedId;
-    this.#runId = runId;
-    this.#waitForResult = waitForResult;
+  constructor(id: string, action: EnqueueResult["action"], jobs: JobCalls) {
+    this.id = id;
+    this.action = action;
+    this.#jobs = jobs;
+  }
+
+  get get(): EnqueuedJob["get"] {
+    return () => this.#jobs.get(this.id);
+  }
+
+  get cancel(): EnqueuedJob["cancel"] {
+    return (options) => this.#jobs.cancel(this.id, options);
   }
 
   get finished(): EnqueuedJob["finished"] {
-    return async (options = {}) => {
-      const { signal, runId = this.#runId } = parseFinishedOptions(options);
-      return await this.#waitForResult(this.#scopedId, { runId, signal });
-    };
+    return (options) => this.#jobs.finished(this.id, options);
   }
 
   get result(): EnqueuedJob["result"] {
-    return async (options) => requireResult(splitScopedId(this.#scopedId).name, await this.finished(options));
+    return async (options) => requireResult(this.id, await this.finished(options));
   }
 }
 
-class JobHandle extends RunHandle implements EnqueuedJob {
-  readonly id: string;
-  readonly action: EnqueueResult["action"];
-
-  constructor(scopedId: string, action: EnqueueResult["action"], waitForResult: WaitForResult) {
-    super(scopedId, undefined, waitForResult);
-    this.id = splitScopedId(scopedId).name;
-    this.action = action;
-  }
-
-  override get finished(): EnqueuedJob["finished"] {
-    return (options) =>
-      super.finished(options).catch((error: unknown) => {
-        if (!isKronError(error, "KRON_TIMER_NOT_FOUND") && !isKronError(error, "KRON_RUN_NOT_FOUND")) throw error;
-        throw new KronError("KRON_JOB_NOT_FOUND", `Job ${quote(this.id)} not found`, {
-          hint: "It was removed or has expired from the history, or its transaction hasn't committed",
-          cause: error,
-        });
-      });
-  }
-}
-
-// Without a `constructor`, handles print as plain objects.
-for (const { prototype } of [RunHandle, JobHandle]) Reflect.deleteProperty(prototype, "constructor");
+// Without a `constructor`, a handle prints as a plain object.
+Reflect.deleteProperty(JobHandle.prototype, "constructor");

@@ -17,11 +17,18 @@ import type { InstantInput, TimerOptions } from "../../core/options/timer-option
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import { copyValue } from "../../core/values/encoded-value.ts";
-import type { RunView, TimerState } from "../../core/views/views.ts";
+import type { TimerState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
-import { type InputOf, type MethodName, operations, optionsOf, type TimerOperationName } from "./operations.ts";
+import {
+  type BulkInput,
+  type InputOf,
+  type MethodName,
+  operations,
+  optionsOf,
+  type TimerOperationName,
+} from "./operations.ts";
 
 /**
  * The default limit. It leaves room for a cursor, which can hold a sort key, a tenant, and a timer ID of 1,024 bytes.
@@ -75,6 +82,17 @@ export function parseTimerChange(name: TimerOperationName, id: string, options: 
   return parseInput(name, { ...options, id });
 }
 
+/** Throws `KRON_OPTION_INVALID` for an option that belongs to another action. */
+export function validateAction({ action, abort, catchUp, priority }: BulkInput): void {
+  if (abort === true && action !== "cancel") throw optionError("abort", `abort only applies to cancel, not ${action}`);
+  if (priority !== undefined && action !== "prioritize") {
+    throw optionError("priority", `priority only applies to prioritize, not ${action}`);
+  }
+  if (catchUp === true && action !== "resume") {
+    throw optionError("catchUp", `catchUp only applies to resume, not ${action}`);
+  }
+}
+
 /**
  * Formats a time for a request. Strings pass through unparsed, because they may be relative to the runtime's clock.
  * Throws `KRON_OPTION_INVALID`.
@@ -91,13 +109,6 @@ export interface TimersFilter {
   readonly task?: string | undefined;
   /** Matches timers that have all of these tags. */
   readonly tags?: readonly string[] | undefined;
-}
-
-/** The filter for `runs()`. */
-export interface RunsFilter {
-  /** Matches only this timer's runs. */
-  readonly timerId?: string | undefined;
-  readonly state?: RunView["state"] | undefined;
 }
 
 /** Selects the newest `limit` history entries that finished at or after `since` and before `before`. */
@@ -152,29 +163,25 @@ export type TimerChanges<Payload = unknown> = {
   readonly [Name in keyof TimerOptions<Payload>]?: TimerOptions<Payload>[Name] | null;
 };
 
-const filters = {
-  "timer.list": { label: "the list() filter", names: ["prefix", "state", "task", "tags"] },
-  "run.list": { label: "the runs() filter", names: ["timerId", "state"] },
-};
+const filterNames = ["prefix", "state", "task", "tags"];
 
 /**
- * Builds a list operation's input from a method's filter. `extraNames` names extra properties that the caller handles.
- * Throws `KRON_OPTION_INVALID`.
+ * Builds the input of `timer.list` from the filter of `list()`. `extraNames` names extra properties that the caller
+ * handles. Throws `KRON_OPTION_INVALID`.
  */
-export function parseFilter<Name extends keyof typeof filters>(
-  name: Name,
-  filter: unknown,
-  ...extraNames: readonly string[]
-): InputOf<Name> {
-  const { label, names } = filters[name];
+export function parseTimersFilter(filter: unknown, ...extraNames: readonly string[]): InputOf<"timer.list"> {
   if (typeof filter === "string") {
-    const hint = `Write { ${names[0]}: ${describe(filter)} }`;
-    throw optionError("filter", `Expected ${label} to be an object, got ${describe(filter)}`, hint);
+    const hint = `Write { prefix: ${describe(filter)} }`;
+    throw optionError("filter", `Expected the list() filter to be an object, got ${describe(filter)}`, hint);
   }
 
-  const fields = validateOptions(filter, label, "", new Set([...names, ...extraNames]));
-  const { state, ...rest } = Object.fromEntries(names.map((property) => [property, fields[property]]));
-  return parseInput(name, { ...rest, state: state === undefined ? undefined : [state] });
+  const { prefix, state, task, tags } = validateOptions(
+    filter,
+    "the list() filter",
+    "",
+    new Set([...filterNames, ...extraNames]),
+  );
+  return parseInput("timer.list", { prefix, task, tags, state: state === undefined ? undefined : [state] });
 }
 
 const historyNames: ReadonlySet<string> = new Set(["limit", "since", "before"]);

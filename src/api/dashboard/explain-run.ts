@@ -16,7 +16,6 @@ import { tailOutput } from "../handlers/run-output.ts";
 import { type Deadline, floorToMultiple } from "./aggregates.ts";
 import { errorOf, lastPeriod, listFailures } from "./failures.ts";
 import type { TimerGrouping } from "./groups.ts";
-import { hasJobPage } from "./job-text.ts";
 import { lastRunsOf, typicalDurationMs } from "./last-runs.ts";
 import { type DashboardContext, downtimes } from "./processes.ts";
 import type { FailureList, RunExplanation } from "./responses.ts";
@@ -49,8 +48,7 @@ export async function explainRun(
 
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
-    liveDetails ??
-    (row && { entry: viewRow(id, row), timerGroup: grouping.ofRow(row), payload: decodeValue(row.payload) });
+    liveDetails ?? (row && { entry: viewRow(row), timerGroup: grouping.ofRow(row), payload: decodeValue(row.payload) });
   if (details === undefined || (row !== undefined && (await new RemovedJobs(context).hasRow(row)))) {
     const message = `${runId === undefined ? "No runs" : `Run ${quote(runId)} not`} found for ${quote(timerId)}`;
     throw new KronError("KRON_RUN_NOT_FOUND", message, {
@@ -72,13 +70,12 @@ export async function explainRun(
     ...details,
     isComplete,
     timerId,
-    isJob: owner !== null && hasJobPage(owner),
     timer: owner?.timer,
     typicalMs: typicalDurationMs(await lastRunsOf(context, id)),
     output: hasOutput ? await tailOutput({ ...context, dataDir }, id, formatRunId(run), maxOutputLines) : [],
     group: isComplete ? failures?.groups[0] : undefined,
     succeededBefore: details.timerGroup.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.seq),
-    latest: latest && viewRow(id, latest),
+    latest: latest && viewRow(latest),
     downtime: downtimes(context).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
   };
 }

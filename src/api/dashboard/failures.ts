@@ -7,12 +7,14 @@ import { lookupId } from "../../core/model/ids.ts";
 import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
 import { formatRunId } from "../../core/model/runs/run.ts";
+import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
 import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { RemovedJobs } from "../handlers/removed-jobs.ts";
+import { timerOfJob } from "../jobs/timer-jobs.ts";
 import {
   type Aggregate,
   cached,
@@ -31,7 +33,7 @@ const maxComparedMessages = 8;
 const chartBuckets = 28;
 const maxErrorGroups = 1_000;
 const maxTimerGroups = 200;
-/** The maximum number of timers and jobs tracked as still failing. */
+/** The maximum number of jobs that are tracked as dead. */
 const maxUnresolvedFailures = 50_000;
 const displayLimits = { groups: 100, timerGroups: 10, ids: 1_000 };
 
@@ -56,7 +58,7 @@ interface ErrorGroup {
   precedingStart?: { readonly startMs: number; readonly hadSucceeded: boolean };
 }
 
-/** A timer's or job's most recent failure. */
+/** A job's most recent failure. */
 interface UnresolvedFailure {
   readonly seq: number;
   readonly group: ErrorGroup;
@@ -101,7 +103,9 @@ class FailureAggregate implements Aggregate {
     if (!isRecent && row.isOneShot) return;
     if (group.messages.size < maxComparedMessages) group.messages.add(message);
 
-    const run = { timerId: this.#grouping.nameOf(timerId), runId: formatRunId(row.run), atMs, attempts, message };
+    const jobId = jobIdOfRow(row);
+    const names = { timerId: this.#grouping.nameOf(timerId), jobId: this.#grouping.nameOf(jobId) };
+    const run = { ...names, runId: formatRunId(row.run), atMs, attempts, message };
     const groupKey = this.#grouping.ofRow(row);
     const isListed = group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(groupKey));
     const timerGroup = isListed ? groupKey : overflowGroup;
@@ -112,9 +116,9 @@ class FailureAggregate implements Aggregate {
     }));
     if (atMs > failures.last.atMs) Object.assign(failures, { last: run, recovery: undefined });
 
-    const previous = this.unresolved.get(timerId);
+    const previous = this.unresolved.get(jobId);
     const shouldTrack = previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.seq < seq;
-    if (shouldTrack) this.unresolved.set(timerId, { seq, group, failures, run });
+    if (shouldTrack) this.unresolved.set(jobId, { seq, group, failures, run });
     if (!isRecent) return;
 
     const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({
@@ -197,7 +201,7 @@ export async function listFailures(
 }
 
 /**
- * Returns the unresolved failures, which are those that are still their timer's latest result. Evicts the rest from the
+ * Returns the unresolved failures, which are those whose job is still dead. Evicts the rest from the
  * aggregate.
  */
 async function findUnresolved(
@@ -210,15 +214,17 @@ async function findUnresolved(
   const unresolved = new Map<GroupFailures, DeadRun[]>();
   for (const [id, { seq, failures, run }] of aggregate.unresolved) {
     const timerIndex = state.timers.indexOf(id);
-    const tombstone = timerIndex === undefined ? state.tombstones.get(id) : undefined;
+    const tombstone =
+      timerIndex === undefined ? (state.tombstones.get(id) ?? state.tombstones.ofTimerJob(id)) : undefined;
     const isUnresolved =
       timerIndex === undefined
         ? tombstone?.lastRow === seq && stateOfTombstone(tombstone) === "dead"
         : isDead(state, timerIndex) && state.timers.lastRow.get(timerIndex) === seq;
-    const isDueAgain = timerIndex !== undefined && state.timers.nextAtMs.get(timerIndex) !== 0;
+    const creator = timerOfJob(state, id);
+    const isStillFailing = creator !== undefined && state.timers.lastRow.get(creator) === seq;
 
     if (!isUnresolved) aggregate.unresolved.delete(id);
-    else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
+    else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isStillFailing)) {
       getOrCreate(unresolved, failures, () => []).push(run);
     }
     if (timeSlice.isOver) await timeSlice.next();
@@ -259,7 +265,7 @@ function toFailureGroup(
   const hasLaterRuns = [...group.byTimerGroup.values()].some(({ last }) => last.atMs >= toMs);
   const openIds = [...group.byTimerGroup.values()]
     .flatMap((failures) => unresolved.get(failures) ?? [])
-    .map(({ timerId }) => timerId);
+    .map(({ jobId }) => jobId);
   timerGroups.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
 
   return {

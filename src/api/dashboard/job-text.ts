@@ -108,6 +108,16 @@ export function actionsFor(state: JobState): readonly JobAction[] {
   return [secondary, primary].filter((action) => action !== undefined);
 }
 
+/** A timer's job gets its priority from its timer. */
+export function appliesTo({ timerId }: JobRow, action: JobAction): boolean {
+  return timerId === undefined || action !== "prioritize";
+}
+
+/** Whether `job.copy` applies. */
+export function canCopy({ task, timerId, state }: JobRow): boolean {
+  return task !== undefined && timerId === undefined && (state === "completed" || state === "cancelled");
+}
+
 /** Cancelling this many jobs also requires typing the queue's name. */
 export const minCountForTypedConfirmation = 1_000;
 
@@ -136,7 +146,7 @@ export function confirmJobAction(action: JobAction, state: JobState, jobs: strin
     runNow: ["Run", " now", `${they} will run now instead of at the scheduled time, not in addition to it.`],
     retryNow: ["Retry", " now", `${each} skips its backoff and uses one of its remaining attempts.`],
     resume: ["Resume", "", `${they} will start when due.`],
-    retry: ["Retry", "", `${each} gets a fresh set of attempts, with the same payload and idempotency key.`],
+    retry: ["Retry", "", `${each} gets a fresh set of attempts, with the same idempotency key.`],
     dismiss: ["Dismiss", "", `${they} will no longer count as an issue, for anyone. You can still retry ${them}.`],
   }[action] as [string, string, string];
 
@@ -205,7 +215,6 @@ export function describeJobRow(job: JobRow, times: Times): readonly [detail: str
     case "retrying":
       return [message, formatCountdown(atMs, times)];
     case "scheduled":
-      if (job.isRecurring) return ["Recurring timer", formatCountdown(atMs, times)];
       return [job.isSnoozed ? "Snoozed" : "Delayed", formatCountdown(atMs, times)];
     case "completed":
       return [formatDurationLabel(job.durationMs ?? 0), times.when(atMs)];

@@ -60,6 +60,7 @@ export interface Downtime {
 
 export interface DeadRun {
   readonly timerId: string;
+  readonly jobId: string;
   readonly runId: string;
   readonly atMs: number;
   readonly attempts: number;
@@ -320,8 +321,6 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   readonly timerId: string;
   readonly entry?: HistoryEntry | undefined;
   readonly run?: RunView | undefined;
-  /** Whether the run belongs to a job that still exists. */
-  readonly isJob: boolean;
   /** Missing if the timer no longer exists. */
   readonly timer?: TimerView | undefined;
   readonly timerGroup: GroupKey;

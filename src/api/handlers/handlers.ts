@@ -1,17 +1,16 @@
 /** Handlers for the operations on timers and runs. They work against a live engine or a state loaded offline. */
 
-import { decodeTenant, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { decodeTenant, scopeToTenant, splitScopedId, type Tenant, timerIdOfJob } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule } from "../../core/model/record.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
-import { parseRunId } from "../../core/model/runs/run.ts";
 import type { TargetSpec } from "../../core/model/timers/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/timers/definition-codec.ts";
 import { noRetry } from "../../core/model/timers/retry.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs } from "../../core/options/job-options.ts";
-import { optionError, parseInteger, validateOptions } from "../../core/options/option-parser.ts";
+import { optionError, parseChoice, parseInteger, validateOptions } from "../../core/options/option-parser.ts";
 import { cronOnlyNames, jobOptions, recurringOnlyNames, scheduleOptions } from "../../core/options/option-table.ts";
 import { scheduleChoices, timerOptionNames } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
@@ -20,32 +19,33 @@ import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
-import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
+import type { ChangeResult } from "../../engine/commands/commands.ts";
+import { findTimer, isEvicted, requireJob, rethrowForJob } from "../../engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import { parseImportedDependsOn, parseRegistration } from "../../engine/commands/registration.ts";
-import { RunCommands } from "../../engine/commands/run-commands.ts";
 import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { nextDueMs } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
-import { isKronError, KronError } from "../../primitives/errors.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, MethodName, OutputOf, ResponseOf, TimerOperationName } from "../contract/operations.ts";
-import { isList, type ListName } from "../contract/operations.ts";
+import { type BulkInput, isList, jobActionNames, type ListName } from "../contract/operations.ts";
+import { validateAction } from "../contract/params.ts";
 import type { TestNotification } from "../contract/results.ts";
 import type { DashboardQueryName } from "../dashboard/queries.ts";
 import { saveOutboxReport } from "../health/outbox-reports.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
 import type { QueryContext } from "./query-context.ts";
-import { getRun, getTimer, listAll } from "./reads.ts";
-import { waitForRunResult } from "./run-result.ts";
+import { getTimer, listAll, listRuns } from "./reads.ts";
 import { setMarks } from "./sync-marks.ts";
+import { waitForJob } from "./wait-for-job.ts";
 
 type Handlers = {
   readonly [Name in MethodName]?: (
@@ -58,27 +58,26 @@ type Handlers = {
 /** The handler for each operation. Handlers reject with errors such as `KRON_TIMER_NOT_FOUND`. */
 export const handlers = {
   "timer.schedule": scheduleTimer,
-  "timer.update": updateTimer,
+  "timer.update": (context, input) => updateTimer(context, input, { isJob: false }),
   "timer.pause": ({ commands, call }, { id }) => commands.pause(id, call),
   "timer.resume": ({ commands, call }, { id, catchUp }) => commands.resume(id, catchUp, call),
   "timer.cancel": ({ commands, call }, { id, abort = false }) => commands.cancel(id, abort, call),
-  "timer.promote": ({ commands, call }, { id }) => commands.promote(id, call),
   "timer.dismiss": ({ commands, call }, { id, by }) => commands.change(id, planDismiss(by), call),
   "timer.remove": ({ commands, call }, { id }) => commands.remove(id, call),
   "timer.trigger"({ commands, call }, { id, payload, by, targets, traceparent }) {
     return commands.trigger(id, encodePayload(payload), call, by, parseTraceparent(traceparent), targets);
   },
-  "timer.retry": (context, { id, by }) => runCommands(context).retry(id, context.call, by),
   "timer.change": bulkChange("timers"),
   "job.change": bulkChange("jobs"),
-  "job.act": async (context, input) => (await loadChangeJobs()).changeJob(context, input),
+  "job.act": changeJob,
+  "job.update": (context, input) => updateTimer(context, input, { isJob: true }),
   "job.get": async (context, input) => (await loadJobs()).getJob(context, input),
   "job.list": async (context, input, signal) => (await loadJobs()).listJobs(context, input, signal),
   "job.count": async (context, input, signal) => (await loadJobs()).countJobs(context, input, signal),
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
     isEvicted(engine.state, id) ? [] : nextRunsInSlices(engine, findTimer(engine.state, id), count),
-  "job.enqueue": async ({ engine, call }, input) => toEnqueued(await enqueueJobs(engine, input, call?.map(toEnqueued))),
+  "job.enqueue": ({ engine, call }, input) => enqueueJobs(engine, input, call),
   "job.copy": copyJob,
   "all.pause": pauseAll,
   "all.resume": resumeAll,
@@ -90,11 +89,9 @@ export const handlers = {
   "queue.clear": async (context, input) => (await loadChangeJobs()).clearQueue(context, input),
   "queue.update": async (context, input) => (await loadQueues()).updateQueue(context, input),
   search: async (context, input, signal) => (await loadSearch()).search(context, input, signal),
-  "run.status": getRun,
   "run.dependencies": async (context, input) => (await loadDependencyResults()).listDependencyResults(context, input),
-  "run.cancel": (context, input) => changeTenantRun(context, input, (runs) => runs.cancel(input.runId, context.call)),
-  "run.retry": (context, input) => changeTenantRun(context, input, (runs) => runs.retryRun(input.runId, context.call)),
-  "run.wait": waitForRunResult,
+  "run.list": listRuns,
+  "job.wait": waitForJob,
   "notify.test": testNotifications,
   async "clock.trust"({ engine, call }) {
     engine.requireWritable();
@@ -158,10 +155,10 @@ export function executeOnce<Context extends QueryContext>(
   callerTenant: Tenant,
   execute: (context: Context) => unknown,
 ): unknown {
-  const { requestId, dryRun, tenant, id, runId, queue, action, jobs } = input as RawOptions;
+  const { requestId, dryRun, tenant, id, queue, action, jobs } = input as RawOptions;
   if (requestId === undefined || dryRun === true) return execute(context);
 
-  const subject = id ?? runId ?? queue ?? (jobs as readonly RawOptions[] | undefined)?.[0]?.id;
+  const subject = id ?? queue ?? (jobs as readonly RawOptions[] | undefined)?.[0]?.id;
   const scope = [name, tenant ?? "", subject, action];
   return context.engine.sessions.run(requestId, scope, callerTenant, (call) => execute({ ...context, call }));
 }
@@ -181,33 +178,19 @@ function dashboardQuery<Name extends DashboardQueryName>(name: Name) {
 }
 
 function bulkChange(scope: "jobs" | "timers") {
-  return async (context: QueryContext, input: InputOf<"timer.change">): Promise<OutputOf<"timer.change">> =>
+  return async (context: QueryContext, input: BulkInput): Promise<OutputOf<"timer.change">> =>
     (await loadChangeJobs()).changeInBulk(context, { scope, input });
 }
 
-function runCommands({ engine, commands, history }: QueryContext): RunCommands {
-  return new RunCommands(engine, commands, history);
-}
+/** Takes its turn synchronously in the common case, so that a caller can pipeline changes. */
+function changeJob(context: QueryContext, input: InputOf<"job.act">): Promise<ChangeResult> {
+  // Over HTTP, the action comes from the path, which no schema checks.
+  const action = parseChoice(input.action, "action", jobActionNames);
+  if (action === "prioritize" || timerIdOfJob(input.id) !== undefined)
+    return loadChangeJobs().then((module) => module.changeJob(context, input));
 
-/** Applies a change to a run, provided it belongs to the caller's tenant. */
-async function changeTenantRun<Result>(
-  context: QueryContext,
-  { runId, tenant }: InputOf<"run.status">,
-  change: (runs: RunCommands) => Promise<Result>,
-): Promise<Result> {
-  if (tenant === undefined) return change(runCommands(context));
-
-  // Replace the usual error, whose hint could mention other tenants' runs.
-  const hint = "List the runs to see which are still unfinished";
-  const notFound = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
-    hint,
-  });
-
-  const isLive = context.engine.state.runs.get(parseRunId(runId) ?? 0) !== undefined;
-  if (isLive && getRun(context, { runId, tenant }) === null) throw notFound;
-  return change(runCommands(context)).catch((error: unknown) => {
-    throw isKronError(error, "KRON_RUN_NOT_FOUND") ? notFound : error;
-  });
+  validateAction(input);
+  return context.commands.changeJob(input.id, { ...input, action }, context.call);
 }
 
 /** Enqueues a tenant's jobs atomically. Rejects if any of them is invalid. */
@@ -228,10 +211,6 @@ async function enqueueJobs(
   return new Jobs(engine).enqueue(scoped, false, call);
 }
 
-function toEnqueued(results: readonly ScheduleResult[]): OutputOf<"job.enqueue"> {
-  return results.map(({ timerId, action }) => ({ id: timerId, action }));
-}
-
 async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy">): Promise<OutputOf<"job.copy">> {
   const { definition, timer } = (await getTimer(context, { id })) as TimerRow;
   const { target } = definition;
@@ -244,7 +223,7 @@ async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy"
   const options = Object.entries(timer.options).filter(([name]) => name in jobOptions && !(name in scheduleOptions));
   const job = { ...Object.fromEntries(options), id: copyId, task: target.task, payload: timer.payload };
   const input = { jobs: [job], tenant: timer.tenant ?? undefined };
-  const toResult = (results: readonly ScheduleResult[]) => toEnqueued(results)[0] as OutputOf<"job.copy">;
+  const toResult = (results: readonly ScheduleResult[]) => results[0] as OutputOf<"job.copy">;
   return toResult(await enqueueJobs(context.engine, input, context.call?.map(toResult)));
 }
 
@@ -312,14 +291,18 @@ function scheduleTimer(
 function updateTimer(
   { engine, commands, call }: QueryContext,
   input: InputOf<"timer.update">,
+  { isJob }: { readonly isJob: boolean },
 ): Promise<ScheduleResult> {
   const { state, clock } = engine;
   const { id, options: updates } = input;
   // Check the names now, because merging drops any that are null.
   validateOptions(updates, "the options", "", timerOptionNames);
 
+  if (isJob) requireJobUpdate(id, updates);
+
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   const build = (): Registration => {
+    if (isJob) requireJob(state, id);
     const timerIndex = findTimer(state, id);
     requireUpdatable(state, timerIndex, hasSchedule);
     const definition = state.definitionOf(timerIndex);
@@ -347,11 +330,33 @@ function updateTimer(
     }
     checkMayDefine(registration.definition, input.targets);
 
-    const isJob = isOneShot(registration.definition);
-    return { ...registration, isDeclared: false, intent: isJob && !hasSchedule ? "edit" : "move" };
+    const isEdit = isOneShot(registration.definition) && !hasSchedule;
+    return { ...registration, isDeclared: false, intent: isEdit ? "edit" : "move" };
   };
 
-  return commands.schedules.scheduleWithLock(id, build, call);
+  const buildForJob = (): Registration => {
+    try {
+      return build();
+    } catch (error) {
+      return rethrowForJob(error);
+    }
+  };
+  return commands.schedules.scheduleWithLock(id, isJob ? buildForJob : build, call);
+}
+
+/** No change to a job may create or alter a schedule. */
+function requireJobUpdate(id: string, updates: RawOptions): void {
+  const timerId = timerIdOfJob(splitScopedId(id).name);
+  if (timerId !== undefined) {
+    const hint = `Update its timer, ${quote(timerId)}, instead`;
+    throw new KronError("KRON_JOB_STATE", `Cannot update ${quote(splitScopedId(id).name)}: a timer created it`, {
+      hint,
+    });
+  }
+
+  const recurring = ["cron", "every"].find((name) => hasOneOf(updates, [name]));
+  if (recurring !== undefined)
+    throw optionError(recurring, `A job can't have ${recurring}`, "Use schedule() for a timer");
 }
 
 /**

@@ -9,13 +9,11 @@
 import { decodeTenantScope, hasPrefix, splitScopedId, type TenantScope } from "../../core/model/ids.ts";
 import type { HistoryGaps } from "../../core/model/runs/history.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
-import { parseRunId, type Run } from "../../core/model/runs/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
-import { runStatusOf } from "../../core/views/timer-status.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -70,13 +68,6 @@ export async function getTimer(
   };
 }
 
-/** Returns an unfinished run, or null if there is none or it belongs to another tenant. */
-export function getRun({ engine }: QueryContext, { runId, tenant }: InputOf<"run.status">): RunView | null {
-  const run = engine.state.runs.get(parseRunId(runId) ?? 0);
-  const isVisible = run !== undefined && belongsToTenant(engine, run.timerIndex, decodeTenantScope(tenant));
-  return isVisible ? viewRun(engine, run) : null;
-}
-
 function belongsToTenant({ state }: Engine, timerIndex: number, scope: TenantScope): boolean {
   return scope === undefined || state.timers.tenantOf(timerIndex) === scope;
 }
@@ -95,7 +86,6 @@ const lists: {
 } = {
   "timer.list": listTimers,
   "timer.history": listHistory,
-  "run.list": listRuns,
 };
 
 /** Produces a list's items. */
@@ -180,10 +170,6 @@ export async function listAll<Name extends ListName>(
   name: Name,
   input: InputOf<Name>,
 ): Promise<readonly OutputOf<Name>[]> {
-  if (name === "run.list") {
-    return [...listRuns(context, input as InputOf<"run.list">)].flat().map(([item]) => item as OutputOf<Name>);
-  }
-
   const pageOptions = { maxItems: Number.POSITIVE_INFINITY, maxBytes: Number.POSITIVE_INFINITY };
   const { value } = await paginate(context, name, input, { ...pageOptions, serialize: (item) => item }).next();
   return value?.items ?? [];
@@ -382,7 +368,7 @@ async function* listHistory(
       .slice(0, visibleRows)
       .filter(({ seq, finishedAtMs }) => seq < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
       .slice(0, remaining);
-    yield wanted.map((row) => [viewRow(timerId, row), row.seq]);
+    yield wanted.map((row) => [viewRow(row), row.seq]);
 
     const hidden = rows[visibleRows];
     visibleRows -= rows.length;
@@ -401,32 +387,11 @@ async function* listHistory(
   onGaps(await history.gaps({ ...scope, sinceMs: Math.max(sinceMs, createdAtMs) }));
 }
 
-/**
- * Lists runs in creation order. Runs created or finished in the meantime may be missing. Throws the same errors as
- * `listHistory`.
- */
-function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterable<Chunk<RunView>> {
-  const { state, timerId, cursor } = input;
-  const tenant = decodeTenantScope(input.tenant);
-  let { limit: remaining = Number.POSITIVE_INFINITY } = input;
-  const { state: engineState } = engine;
-  const after = parseCursor(cursor) ?? 0;
-  const lastId = engineState.recordCount;
-  if (timerId !== undefined && isEvicted(engineState, timerId)) return;
-
-  const isWanted = (run: Run): boolean =>
-    run.id > after &&
-    run.state !== "finished" &&
-    state?.includes(runStatusOf(run, engine.clock.nowMs())[0]) !== false &&
-    belongsToTenant(engine, run.timerIndex, tenant);
-  for (const run of timerId === undefined
-    ? engineState.runs.values()
-    : engineState.runs.ofTimer(findTimer(engineState, timerId))) {
-    if (run.id > lastId || remaining === 0) return;
-    const chunk = isWanted(run) ? [[viewRun(engine, run), run.id] as const] : [];
-    remaining -= chunk.length;
-    yield chunk;
-  }
+/** Implements `run.list`. Throws `KRON_TIMER_NOT_FOUND`. */
+export function listRuns({ engine }: QueryContext, { timerId, limit }: InputOf<"run.list">): RunView[] {
+  const { state } = engine;
+  const runs = isEvicted(state, timerId) ? [] : state.runs.ofTimer(findTimer(state, timerId));
+  return runs.slice(0, limit).map((run) => viewRun(engine, run));
 }
 
 function parseCursor(cursor: string | undefined): number | undefined {

@@ -38,7 +38,7 @@ export function addRunProgress(workload: Workload, state: State, run: Run, nowMs
   const crashCount = chargedInterruptionsOf(run);
   if (crashCount <= (workload.crashLoop?.crashCount ?? 0) || !isInCrashLoop(run, nowMs)) return;
 
-  const jobId = splitScopedId(state.timers.idOf(run.timerIndex) ?? "").name;
+  const jobId = splitScopedId(state.jobIdOf(run)).name;
   workload.crashLoop = {
     crashCount,
     jobId,

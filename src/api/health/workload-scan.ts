@@ -409,7 +409,7 @@ export class WorkloadScan {
 
     const workerId = state.workers.displayIdOf(worker);
     return {
-      jobId: splitScopedId(state.timers.idOf(timerIndex) ?? "").name,
+      jobId: splitScopedId(state.jobIdOf(run)).name,
       runId: formatRunId(id),
       startedAtMs,
       activeAtMs: this.#engine.output.activeAtMsOf(run),

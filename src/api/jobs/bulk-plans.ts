@@ -3,29 +3,14 @@
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
 import { decodeTenantScope, isInScope, type TenantScope } from "../../core/model/ids.ts";
 import { formatRunId } from "../../core/model/runs/run.ts";
-import { optionError } from "../../core/options/option-parser.ts";
-import {
-  type ChangePlan,
-  planCancel,
-  planDismiss,
-  planPause,
-  planPrioritize,
-  planPromote,
-  planRemove,
-  planResume,
-} from "../../core/plan/change-plans.ts";
+import { type ChangePlan, jobPlanOf, planPrioritize, planRemove, planResume } from "../../core/plan/change-plans.ts";
 import { isFinishedState } from "../../core/views/timer-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
-import { findTimer } from "../../engine/commands/find-timer.ts";
-import { RunCommands } from "../../engine/commands/run-commands.ts";
-import { unreachable } from "../../primitives/assert.ts";
 import type { BulkItem } from "../contract/handles/job-handle.ts";
-import type { InputOf } from "../contract/operations.ts";
+import type { BulkInput } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { MatchOutcome } from "./bulk-progress.ts";
-
-type Input = InputOf<"timer.change">;
 
 const noOpReasons = {
   pause: "Already paused",
@@ -39,69 +24,27 @@ const noOpReasons = {
   retry: "The next attempt has already started",
 };
 
-/** Throws `KRON_OPTION_INVALID` for an option that belongs to another action. */
-export function validateAction({ action, abort, catchUp, priority }: Input): void {
-  if (abort === true && action !== "cancel") throw optionError("abort", `abort only applies to cancel, not ${action}`);
-  if (priority !== undefined && action !== "prioritize") {
-    throw optionError("priority", `priority only applies to prioritize, not ${action}`);
-  }
-  if (catchUp === true && action !== "resume") {
-    throw optionError("catchUp", `catchUp only applies to resume, not ${action}`);
-  }
-}
-
 /** Whether the timer is finished and the action would change it. */
-export function changesFinishedTimer(state: TimerState, { action }: Input): boolean {
+export function changesFinishedTimer(state: TimerState, { action }: BulkInput): boolean {
   if (!isFinishedState(state)) return false;
   if (action === "dismiss") return state === "dead" || state === "missed";
   return action === "retry" ? state !== "completed" : action === "trigger" || action === "remove";
 }
 
-/** Returns a function that plans the action for one timer. If that fails, the error is thrown by the plan. */
-export async function createPlanner(context: QueryContext, input: Input): Promise<(id: string) => Promise<ChangePlan>> {
-  const { engine, commands, history } = context;
-  const { action, by } = input;
-  if (action !== "retry") {
-    const plan = await sharedPlan(context, action, input);
-    return async () => plan;
-  }
-
-  const runs = new RunCommands(engine, commands, history);
-  return async (id) => {
-    try {
-      return await runs.planRetry(findTimer(engine.state, id), by);
-    } catch (error) {
-      return () => {
-        throw error;
-      };
-    }
-  };
-}
-
-async function sharedPlan(
-  context: QueryContext,
-  action: Exclude<Input["action"], "retry">,
-  { abort = false, catchUp = false, priority, tenant, by }: Input,
-): Promise<ChangePlan> {
+/** Returns the plan for each match, apart from recurring timers' jobs. */
+export async function createPlan(context: QueryContext, input: BulkInput): Promise<ChangePlan> {
+  const { action, abort = false, catchUp = false, priority, tenant, by } = input;
   switch (action) {
-    case "pause":
-      return planPause;
     case "resume":
       return planResume(catchUp);
-    case "cancel":
-      return planCancel(abort);
-    case "promote":
-      return planPromote;
     case "remove":
       return planRemove(context.engine.stopper.isOverdue);
     case "trigger":
       return context.commands.planTrigger(undefined, by);
-    case "dismiss":
-      return planDismiss(by);
     case "prioritize":
       return planPrioritize(priority ?? (await frontPriority(context, decodeTenantScope(tenant))));
     default:
-      return unreachable(action);
+      return jobPlanOf(action, abort, by);
   }
 }
 
@@ -120,14 +63,14 @@ async function frontPriority({ engine }: QueryContext, scope: TenantScope): Prom
 }
 
 /** Describes what happened to one job or timer. `outcome` is undefined for a no-op. */
-export function toBulkItem({ action }: Input, id: string, outcome: MatchOutcome): BulkItem {
+export function toBulkItem({ action }: BulkInput, id: string, outcome: MatchOutcome): BulkItem {
   if (outcome === null) return { id, changed: false, reason: noOpReasons[action] };
   if (typeof outcome !== "number") return { id, changed: false, reason: outcome.reason, code: outcome.code };
   return outcome > 0 ? { id, changed: true, runId: formatRunId(outcome) } : { id, changed: true };
 }
 
 /** Returns the outcome for an evicted job without restoring it, for a dry run or an action that won't change it. */
-export function predictOutcome(state: TimerState, input: Input): Outcome | undefined {
+export function predictOutcome(state: TimerState, input: BulkInput): Outcome | undefined {
   if (changesFinishedTimer(state, input)) return { kind: "accepted" };
   const isNoOp = input.action === "cancel" || (input.action === "dismiss" && state === "dismissed");
   return isNoOp ? undefined : rejected("KRON_TIMER_STATE", `The job is ${state}`);

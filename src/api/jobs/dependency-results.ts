@@ -69,7 +69,7 @@ function outcomeOf(status: number, row: FinishedRun | undefined): Omit<Dependenc
   if (status === Status.ACTIVE) return { state: "unfinished" };
   if (status === Status.CANCELLED) return { state: "cancelled" };
   if (row !== undefined) {
-    const { outcome, ...result } = toRunResult(viewRow(row.timerId, row));
+    const { outcome, ...result } = toRunResult(viewRow(row));
     return omitUndefined(result) as Omit<DependencyResult, "id">;
   }
 

@@ -1,37 +1,36 @@
 /** Implements `job.explain`: one job, its runs, and the conditions that must hold for its next attempt to start. */
 
 import { groupKeyOf } from "../../core/model/group.ts";
+import { timerIdOfJob } from "../../core/model/ids.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/runs/run.ts";
+import { jobIdOfRow, keyRunOfRow } from "../../core/model/runs/timer-job-id.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import { pauseSeenBy } from "../../core/policy/queue.ts";
+import { decodeValue } from "../../core/values/encoded-value.ts";
 import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";
 import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
-import type { TimerRow } from "../../core/views/views.ts";
-import { isEvicted } from "../../engine/commands/find-timer.ts";
+import { isEvicted, jobNotFoundError } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { liveStatusOf, viewRow, viewRun } from "../../engine/views.ts";
-import { quote } from "../../primitives/describe.ts";
-import { KronError } from "../../primitives/errors.ts";
-import type { JobDetails, JobState, StartCondition } from "../contract/job-views.ts";
+import { liveStatusOf, viewRow } from "../../engine/views.ts";
+import type { JobDetails, StartCondition } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
-import { getTimer } from "../handlers/reads.ts";
 import { comparePositions, JobMatcher, positionOf } from "./job-filter.ts";
-import { nameProcesses, readEvictedJob, readJob } from "./job-row.ts";
+import { findJob, nameProcesses } from "./job-row.ts";
 import { relatedJobsOf } from "./related-jobs.ts";
+import { findFinishedJob, findLiveJob, type LiveTimerJob } from "./timer-jobs.ts";
 
 const maxHistoryEntries = 20;
 const maxTries = 3;
 
-/** Rejects with `KRON_TIMER_NOT_FOUND`, a history read error, or `signal.reason`. */
+/** Rejects with `KRON_JOB_NOT_FOUND`, a history read error, or `signal.reason`. */
 export async function getJobDetails(
   context: QueryContext,
   { id }: InputOf<"job.explain">,
   signal: AbortSignal,
 ): Promise<JobDetails> {
   const { engine } = context;
-  const { state: engineState, clock } = engine;
 
   // The slow reads come first, so that everything else describes a single moment. If the job changed in the meantime,
   // start over.
@@ -39,47 +38,53 @@ export async function getJobDetails(
     const version = versionOf(engine, id);
     const peers = await countPeers(context, id, signal);
     const rows = await readRuns(context, id);
-    const { timer } = (await getTimer(context, { id })) as TimerRow;
+    const job = await findJob(context, id, Number.POSITIVE_INFINITY);
     if (version !== versionOf(engine, id) && tries < maxTries) continue;
+    if (job === undefined) throw jobNotFoundError(engine.state, id);
 
-    const asOfMs = clock.nowMs();
-    const [last] = rows;
-    const finished = {
-      asOfMs,
-      timer,
-      history: rows.map((row) => viewRow(id, row)),
+    const details = {
+      asOfMs: engine.clock.nowMs(),
+      job: job.row,
+      payload: decodeValue(job.payload),
+      tags: job.tags,
+      history: rows.map((row) => viewRow(row)),
       conditions: [],
-      ...identityOfRow(last),
+      ...identityOfRow(rows[0]),
       ...relatedJobsOf(engine, id),
     };
 
-    const timerIndex = engineState.timers.indexOf(id);
-    if (timerIndex === undefined) {
-      if (last !== undefined) return { ...finished, job: readEvictedJob(engine, last, timer.state as JobState).row };
-      throw new KronError("KRON_TIMER_NOT_FOUND", `Job ${quote(timer.id)} has aged out of the history`);
-    }
+    const live = findUnfinished(engine, id);
+    if (live === undefined) return details;
 
-    const status = liveStatusOf(engine, timerIndex, asOfMs);
-    const [state] = status;
-    if (isFinishedState(state)) return { ...finished, job: (await readJob(context, timerIndex, status)).row };
-
-    const run = currentRunOf(engineState, timerIndex);
-    const keyRun = run ? keyRunOf(run) : engineState.timers.pendingKeyRun(timerIndex);
-    const scheduledAtMs = run?.scheduledAtMs ?? engineState.timers.nextAtMs.get(timerIndex);
+    const { timerIndex, status, scheduledAtMs, run } = live;
+    const keyRun = run ? keyRunOf(run) : engine.state.timers.pendingKeyRun(timerIndex);
     return {
-      ...finished,
-      idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun, scheduledAtMs }),
-      run: run && viewRun(engine, run),
+      ...details,
+      idempotencyKey: idempotencyKeyOf({ timerId: timerIdOfJob(id) ?? id, keyRun, scheduledAtMs }),
+      run: job.run,
       snoozeCount: run?.metadata?.snoozeCount ?? 0,
-      conditions: state === "running" ? [] : conditionsOf(engine, timerIndex, status, peers),
-      job: (await readJob(context, timerIndex, status)).row,
+      conditions: status[0] === "running" ? [] : conditionsOf(engine, timerIndex, status, peers),
     };
   }
 }
 
+/** Returns any unfinished job, in the same shape as a timer's. */
+function findUnfinished(engine: Engine, id: string): LiveTimerJob | undefined {
+  const { state, clock } = engine;
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined) return findLiveJob(engine, id);
+
+  const status = liveStatusOf(engine, timerIndex, clock.nowMs());
+  if (isFinishedState(status[0])) return undefined;
+
+  const run = currentRunOf(state, timerIndex);
+  const scheduledAtMs = run?.scheduledAtMs ?? state.timers.nextAtMs.get(timerIndex);
+  return { id, timerIndex, status, scheduledAtMs, ...(run && { run }) };
+}
+
 /** Returns a value that changes when the job finishes a run, or is evicted or restored. */
 function versionOf({ state }: Engine, id: string): number {
-  const timerIndex = state.timers.indexOf(id);
+  const timerIndex = state.timers.indexOf(timerIdOfJob(id) ?? id);
   return timerIndex === undefined ? -Number(isEvicted(state, id)) : state.timers.lastRow.get(timerIndex);
 }
 
@@ -87,8 +92,10 @@ function versionOf({ state }: Engine, id: string): number {
  * Reads a job's newest runs. Without the bounds, finding that there are no more would take a pass over the whole
  * history.
  */
-async function readRuns({ engine, history }: QueryContext, timerId: string): Promise<FinishedRun[]> {
-  const { timers, tombstones } = engine.state;
+async function readRuns(context: QueryContext, timerId: string): Promise<FinishedRun[]> {
+  if (timerIdOfJob(timerId) !== undefined) return readTimerJobRuns(context, timerId);
+
+  const { timers, tombstones } = context.engine.state;
   const timerIndex = timers.indexOf(timerId);
   const { rowCount = 0, lastRow = 0 } =
     timerIndex === undefined
@@ -98,19 +105,34 @@ async function readRuns({ engine, history }: QueryContext, timerId: string): Pro
   const wanted = Math.min(rowCount, maxHistoryEntries);
   const found: FinishedRun[] = [];
   if (wanted === 0) return found;
-  for await (const { rows } of history.read({ timerId, below: lastRow + 1 })) {
+  for await (const { rows } of context.history.read({ timerId, below: lastRow + 1 })) {
     if (found.push(...rows.slice(0, wanted - found.length)) === wanted) break;
   }
   return found;
 }
 
+/** Only a run that was reopened has an earlier one, which must have died. */
+async function readTimerJobRuns(context: QueryContext, id: string): Promise<FinishedRun[]> {
+  const last = (await findFinishedJob(context, id))?.row;
+  const found = last === undefined ? [] : [last];
+  const newest = last?.detail ?? findLiveJob(context.engine, id)?.run?.metadata;
+  if (newest?.keyRun === undefined) return found;
+
+  const filter = { timerId: timerIdOfJob(id), below: last?.seq, outcomes: ["DEAD"] } as const;
+  for await (const { rows } of context.history.read(filter)) {
+    found.push(...rows.filter((row) => jobIdOfRow(row) === id));
+    const oldest = found.at(-1);
+    if (found.length >= maxHistoryEntries || (oldest && oldest.detail?.keyRun === undefined)) break;
+  }
+  return found.slice(0, maxHistoryEntries);
+}
+
 function identityOfRow(row: FinishedRun | undefined): Pick<JobDetails, "idempotencyKey" | "snoozeCount"> {
   // A job that was cancelled before it came due has no key, because a retry gets a new one. See `cancelJob`.
   if (row === undefined || (row.run === 0 && row.scheduledAtMs > row.dueAtMs)) return { snoozeCount: 0 };
-  const { timerId, scheduledAtMs, run, isManual, detail } = row;
-  const keyRun = keyRunOf({ id: run, isManual, metadata: detail });
+  const { timerId, lastScheduledAtMs: scheduledAtMs, detail } = row;
   return {
-    idempotencyKey: idempotencyKeyOf({ timerId, keyRun, scheduledAtMs }),
+    idempotencyKey: idempotencyKeyOf({ timerId, keyRun: keyRunOfRow(row), scheduledAtMs }),
     snoozeCount: detail?.snoozeCount ?? 0,
   };
 }
@@ -128,33 +150,30 @@ interface Peers {
  */
 async function countPeers(context: QueryContext, id: string, signal: AbortSignal): Promise<Peers> {
   const { engine } = context;
-  const { state, queues, scheduler, clock } = engine;
+  const { state, queues, scheduler } = engine;
   const { timers } = state;
   const peers = { queueRunningCount: 0, groupRunningCount: 0, aheadCount: 0 };
-  const timerIndex = timers.indexOf(id);
-  if (timerIndex === undefined) return peers;
+  const job = findUnfinished(engine, id);
+  const task = job && scheduler.router.taskOf(job.timerIndex);
+  if (job === undefined || task === undefined || job.status[0] === "running") return peers;
 
-  const task = scheduler.router.taskOf(timerIndex);
-  const status = liveStatusOf(engine, timerIndex, clock.nowMs());
-  if (task === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
-
+  const { timerIndex, status } = job;
   const tenant = timers.tenantOf(timerIndex);
   const group = timers.groups.get(timerIndex);
   const { name, key } = queues.of(task, tenant);
-  const position = positionOf(engine, timerIndex, status);
+  const position = positionOf(engine, timerIndex, status, state.isJob(timerIndex) ? undefined : job);
 
   // A shared queue's limits count every tenant's attempts.
-  const filter = await JobMatcher.create(context, "queued", { queue: name });
+  const filter = await JobMatcher.create(context, "jobs", { queue: name });
   await filter.scan(
-    (other, otherStatus) => {
+    (other, otherStatus, timerJob) => {
       const isInGroup = timers.groups.get(other) === group && timers.tenantOf(other) === tenant;
       if (otherStatus[0] === "running") {
-        const count = timers.runningRuns.get(other);
         if (queues.of(scheduler.router.taskOf(other) as string, timers.tenantOf(other)).key === key)
-          peers.queueRunningCount += count;
-        if (isInGroup) peers.groupRunningCount += count;
-      } else if (isInGroup && otherStatus[0] === "waiting" && other !== timerIndex) {
-        if (comparePositions(positionOf(engine, other, otherStatus), position) < 0) peers.aheadCount += 1;
+          peers.queueRunningCount += 1;
+        if (isInGroup) peers.groupRunningCount += 1;
+      } else if (isInGroup && otherStatus[0] === "waiting") {
+        if (comparePositions(positionOf(engine, other, otherStatus, timerJob), position) < 0) peers.aheadCount += 1;
       }
     },
     { signal },

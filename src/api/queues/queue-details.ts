@@ -3,7 +3,7 @@
 import { decodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
-import { lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
+import { currentRunOf, lastErrorOf } from "../../core/views/timer-status.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../contract/job-views.ts";
@@ -12,7 +12,7 @@ import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { median } from "../dashboard/median.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
-import { JobMatcher } from "../jobs/job-filter.ts";
+import { JobMatcher, type Visit } from "../jobs/job-filter.ts";
 import { nameProcesses } from "../jobs/job-row.ts";
 import { getQueue } from "./queue-handlers.ts";
 
@@ -49,19 +49,19 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     getOrCreate(errors, query, create)[`${state}Count`] += 1;
   };
 
-  const filter = await JobMatcher.create(context, "queued", { queue, tenant });
-  const visit = (timerIndex: number, [state]: TimerStatus): void => {
-    if (state === "retrying" || state === "dead") countError(lastErrorOf(engineState, timerIndex), state);
-    const running =
-      state === "running" ? engineState.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];
-    for (const { worker } of running) increment(runningByWorker, worker);
+  const filter = await JobMatcher.create(context, "jobs", { queue, tenant });
+  const visit: Visit = (timerIndex, [state], timerJob) => {
+    if (state === "retrying" || state === "dead")
+      countError(timerJob?.run?.failures?.latest().error ?? lastErrorOf(engineState, timerIndex), state);
+    const running = state === "running" ? (timerJob?.run ?? currentRunOf(engineState, timerIndex)) : undefined;
+    if (running !== undefined) increment(runningByWorker, running.worker);
 
     const group = engineState.timers.groups.get(timerIndex);
     if (group === undefined || (state !== "waiting" && state !== "retrying" && state !== "running")) return;
     const counts = getOrCreate(groups, group, () => ({ group, waitingCount: 0, retryingCount: 0, runningCount: 0 }));
     if (state === "waiting") counts.waitingCount += 1;
     else if (state === "retrying") counts.retryingCount += 1;
-    else counts.runningCount += running.length;
+    else counts.runningCount += 1;
   };
   await filter.scan(visit, { isCheap: false });
 

@@ -3,7 +3,7 @@
  * transaction. Once that commits, an `OutboxReader` moves them into the log.
  */
 
-import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
+import { type EnqueuedJob, toEnqueuedJob } from "../../api/contract/finished.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -15,6 +15,7 @@ import type {
   TaskDefinition,
   TaskList,
 } from "../../api/contract/handles/define-task.ts";
+import type { Jobs } from "../../api/contract/handles/job-handle.ts";
 import type { TaskChoice } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -88,8 +89,7 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
   readonly outbox: OutboxSettings;
   /** Validates a payload against its task's schema. */
   readonly tasks: { check(timer: Registration, definedSchema?: StandardSchema): Promise<unknown> | undefined };
-  /** Like `kron.finished`, but takes a tenant-scoped ID. */
-  readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
+  readonly jobsOf: (tenant: Tenant) => Jobs;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
   /** See `Calls.earlierChanges`. */
@@ -154,7 +154,8 @@ export class Outbox {
 
       const schemas = timers.map((_, index) => schemaOfJob(call, index));
       await write(prepared, schemas);
-      return timers.map(({ id }) => toEnqueuedJob(id, "queued", this.#deps.finished));
+      const jobs = this.#deps.jobsOf(tenant);
+      return timers.map(({ id }) => toEnqueuedJob(id, "queued", jobs));
     };
 
     return {
@@ -172,7 +173,7 @@ export class Outbox {
         if (existing !== undefined) checkChange(existing.definition, timer);
 
         await write({ jobs: [timer], rows: [toRowJson(rawJob, tenant, timer.payload)] }, [schema]);
-        return { timerId: splitScopedId(timer.id).name, action: "queued" };
+        return { id: splitScopedId(timer.id).name, action: "queued" };
       },
     };
   }

@@ -83,7 +83,7 @@ export class Producer {
     }
 
     await this.#insert(rows);
-    return jobs.map(({ id }) => ({ timerId: id, action: "queued" }));
+    return jobs.map(({ id }) => ({ id, action: "queued" }));
   }
 
   /**

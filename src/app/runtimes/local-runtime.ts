@@ -153,10 +153,10 @@ export class LocalRuntime implements Runtime {
     // Nothing to do, because a local engine checks for listeners before each event.
   }
 
-  async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
+  async finished(id: string, { signal }: FinishedOptions): Promise<RunResult> {
     const closed = this.#closed.signal;
     const wait = async (until: AbortSignal) =>
-      toRunResult(await executeOperation(this.#context, "run.wait", { id: timerId, runId }, null, until));
+      toRunResult(await executeOperation(this.#context, "job.wait", { id }, null, until));
     return signal === undefined ? wait(closed) : withLinkedSignal([signal, closed], wait);
   }
 

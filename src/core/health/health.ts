@@ -96,7 +96,7 @@ export type IssueDetails =
       readonly reason?: string;
       readonly error?: string;
     }
-  /** The process has crashed `crashCount` times during one run of the job or timer `jobId`. */
+  /** The process has crashed `crashCount` times during one run of the job `jobId`. */
   | { readonly kind: "crash-loop"; readonly crashCount: number; readonly jobId: string; readonly runId: string }
   /** A task's dead jobs, `errorCount` of which have `error`. That's 0 if there are too many to compare. */
   | { readonly kind: "dead-jobs"; readonly count: number; readonly error?: string; readonly errorCount: number }
@@ -121,7 +121,7 @@ export type IssueDetails =
       readonly group?: string;
       readonly error?: string;
     }
-  /** The oldest of `count` hung attempts started at `sinceMs`, and belongs to the job or timer `jobId`. */
+  /** The oldest of `count` hung attempts started at `sinceMs`, and belongs to the job `jobId`. */
   | {
       readonly kind: "hung";
       readonly count: number;

@@ -62,28 +62,26 @@ function encode(text: string): string {
 }
 
 /**
- * Returns the shell commands that retry the dead runs of `timers`. A notification only has the ID of each task's first
- * job, so for several jobs, the command selects the task's dead jobs that have the same error.
+ * Returns the shell commands that retry the dead jobs of `timers`. A notification only has the ID of each task's first
+ * job, so for several jobs or for a timer, the command selects the dead jobs that have the same error.
  */
 export function retryCommands(facts: NotificationFacts): string[] {
   const { timers } = facts;
   const query = errorQuery(facts);
-  const isSeveralJobs = ({ isTask, count = 1 }: NotifiedTimer): boolean => isTask === true && count > 1;
+  const isOneJob = ({ isTask, count = 1 }: NotifiedTimer): boolean => isTask === true && count === 1;
 
-  const byId = (noun: "job" | "timer"): string[][] => {
-    const ids = timers
-      .filter((timer) => !isSeveralJobs(timer) && noun === (timer.isTask ? "job" : "timer"))
-      .map(({ tenant, timerId }) => scoped(tenant, timerId));
-    if (ids.length === 0) return [];
-    return [[noun, "retry", ...(ids.some((id) => id.startsWith("-")) ? ["--"] : []), ...ids]];
-  };
+  const ids = timers.filter(isOneJob).map(({ tenant, timerId }) => scoped(tenant, timerId));
+  const byId =
+    ids.length === 0 ? [] : [["job", "retry", ...(ids.some((id) => id.startsWith("-")) ? ["--"] : []), ...ids]];
 
-  const byTask = timers.filter(isSeveralJobs).map(({ task = "", tenant }) => {
-    const flags = Object.entries({ task, state: "dead", query, tenant });
-    return ["job", "retry", ...flags.flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value]))];
-  });
+  const byFilter = timers
+    .filter((timer) => !isOneJob(timer))
+    .map(({ isTask, task, timerId, tenant }) => {
+      const flags = Object.entries({ ...(isTask ? { task } : { timer: timerId }), state: "dead", query, tenant });
+      return ["job", "retry", ...flags.flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value]))];
+    });
 
-  return [...byId("timer"), ...byId("job"), ...byTask].map((args) => `kron ${args.map(shellQuote).join(" ")}`);
+  return [...byId, ...byFilter].map((args) => `kron ${args.map(shellQuote).join(" ")}`);
 }
 
 function errorQuery({ fingerprint, hasOtherErrors }: NotificationFacts): string | undefined {

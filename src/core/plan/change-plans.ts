@@ -1,21 +1,21 @@
 /**
- * Plans the records for pause, resume, cancel, promote, prioritize, dismiss, trigger, and remove. Single and bulk
+ * Plans the records for every change to a timer or a one-time job besides its definition. Single and bulk
  * changes share these plans, so both follow the tables in docs/guide/lifecycle.md.
  */
 
 import { KronError } from "../../primitives/errors.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
+import { canReopen } from "../apply/apply-run.ts";
 import { splitScopedId } from "../model/ids.ts";
 import { CancelMode, fieldsOf, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
 import { runCancelled, timerEdited } from "../model/record-builders.ts";
 import { wellFormed } from "../model/runs/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/runs/outcome.ts";
-import type { Run } from "../model/runs/run.ts";
+import { isBackingOff, type Run } from "../model/runs/run.ts";
 import { encodeDefinition } from "../model/timers/definition-codec.ts";
 import { withOwnPriority } from "../model/timers/timer-definition.ts";
 import { isInherited, policyOptions } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
-import { isOneShot } from "./recurrence.ts";
 import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./schedule-plan.ts";
 
 /**
@@ -35,6 +35,39 @@ import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./sch
  *   `state.timers.payloads.get(timerIndex) ?? null`.
  */
 export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
+
+/** Returns the plan for a change that needs nothing but its arguments. */
+export function jobPlanOf(
+  action: "retry" | "cancel" | "promote" | "pause" | "resume" | "dismiss",
+  abort: boolean,
+  by: string | undefined,
+): ChangePlan {
+  switch (action) {
+    case "retry":
+      return planRetry(by);
+    case "cancel":
+      return planCancel(abort);
+    case "promote":
+      return planPromote;
+    case "pause":
+      return planPause;
+    case "resume":
+      return planResume(false);
+    case "dismiss":
+      return planDismiss(by);
+  }
+}
+
+/** Skips a retrying job's backoff, or reopens one that has finished without succeeding. */
+function planRetry(by = ""): ChangePlan {
+  return ({ state }, timerIndex) => {
+    const retrying = state.runs.ofTimer(timerIndex).find(isBackingOff);
+    if (retrying !== undefined) return [[Kind.RUN_RETRY_ADVANCED, retrying.id]];
+
+    if (!canReopen(state, timerIndex)) throw stateError(state, timerIndex, "retry", "it hasn't failed");
+    return [[Kind.RUN_REOPENED, state.timers.reference(timerIndex), null, wellFormed(by)]];
+  };
+}
 
 /** Pauses a timer. */
 export const planPause: ChangePlan = ({ state }, timerIndex) =>
@@ -94,10 +127,7 @@ export function planRemove(isOverdue: (run: Run) => boolean): ChangePlan {
 }
 
 /** Makes a job's pending run due now. */
-export const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {
-  if (!isOneShot(state.definitionOf(timerIndex))) {
-    throw stateError(state, timerIndex, "promote", "it's a recurring timer", "Use trigger to start an extra run");
-  }
+const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {
   requireUnfinished(state, timerIndex, "promote");
   return isPendingLater(state, timerIndex, nowMs) ? [[Kind.TIMER_PROMOTED, state.timers.reference(timerIndex)]] : [];
 };
@@ -106,9 +136,6 @@ export const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {
 export function planPrioritize(priority: number): ChangePlan {
   return ({ state }, timerIndex) => {
     const before = state.definitionOf(timerIndex);
-    if (!isOneShot(before)) {
-      throw stateError(state, timerIndex, "prioritize", "it's a recurring timer", "Use update to change its priority");
-    }
     requireUnfinished(state, timerIndex, "prioritize");
     if (before.priority === priority && !isInherited(before, policyOptions.priority)) return [];
 
@@ -159,7 +186,8 @@ export function planJobTrigger(context: PlanContext, timerIndex: number, record:
   return state.timers.liveRuns.get(timerIndex) === 0 ? [record] : planPromote(context, timerIndex);
 }
 
-function missedRecords(context: PlanContext, timerIndex: number, reason: MissReason): readonly LogRecord[] {
+/** Records a recurring timer's due occurrences as missed. */
+export function missedRecords(context: PlanContext, timerIndex: number, reason: MissReason): readonly LogRecord[] {
   const correction = planStaleDueTime(context.state, context.recurrences, timerIndex);
   return [correction, planMissedOccurrences(context, timerIndex, reason)].filter((record) => record !== undefined);
 }

@@ -5,7 +5,9 @@ import { noFormat } from "../model/format.ts";
 import type { HistorySink } from "../model/runs/history.ts";
 import { Status } from "../model/runs/outcome.ts";
 import type { Run } from "../model/runs/run.ts";
+import { keyRunOf } from "../model/runs/run.ts";
 import { charsOf } from "../model/runs/run-details.ts";
+import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
 import { isOneTimeSchedule } from "../model/timers/definition.ts";
 import { isEnqueued, type TimerDefinition } from "../model/timers/timer-definition.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
@@ -178,6 +180,13 @@ export class State {
   /** Whether the timer runs once, rather than on a recurring schedule. */
   isJob(timerIndex: number): boolean {
     return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
+  }
+
+  /** Returns the ID of the job that a run belongs to. */
+  jobIdOf(run: Run): string {
+    const timerId = this.timers.idOf(run.timerIndex) ?? "";
+    if (this.isJob(run.timerIndex)) return timerId;
+    return timerJobIdOf({ timerId, keyRun: keyRunOf(run), scheduledAtMs: run.scheduledAtMs });
   }
 
   /** Whether the timer is an enqueued job, rather than one that `schedule` created or declared. */

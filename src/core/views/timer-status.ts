@@ -70,6 +70,16 @@ export function occurrenceStatusOf(
   return [dueMs <= nowMs ? "waiting" : "scheduled", dueMs];
 }
 
+/**
+ * Whether a recurring timer's next occurrence becomes a job as soon as it's due. One that's behind another run may yet
+ * be skipped.
+ */
+export function isOccurrenceOpen(state: State, timerIndex: number): boolean {
+  const { nextAtMs, status, liveRuns } = state.timers;
+  if (nextAtMs.get(timerIndex) === 0 || status.get(timerIndex) !== Status.ACTIVE) return false;
+  return liveRuns.get(timerIndex) === 0 || state.definitionOf(timerIndex).overlap === "allow";
+}
+
 /** Only the history knows when a job that never ran was cancelled or missed. */
 function finishedAtMsOf({ timers }: State, timerIndex: number): number {
   return Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));

@@ -156,6 +156,7 @@ export interface RunDiagnostics {
 export interface RunView extends RunDiagnostics {
   readonly runId: string;
   readonly timerId: string;
+  readonly jobId: string;
   readonly tenant: Tenant;
   /**
    * `scheduled` if it snoozed or was moved, `waiting` for a slot or for the previous run, `running`, or `retrying`
@@ -220,6 +221,8 @@ export interface AttemptView {
 /** One finished run, or `count` occurrences that were missed or skipped together. */
 export interface HistoryEntry extends RunDiagnostics {
   readonly timerId: string;
+  /** The job that it belongs to. A recurring timer's missed and skipped occurrences have none. */
+  readonly jobId: string | undefined;
   readonly outcome: RunOutcome;
   /** Undefined for `MISSED` and `SKIPPED_OVERLAP`, and for a job that was cancelled before it became a run. */
   readonly runId: string | undefined;

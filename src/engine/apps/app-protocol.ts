@@ -47,6 +47,7 @@ import { type AbortReason, abortRules } from "../../core/model/runs/abort-reason
 import { isLoggedDetails, type LoggedError } from "../../core/model/runs/logged-error.ts";
 import { isTermination } from "../../core/model/runs/outcome.ts";
 import { formatRunId, idempotencyKeyOf } from "../../core/model/runs/run.ts";
+import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
 import type { TargetSpec } from "../../core/model/timers/definition.ts";
 import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
@@ -123,7 +124,7 @@ export function startMessage(spec: RunAttemptSpec, pools: AttemptPools, isPrefet
     spec.keyRun,
     spec.snoozeCount ?? 0,
     spec.queue ?? null,
-    spec.jobId !== undefined,
+    spec.jobId === spec.timerId,
     pools,
     isPrefetched,
     spec.cursor ?? null,
@@ -138,7 +139,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly keyRun: number;
   readonly fencingToken: number;
   readonly timerId: string;
-  readonly jobId: string | undefined;
+  readonly jobId: string;
   readonly task: string | undefined;
   readonly queue: string | undefined;
   readonly target: TargetSpec;
@@ -184,7 +185,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.keyRun = parseIntegerField(message[18]);
     this.snoozeCount = parseIntegerField(message[19]);
     this.queue = parseOptionalStringField(message[20]);
-    this.jobId = message[21] === true ? this.timerId : undefined;
+    this.jobId = message[21] === true ? this.timerId : timerJobIdOf(this);
     this.pools = parsePoolsField(message[22]);
     this.isPrefetched = message[23] === true;
     this.cursor = parsePayloadField(message[24]);

@@ -1,7 +1,7 @@
-import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { splitScopedId, type Tenant, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
 import type { State } from "../../core/state/state.ts";
 import { quote } from "../../primitives/describe.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 
 /** With more timers than this, we skip the "did you mean" search, which would block the scheduler. */
@@ -22,12 +22,47 @@ export function findTimer(state: State, id: string): number {
     );
   }
 
+  const owner = timerIdOfJob(id);
+  const hint = owner === undefined ? suggestId(state, id) : `That's one of the jobs of timer ${quote(owner)}`;
+  throw new KronError("KRON_TIMER_NOT_FOUND", `Job or timer ${quote(id)} not found`, {
+    hint: hint ?? "Run `kron job list` or `kron timer list` to see their IDs",
+  });
+}
+
+/** Creates the `KRON_JOB_NOT_FOUND` error for an ID, which may be a recurring timer's. */
+export function jobNotFoundError(state: State, id: string): KronError {
+  const { name } = splitScopedId(id);
+  const timerIndex = state.timers.indexOf(id);
+  const hint =
+    timerIndex === undefined || state.isJob(timerIndex)
+      ? (suggestId(state, id) ?? "It may have been removed or have expired, or its transaction may not have committed")
+      : `That's a recurring timer. To select its jobs, filter by timer: ${quote(name)}`;
+  return new KronError("KRON_JOB_NOT_FOUND", `Job ${quote(name)} not found`, { hint });
+}
+
+/** Throws `KRON_JOB_NOT_FOUND` unless `id` belongs to a one-time job, which may have been evicted. */
+export function requireJob(state: State, id: string): void {
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined ? !isEvicted(state, id) : !state.isJob(timerIndex)) throw jobNotFoundError(state, id);
+}
+
+/** Jobs and timers share their plans, but a call about a job has its own error codes. */
+export function toJobCode(code: KronErrorCode): KronErrorCode {
+  if (code === "KRON_TIMER_NOT_FOUND") return "KRON_JOB_NOT_FOUND";
+  return code === "KRON_TIMER_STATE" ? "KRON_JOB_STATE" : code;
+}
+
+/** Throws the error with its `toJobCode`. */
+export function rethrowForJob(error: unknown): never {
+  if (!isKronError(error) || toJobCode(error.code) === error.code) throw error;
+  throw new KronError(toJobCode(error.code), error.message, { hint: error.hint, details: error.details });
+}
+
+function suggestId(state: State, id: string): string | undefined {
   const ids = state.timers.size <= maxTimersForSuggestions ? [...idsOf(state, tenantOf(id))] : [];
   // Crontab timers have IDs like `cron:backup.sh`, but people type `backup.sh`.
   const prefixed = ids.find((known) => known.endsWith(`:${id}`));
-  throw new KronError("KRON_TIMER_NOT_FOUND", `Job or timer ${quote(id)} not found`, {
-    hint: didYouMean(prefixed ?? id, ids, quote) ?? "Run `kron job list` or `kron timer list` to see their IDs",
-  });
+  return didYouMean(prefixed ?? id, ids, quote);
 }
 
 /**

@@ -199,9 +199,9 @@ export class Jobs {
     const results = jobs.map((job): ScheduleResult => {
       const { id } = job;
       const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
-      if (exists && job.intent !== "coalesce") return { timerId: id, action: "unchanged" };
+      if (exists && job.intent !== "coalesce") return { id, action: "unchanged" };
       planned.set(id, this.#plan(exists ? this.#coalesce(job, planned.get(id)?.request) : job));
-      return { timerId: id, action: exists ? "updated" : "created" };
+      return { id, action: exists ? "updated" : "created" };
     });
 
     return { batch: [...planned.values()], results };
@@ -408,5 +408,5 @@ function packActions(results: readonly ScheduleResult[]): number[] {
 }
 
 function unpackActions(jobs: readonly Registration[], packed: readonly number[]): ScheduleResult[] {
-  return jobs.map(({ id }, at) => ({ timerId: id, action: actions[packed[at] as number] ?? "unchanged" }));
+  return jobs.map(({ id }, at) => ({ id, action: actions[packed[at] as number] ?? "unchanged" }));
 }

@@ -31,7 +31,7 @@ import { ignoreOutcome, maxConflictRetries, rejectionError, type TimerLocks } fr
  * transaction commits. `replaced` means that a later call for the same timer superseded it.
  */
 export interface ScheduleResult {
-  readonly timerId: string;
+  readonly id: string;
   readonly action: "created" | "updated" | "unchanged" | "queued" | "replaced";
 }
 
@@ -178,7 +178,7 @@ export class Schedules {
         engine.onCallbackRegistered(timerIndex);
         this.#recordDeclaration(registration, timerIndex);
       }
-      return { timerId: id, action: "unchanged" };
+      return { id, action: "unchanged" };
     }
 
     if (conflictCount === maxConflictRetries) throw tooManyConflictsError(id);
@@ -196,7 +196,7 @@ export class Schedules {
       });
 
     // This can't be an `await`: the handler has to be attached, or the retry proposed, before the scheduler sees the timer.
-    const result: ScheduleResult = { timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
+    const result: ScheduleResult = { id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
     const retry = async (): Promise<ScheduleResult> => this.#write(args, conflictCount + 1);
     return new Promise((resolve, reject) => {
       this.#propose(registration, plan, args.call?.receipt(result), (outcome, error) => {
@@ -332,7 +332,7 @@ function mayReplace(later: Registration, earlier: Registration): boolean {
 /** Returns the result for the call that passed `registration`. */
 async function resultOf(pending: PendingSchedule, registration: Registration): Promise<ScheduleResult> {
   const result = await pending.result;
-  return pending.args.registration === registration ? result : { timerId: registration.id, action: "replaced" };
+  return pending.args.registration === registration ? result : { id: registration.id, action: "replaced" };
 }
 
 function payloadInUseError({ id, definition: { target } }: Registration): KronError {

@@ -17,6 +17,7 @@ import type { Tenant } from "../../core/model/ids.ts";
 import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
 import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/runs/run.ts";
+import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
 import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
@@ -213,6 +214,7 @@ const stateErrorCodes: readonly KronErrorCode[] = [
   "KRON_DEPENDENCY_INVALID",
   "KRON_ID_TAKEN",
   "KRON_JOB_NOT_FOUND",
+  "KRON_JOB_STATE",
   "KRON_QUEUE_FULL",
   "KRON_QUEUE_NOT_FOUND",
   "KRON_RUN_NOT_FOUND",
@@ -250,7 +252,12 @@ function replay(recorded: RecordedCall): unknown {
 
   const [run = 0] = outcomes;
   const hasRunId = run > 0 && typeof value === "object" && value !== null && "runId" in value;
-  return hasRunId ? { ...value, runId: formatRunId(run) } : value;
+  if (!hasRunId) return value;
+
+  // A recurring timer's triggered job is named after its run.
+  const { id = "", jobId } = value as { readonly id?: string; readonly jobId?: string };
+  const named = jobId === "" && { jobId: timerJobIdOf({ timerId: id, keyRun: run, scheduledAtMs: 0 }) };
+  return { ...value, runId: formatRunId(run), ...named };
 }
 
 function notRetainedError(): KronError {

@@ -37,6 +37,7 @@ import type { RequestCounters } from "./server-handlers.ts";
 export const maxPayloadBodyBytes = 12 * 1024 * 1024;
 const routesWithPayloads: ReadonlySet<HttpName> = new Set<HttpName>([
   "job.enqueue",
+  "job.update",
   "timer.create",
   "timer.define",
   "timer.update",

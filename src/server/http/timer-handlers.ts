@@ -55,7 +55,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
   const allowedTargets = (identity: Identity) =>
     api.targets.filter((kind) => kind === "task" || isGlobalAdmin(identity));
 
-  const toScheduleResponse = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
+  const toScheduleResponse = async ({ id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
     const row = await readChangedTimer(() => api.call("timer.get", { id, orNull: true }, tenantOf(id)), action);
     return { ...toTimerResponse(row, isPython), action } as TimerResponse;
   };
@@ -68,6 +68,17 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     const targets = allowedTargets(identity);
     const result = await callAs(tenant, "timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent });
     return toScheduleResponse(result, isPython);
+  };
+
+  const update = (
+    operation: "timer.update" | "job.update",
+    { identity, tenant, input, nulls }: Call<"timer.update"> | Call<"job.update">,
+  ) => {
+    const { id: name, requestId, tenantId, ...updates } = input;
+    const id = qualifyId(resolveTenant(tenant, input), name);
+    const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId" && field !== "requestId");
+    const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...updates };
+    return callAs(tenant, operation, { id, options, requestId, targets: allowedTargets(identity) });
   };
 
   const callOperation = async (name: HandlerName, { identity, tenant, input }: Call<TimerRoute>): Promise<unknown> => {
@@ -91,20 +102,10 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     ...(Object.fromEntries(defaultHandlers) as Handlers<TimerRoute>),
     "timer.create": ({ input, ...call }) => define({ ...call, input: fromPython(input) }),
     "timer.define": define,
-    async "timer.update"({ identity, tenant, input, nulls, isPython }) {
-      const { id: name, requestId, tenantId, ...updates } = input;
-      const resolvedTenant = resolveTenant(tenant, input);
-      const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId" && field !== "requestId");
-      const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...updates };
-
-      const targets = allowedTargets(identity);
-      const result = await callAs(tenant, "timer.update", {
-        id: qualifyId(resolvedTenant, name),
-        options,
-        requestId,
-        targets,
-      });
-      return toScheduleResponse(result, isPython);
+    "timer.update": async (call) => toScheduleResponse(await update("timer.update", call), call.isPython),
+    async "job.update"(call) {
+      const { id, action } = await update("job.update", call);
+      return readChangedTimer(() => api.call("job.get", { id }, tenantOf(id)), action);
     },
     async "job.enqueue"({ tenant, input }) {
       const result = await callAs(tenant, "job.enqueue", {
@@ -155,11 +156,6 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         tenant ?? null,
         caller.signal,
       ),
-    "run.list"({ tenant, input }) {
-      const { timerId, limit = 100, cursor } = input;
-      const query = { ...listFilter(tenant, input), cursor, timerId: timerId && qualifyId(tenant, timerId) };
-      return firstPage(api, "run.list", query, limit, (run) => run);
-    },
     async "timer.events"({ tenant, input }) {
       const row = await find(tenant, input.id);
       if (row === null) return [];
@@ -170,13 +166,13 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         await callAs(tenant, "run.list", { timerId: row.id, limit: maxPageItems }),
       );
     },
-    async "run.wait"({ tenant, input: { id, runId, waitMs = 0 }, caller }) {
+    async "job.wait"({ tenant, input: { id, waitMs = 0 }, caller }) {
       const timeout = new AbortController();
       const cancel = clock.wakeAfter(waitMs, () => timeout.abort());
       const { signal, unlink } = linkSignals([caller.signal, timeout.signal]);
 
       try {
-        const entry = await api.call("run.wait", { id: qualifyId(tenant, id), runId }, tenant ?? null, signal);
+        const entry = await api.call("job.wait", { id: qualifyId(tenant, id) }, tenant ?? null, signal);
         return { ...entry, state: toRunResult(entry).state };
       } catch (error) {
         if (signal.aborted) return null;

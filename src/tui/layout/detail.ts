@@ -48,7 +48,7 @@ function logSection({ zone }: Model, log: readonly EventInfo[], columns: number,
   return [heading("Live", columns), ...lines];
 }
 
-function definitionSection({ runs: { progress } }: Model, { timer, lines, runs }: TimerDetail, width: number): Row[] {
+function definitionSection({ progress }: Model, { timer, lines, runs }: TimerDetail, width: number): Row[] {
   const state: Row = row([cell("state", 11), "dim"], [timer.state, toneOf(timer.state)], ...liveSpans(runs, progress));
   const rest = lines.flatMap(([name, value]) =>
     wrapText(value, width - 11, { breaksWords: true }).map((part, at) =>

@@ -11,7 +11,7 @@ import { type ClickTarget, frameRows, listFilter, type Model, type QueuePane, vi
 import { selectedItem } from "../model/queues.ts";
 import { detailRows, eventsRows } from "./detail.ts";
 import { jobRows } from "./job.ts";
-import { runsRows, searchRows, timersRows } from "./lists.ts";
+import { searchRows, timersRows } from "./lists.ts";
 import { keyHints, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
@@ -49,8 +49,6 @@ function renderBody(model: Model, columns: number, height: number): Row[] {
       return timersRows(model, columns, height);
     case "timeline":
       return timelineRows(model, columns, height);
-    case "runs":
-      return runsRows(model, columns, height);
     case "apps":
       return appsRows(model, columns);
     case "events":

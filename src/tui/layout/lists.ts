@@ -1,13 +1,12 @@
-/** Renders the list views: timers, unfinished runs, and search results. */
+/** Renders the list views: timers and search results. */
 
 import type { RunOutcome } from "../../core/model/runs/outcome.ts";
 import { formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { displayWidth } from "../../text/width.ts";
-import { type Model, runKey, timerRows } from "../model/model.ts";
-import type { RunInfo, TimerInfo } from "../source.ts";
+import { type Model, timerRows } from "../model/model.ts";
+import type { TimerInfo } from "../source.ts";
 import {
-  bar,
   cell,
   clockTime,
   countdown,
@@ -162,72 +161,6 @@ function outcomeSpans(outcomes: readonly RunOutcome[], width: number): Span[] {
   const spans: Span[] = [[" ".repeat(1 + width - shown.length), "plain"]];
   for (const outcome of shown) spans.push([outcomeIcons[outcome], toneOf(outcome)]);
   return spans;
-}
-
-/** Renders the Runs view, which lists unfinished runs. */
-export function runsRows(model: Model, columns: number, height: number): Row[] {
-  const { runs, stats } = model;
-  const { items, cursor, isPartial, isLoaded } = runs;
-  const visible = Math.max(1, height - 2);
-  const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
-  const widths = runWidths(columns);
-
-  const all = stats === undefined || !isPartial ? items.length : Math.max(items.length, stats.liveRuns);
-  const title = ` ${formatCount(items.length === 0 ? 0 : cursor + 1)} of ${formatCount(all)} unfinished`;
-  const note = isPartial ? ` (showing the first ${formatCount(items.length)})` : "";
-
-  const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
-  if (!isLoaded) lines.push(row(["  …", "dim"]));
-  else if (items.length === 0) lines.push(row(["  No unfinished runs", "dim"]));
-  const legend = items.slice(top, top + visible).some((run) => run.isManual) ? "  * triggered manually" : "";
-  return [row([title, "strong"], [note + legend, "dim"]), runHeadings(widths), ...lines];
-}
-
-interface RunWidths {
-  readonly timer: number;
-  readonly runId: number;
-  readonly runner: number;
-  readonly progress: number;
-}
-
-function runWidths(columns: number): RunWidths {
-  const progress = columns >= 100 ? 24 : 14;
-  const runner = columns >= 90 ? 9 : 8;
-  const runId = columns >= 96 ? 14 : 0;
-  const used = 2 + 1 + 9 + 1 + 8 + 1 + 11 + 1 + runner + 1 + progress + (runId === 0 ? 0 : runId + 1);
-  return { progress, runner, runId, timer: Math.max(8, columns - used) };
-}
-
-function runHeadings({ timer, runId, runner, progress }: RunWidths): Row {
-  const names = [cell("ID", timer), ...(runId === 0 ? [] : [cell("RUN", runId)])];
-  names.push(cell("STATE", 9), cell("ATTEMPT", 8));
-  return row([`  ${[...names, cell("AGE", 11), cell("TARGET", runner), cell("PROGRESS", progress)].join(" ")}`, "dim"]);
-}
-
-function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): Row {
-  const { runs } = model;
-  const isSelected = index === runs.cursor;
-  const fraction = runs.progress.get(runKey(run));
-  const state = run.jobState ?? run.state;
-  const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)}%`;
-
-  const spans: Span[] = [
-    [cell(run.timerId, widths.timer), "plain"],
-    [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
-    [` ${cell(state, 9)}`, toneOf(state)],
-    [` ${cell(`${run.attempt} of ${run.maxAttempts}`, 8)}`, run.attempt > 1 ? "warn" : "plain"],
-    [` ${cell(formatAge(model, run), 11)}`, "plain"],
-    [` ${cell(run.isManual ? `${run.target}*` : run.target, widths.runner)} `, "dim"],
-    [fraction === undefined ? "" : bar(fraction, widths.progress - 6), "good"],
-    [cell(percent, 6, "right"), "plain"],
-  ];
-  return listRow(index, isSelected, ...spans);
-}
-
-/** Returns how long the run has been running or waiting, or a countdown to its retry. */
-function formatAge({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunInfo): string {
-  if (state !== "waiting" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
-  return shortDuration(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
 }
 
 /** Renders the search results. */

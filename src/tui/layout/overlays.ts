@@ -103,19 +103,21 @@ function viewKeys(model: Model): readonly KeyHint[] {
         ["/", "filter"] as const,
         ["s", "sort"] as const,
         ["f", "state"] as const,
+        ["a", "jobs"] as const,
         ...timerHints.slice(0, 2),
       ];
     case "detail":
-      return [["Esc", "back"] as const, ["↵", "error"] as const, ...timerHints.slice(0, 3), ["x", "cancel"]];
+      return [
+        ["Esc", "back"] as const,
+        ["↵", "error"] as const,
+        ["a", "jobs"] as const,
+        ...timerHints.slice(0, 3),
+        ["x", "cancel"],
+      ];
     case "timeline":
       return [
         ["+", "zoom in"],
         ["-", "zoom out"],
-      ];
-    case "runs":
-      return [
-        ["↵", "timer"],
-        ["x", "cancel run"],
       ];
     case "search":
       return [
@@ -137,7 +139,7 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
   [
     "Global",
     [
-      ["1-8  Tab  ← →", "views"],
+      ["1-7  Tab  ← →", "views"],
       ["↑ ↓  j k", "move"],
       ["PgUp PgDn", "page up, down"],
       ["g G  Home End", "first, last"],
@@ -167,7 +169,7 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
       ["/  f", "filter by ID, state"],
       ["Esc", "clear filters"],
       ...timerKeys.map(([key, , , help]) => [key, help] as const),
-      ["x", "cancel run"],
+      ["a  x", "list jobs, cancel job"],
     ],
   ],
 ];

@@ -1,10 +1,12 @@
 /** Key handling and the command palette. Destructive actions require confirmation. */
 
-import { bulkActions, timerChanges } from "../../api/contract/operations.ts";
+import { timerActionNames, timerChanges } from "../../api/contract/operations.ts";
+import { confirmJobAction } from "../../api/dashboard/job-text.ts";
 import { defaultJobState } from "../../api/dashboard/queue-text.ts";
+import { splitScopedId } from "../../core/model/ids.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { capitalize } from "../../text/prose.ts";
-import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
+import type { Action, TimerAction, TimerInfo, TimerSort } from "../source.ts";
 import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
 import {
   bodyRows,
@@ -38,10 +40,7 @@ import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timer
 const maxInputLength = 200;
 
 /** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
-type SingleAction = Extract<
-  Action,
-  { readonly kind: TimerAction | "run.cancel" | "journal.compact" | "supervisor.reload" }
->;
+type SingleAction = Extract<Action, { readonly kind: TimerAction | "journal.compact" | "supervisor.reload" }>;
 
 /** Handles a key press. */
 export function handleKey(model: Model, key: string): UpdateResult {
@@ -172,7 +171,7 @@ function editText(text: string, key: string): string {
 }
 
 function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
-  const tab = /^[1-8]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
+  const tab = /^[1-7]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
   if (tab !== undefined) return withoutEffects(switchView(model, tab[0]));
 
   switch (key) {
@@ -225,8 +224,6 @@ function handleViewKey(model: Model, key: string): UpdateResult {
       return handleDetailKey(model, key, delta);
     case "timeline":
       return withoutEffects(handleTimelineKey(model, key, delta));
-    case "runs":
-      return handleRunsKey(model, key, delta);
     case "search":
       return withoutEffects(handleSearchKey(model, key, delta));
     case "events":
@@ -300,6 +297,8 @@ function handleTimersKey(model: Model, key: string, delta: number): UpdateResult
 }
 
 function handleTimerActionKey(model: Model, pressedKey: string): UpdateResult {
+  if (pressedKey === "a") return openTimerJobs(model);
+
   const [, action] = timerKeys.find(([key]) => key === pressedKey) ?? [];
   const timer = selectedTimer(model);
   if (action === "timer.pause" && timer?.state === "paused")
@@ -311,7 +310,7 @@ function handleDetailKey(model: Model, key: string, delta: number): UpdateResult
   const { detail } = model;
   if (detail === undefined) return withoutEffects(switchView(model, "timers"));
   if (key === "escape" || key === "backspace") return withoutEffects(switchView(model, detail.from));
-  if (key === "x") return cancelRun(model);
+  if (key === "x") return cancelJob(model);
   if (key === "enter") return withoutEffects(showError(model));
   if (delta === 0) return handleTimerActionKey(model, key);
 
@@ -332,18 +331,6 @@ function handleTimelineKey(model: Model, key: string, delta: number): Model {
   const step = zoomStep(key) || Math.sign(delta);
   const horizon = Math.max(0, Math.min(horizonsMs.length - 1, model.horizon + step));
   return horizon === model.horizon ? model : { ...model, horizon, timeline: undefined };
-}
-
-function handleRunsKey(model: Model, key: string, delta: number): UpdateResult {
-  const { runs } = model;
-  if (delta !== 0) {
-    const cursor = Math.max(0, Math.min(runs.items.length - 1, runs.cursor + delta));
-    return withoutEffects({ ...model, runs: { ...runs, cursor } });
-  }
-
-  const run = runs.items[runs.cursor];
-  if (key === "enter" && run !== undefined) return withoutEffects(openTimer(model, run.timerId));
-  return key === "x" ? cancelRun(model) : withoutEffects(model);
 }
 
 function handleEventsKey(model: Model, key: string, delta: number): Model {
@@ -373,17 +360,10 @@ function selectedTimer(model: Model): TimerInfo | undefined {
   return isLoaded ? rows[cursor] : undefined;
 }
 
-/** Returns the run that actions apply to. */
-function selectedRun(model: Model): RunInfo | undefined {
-  if (model.view === "runs") return model.runs.items[model.runs.cursor];
-  return model.view === "detail" ? model.detail?.data?.runs[0] : undefined;
-}
-
 /** Shortcuts that act on the selected timer, with their footer hint and help text. */
 export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint: string, help: string])[] = [
   ["t", "timer.trigger", "trigger", "trigger"],
   ["p", "timer.pause", "pause", "pause, resume"],
-  ["R", "timer.retry", "retry", "retry last run"],
   ["d", "timer.dismiss", "dismiss", "dismiss failure"],
   ["X", "timer.cancel", "cancel", "cancel timer"],
 ];
@@ -395,11 +375,25 @@ function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId: timer.id });
 }
 
-/** Asks for confirmation to cancel the selected run. */
-function cancelRun(model: Model): UpdateResult {
-  const run = selectedRun(model);
-  if (run === undefined) return showNotice(model, "Select a run first (press 5 to list runs)", { isError: true });
-  return confirmAction(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
+/** Asks for confirmation to cancel the open timer's oldest unfinished job. */
+function cancelJob(model: Model): UpdateResult {
+  const run = model.detail?.data?.runs[0];
+  if (run === undefined) return showNotice(model, "This timer has no unfinished job", { isError: true });
+
+  const { title, description } = confirmJobAction("cancel", run.state, run.jobId);
+  const action = { kind: "job.change", action: "cancel", state: run.state, id: run.jobId } as const;
+  return askToConfirm(model, { prompt: title, details: [description], action });
+}
+
+/** Lists the selected timer's jobs, starting with the dead ones if its last one failed. */
+function openTimerJobs(model: Model): UpdateResult {
+  const timer = selectedTimer(model);
+  if (timer === undefined) return withoutEffects(model);
+
+  const { tenant, name } = splitScopedId(timer.id);
+  const state = timer.lastOutcome === "DEAD" ? "dead" : "completed";
+  const query = /\s/.test(name) ? `id:"${name}"` : `id:${name}`;
+  return withoutEffects(openQueue(model, { name: undefined, state, query, tenant: tenant ?? "" }));
 }
 
 function confirmAction(model: Model, action: SingleAction): UpdateResult {
@@ -410,12 +404,8 @@ function confirmationPrompt(action: SingleAction): string {
   switch (action.kind) {
     case "timer.trigger":
       return `Run ${action.timerId} now?`;
-    case "timer.retry":
-      return `Retry the last run of ${action.timerId}?`;
     case "timer.dismiss":
       return `Dismiss the last failure of ${action.timerId}?`;
-    case "run.cancel":
-      return `Cancel ${action.runId}? Kron signals it to stop if it's running, and won't retry it.`;
     case "journal.compact":
       return "Write a checkpoint and delete obsolete journal files?";
     case "supervisor.reload":
@@ -445,13 +435,11 @@ const palette: readonly PaletteEntry[] = [
   goTo("queues", "queues", "list queues"),
   goTo("timers", "timers", "list timers"),
   goTo("timeline", "timeline", "show upcoming runs"),
-  goTo("runs", "runs", "list unfinished runs"),
   goTo("apps", "apps", "list apps, tasks, and module hosts"),
   goTo("events", "events", "show live events"),
   goTo("cluster", "cluster", "list cluster nodes"),
   { name: "search", description: "search runs and jobs", run: openSearch },
   { name: "trigger", description: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
-  { name: "retry", description: "retry the last run", run: (model) => actOnTimer(model, "timer.retry") },
   ...timerChanges
     .filter(({ requiresArguments }) => !requiresArguments)
     .map(({ name, verb, description }) => ({
@@ -459,7 +447,7 @@ const palette: readonly PaletteEntry[] = [
       description: description.replace(/;.*/, ""),
       run: (model: Model) => actOnTimer(model, name),
     })),
-  ...bulkActions.map((action) => ({
+  ...timerActionNames.map((action) => ({
     name: `${action} many`,
     description: "timers by ID, prefix, tag, task, state",
     run: (model: Model) => {
@@ -487,7 +475,6 @@ const palette: readonly PaletteEntry[] = [
     description: "edit the selected queue's limits",
     run: (model) => withQueue(model, (queue) => editLimits(model, queue)),
   },
-  { name: "cancel run", description: "cancel the selected run", run: cancelRun },
   {
     name: "compact",
     description: "delete obsolete journal files",
@@ -507,9 +494,9 @@ const palette: readonly PaletteEntry[] = [
   { name: "quit", description: "exit", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
 ];
 
-/** Parses a bulk command such as `retry many task:mail error:"no route"`. Returns undefined for any other text. */
+/** Parses a bulk command such as `pause many task:mail error:"no route"`. Returns undefined for any other text. */
 function selectionEntry(text: string): PaletteEntry | undefined {
-  const action = bulkActions.find((candidate) => text.startsWith(`${candidate} many `));
+  const action = timerActionNames.find((candidate) => text.startsWith(`${candidate} many `));
   if (action === undefined) return undefined;
   return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (model, valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));

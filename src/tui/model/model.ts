@@ -16,7 +16,6 @@ import type {
   Query,
   QueryName,
   QueryResult,
-  RunInfo,
   SearchResults,
   TimerDetail,
   TimerInfo,
@@ -26,18 +25,7 @@ import type {
 
 /** The views, in tab order. `queue`, `job`, and `detail` (for a timer) open from a list, and `search` with `/`. */
 export type ViewName =
-  | "overview"
-  | "queues"
-  | "timers"
-  | "timeline"
-  | "runs"
-  | "apps"
-  | "events"
-  | "cluster"
-  | "queue"
-  | "job"
-  | "detail"
-  | "search";
+  "overview" | "queues" | "timers" | "timeline" | "apps" | "events" | "cluster" | "queue" | "job" | "detail" | "search";
 
 /** The state of the connection to the scheduler. */
 export type ConnectionState =
@@ -68,20 +56,6 @@ export interface TimersPane {
   readonly selectedId: string | undefined;
   readonly isLoaded: boolean;
   readonly outcomes: QueryResult<"outcomes">;
-}
-
-/** A list that's loaded all at once. */
-export interface ListPane<Item> {
-  readonly items: readonly Item[];
-  readonly cursor: number;
-}
-
-/** The list of unfinished runs. */
-export interface RunsPane extends ListPane<RunInfo> {
-  readonly isPartial: boolean;
-  readonly isLoaded: boolean;
-  /** Each run's reported progress, keyed by `runKey`. */
-  readonly progress: ReadonlyMap<string, number>;
 }
 
 /** Returns a key that identifies a run, from either the run or one of its events. */
@@ -190,7 +164,8 @@ export interface Model {
   readonly timers: TimersPane;
   readonly horizon: number;
   readonly timeline: Forecast | undefined;
-  readonly runs: RunsPane;
+  /** Each run's reported progress, keyed by `runKey`. */
+  readonly progress: ReadonlyMap<string, number>;
   readonly tasks: readonly TaskView[];
   readonly events: EventsPane;
   readonly detail: DetailPane | undefined;
@@ -254,7 +229,7 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     },
     horizon: 1,
     timeline: undefined,
-    runs: { items: [], cursor: 0, isPartial: false, isLoaded: false, progress: new Map() },
+    progress: new Map(),
     tasks: [],
     events: { items: [], isPaused: false, unseen: 0, scrollback: 0 },
     detail: undefined,
@@ -314,7 +289,6 @@ const baseTabs: readonly Tab[] = [
   ["queues", "Queues"],
   ["timers", "Timers"],
   ["timeline", "Timeline"],
-  ["runs", "Runs"],
   ["apps", "Apps"],
   ["events", "Events"],
 ];

@@ -6,6 +6,8 @@
 import type { QueueView } from "../../api/contract/schemas/queue-schemas.ts";
 import { activityRanges } from "../../api/dashboard/activity-view.ts";
 import {
+  appliesTo,
+  canCopy,
   confirmCopy,
   confirmJobAction,
   type JobAction,
@@ -108,16 +110,16 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
   return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
 }
 
-/**
- * Returns the actions that `r` and `x` take on the selected job. Recurring timers have none outside the timer views.
- */
+/** Returns the actions that `r` and `x` take on the selected job. */
 export function selectedJobActions(model: Model): {
   readonly r?: JobAction | undefined;
   readonly x?: JobAction | undefined;
 } {
   const job = selectedJob(model);
-  if (job === undefined || job.isRecurring) return {};
-  return { r: jobStateText[job.state].primary, x: jobStateText[job.state].secondary };
+  if (job === undefined) return {};
+
+  const { primary, secondary } = jobStateText[job.state];
+  return { r: primary && appliesTo(job, primary) ? primary : undefined, x: secondary };
 }
 
 function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
@@ -136,7 +138,7 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
 /** Whether `c` applies to the selected job. */
 export function canCopyJob(model: Model): boolean {
   const job = selectedJob(model);
-  return job !== undefined && !job.isRecurring && (job.state === "completed" || job.state === "cancelled");
+  return job !== undefined && canCopy(job);
 }
 
 function copyJob(model: Model): UpdateResult {

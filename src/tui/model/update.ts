@@ -5,7 +5,7 @@
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
 import { unreachable } from "../../primitives/assert.ts";
-import type { EventInfo, EventsQuery, Query, QueryName, QueryResult, TimersQuery, TimersWindow } from "../source.ts";
+import type { EventInfo, EventsQuery, Query, QueryName, TimersQuery, TimersWindow } from "../source.ts";
 import { askToConfirm, showNotice } from "./actions.ts";
 import { handleKey } from "./commands.ts";
 import {
@@ -14,7 +14,6 @@ import {
   type Model,
   maxEvents,
   openTimer,
-  type RunsPane,
   runKey,
   switchView,
   type TuiEvent,
@@ -98,8 +97,6 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
       return { ...model, timeline: event.response };
     case "tasks":
       return { ...model, tasks: event.response.tasks };
-    case "runs":
-      return withRuns(model, event.response);
     case "detail": {
       const { detail } = model;
       if (detail?.id !== event.query) return model;
@@ -141,13 +138,6 @@ function handleClick(model: Model, target: ClickTarget): UpdateResult {
 
 /** Clicking a row selects it, and clicking it again opens it. */
 function handleRowClick(model: Model, index: number): Model {
-  if (model.view === "runs") {
-    const { runs } = model;
-    const run = runs.items[index];
-    if (run === undefined) return model;
-    return runs.cursor === index ? openTimer(model, run.timerId) : { ...model, runs: { ...runs, cursor: index } };
-  }
-
   if (model.view === "search") {
     const { search } = model;
     return search.cursor === index ? openSearchResult(model) : { ...model, search: { ...search, cursor: index } };
@@ -203,19 +193,8 @@ function withTimers(model: Model, query: TimersQuery, window: TimersWindow): Mod
   return { ...model, timers: withWindow(model, window) };
 }
 
-function withRuns(model: Model, { runs: items, isPartial }: QueryResult<"runs">): Model {
-  const { runs } = model;
-  const selected = runKey(runs.items[runs.cursor]);
-  const found = items.findIndex((run) => runKey(run) === selected);
-  const cursor = Math.max(0, found >= 0 ? found : Math.min(runs.cursor, items.length - 1));
-
-  const live = new Set(items.map(runKey));
-  const progress = new Map([...runs.progress].filter(([key]) => live.has(key)));
-  return { ...model, runs: { items, cursor, isPartial, isLoaded: true, progress } };
-}
-
 function withEvents(model: Model, timerId: string | undefined, items: readonly EventInfo[]): Model {
-  const next = { ...model, runs: withProgress(model.runs, items) };
+  const next = { ...model, progress: withProgress(model.progress, items) };
   if (timerId !== undefined) {
     const { detail } = model;
     if (detail?.id !== timerId) return next;
@@ -229,13 +208,13 @@ function withEvents(model: Model, timerId: string | undefined, items: readonly E
   return { ...next, events: { ...events, items: [...events.items, ...items].slice(-maxEvents) } };
 }
 
-function withProgress(runs: RunsPane, items: readonly EventInfo[]): RunsPane {
+function withProgress(before: Model["progress"], items: readonly EventInfo[]): Model["progress"] {
   const reported = items.filter(({ fraction, runId }) => fraction !== undefined && runId !== undefined);
-  if (reported.length === 0) return runs;
+  if (reported.length === 0) return before;
 
-  const progress = new Map(runs.progress);
+  const progress = new Map(before);
   for (const item of reported) progress.set(runKey(item), item.fraction ?? 0);
-  return { ...runs, progress: new Map([...progress].slice(-maxProgressEntries)) };
+  return new Map([...progress].slice(-maxProgressEntries));
 }
 
 /** The queries to poll. Omitted keys aren't requested. Stats are always streamed. */
@@ -284,8 +263,6 @@ export function subscriptionsFor(model: Model): Subscriptions {
       return {
         timeline: { horizonMs: horizonsMs[model.horizon] ?? 3_600_000, buckets: timelineBuckets(model.columns) },
       };
-    case "runs":
-      return { runs: true, events: { timerId: undefined, types: ["PROGRESS"] } };
     case "search":
       return { search: { words: model.search.words, serial: model.search.serial } };
     case "apps":

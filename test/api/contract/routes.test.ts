@@ -15,9 +15,9 @@ test("buildRequest() maps input fields to the route's path, query string and bod
     path: "/v1/timers/a%2Fb?abort=true",
     body: undefined,
   });
-  assert.equal(buildRequest("run.retry", { runId: "run_1", requestId: "r" }, "shop"), {
+  assert.equal(buildRequest("job.act", { id: "a", action: "retry", requestId: "r" }, "shop"), {
     method: "POST",
-    path: "/v1/runs/run_1/retry?tenant_id=shop",
+    path: "/v1/jobs/a/retry?tenant_id=shop",
     body: { request_id: "r" },
   });
   const definition = { id: "a", ifAbsent: true, every: "1h", retry: { maxAttempts: 2 }, payload: { aB: 1 } };

@@ -86,7 +86,7 @@ test("groups failures by error and reports when a timer recovered", async () => 
   await shop.mail("mailbox is full");
   const { count, groups } = await shop.query("failure.list");
   const [group] = groups as [FailureGroup];
-  assert.equal([count, groups.length, group.count, group.openIds], [4, 2, 3, ["import"]]);
+  assert.equal([count, groups.length, group.count, group.openIds], [4, 2, 3, ["sync@20260101T023000.000Z", "sync@20260101T020000.000Z", "import@20260101T020000.000Z"]]);
   assert.equal(group.parts, ["connect ETIMEDOUT ", "10.0.0.2:22", " twice"]);
   assert.equal(
     group.timerGroups.map(({ id, count, recoveredAtMs }) => [id, count, recoveredAtMs]),

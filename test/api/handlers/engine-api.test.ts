@@ -45,7 +45,7 @@ async function assertRejects(promise: Promise<unknown>, code: KronErrorCode): Pr
 
 test("schedule() reports its action, accepts only task targets, and rejects an existing ID with ifAbsent", async () => {
   const { api, rig } = open();
-  assert.equal(await rig.settle(schedule(api, "a", mail)), { timerId: "a", action: "created" });
+  assert.equal(await rig.settle(schedule(api, "a", mail)), { id: "a", action: "created" });
   assert.is((await rig.settle(schedule(api, "a", mail))).action, "unchanged");
   assert.is((await rig.settle(schedule(api, "a", { ...mail, payload: 1 }))).action, "updated");
   await assertRejects(rig.settle(schedule(api, "a", mail, { ifAbsent: true })), "KRON_CONFLICT");
@@ -71,8 +71,11 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
   );
   const [run] = own;
   assert.ok(run !== undefined);
-  assert.is(await api.call("run.status", { runId: run.runId, tenant: "other" }, null), null);
-  await assertRejects(api.call("run.cancel", { runId: run.runId, tenant: "other" }, null), "KRON_RUN_NOT_FOUND");
+  assert.is(await api.call("job.get", { id: `other\u241f${run.jobId}` }, "other"), null);
+  await assertRejects(
+    api.call("job.act", { id: `other\u241f${run.jobId}`, action: "cancel" }, "other"),
+    "KRON_JOB_NOT_FOUND",
+  );
   const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
   assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
   // The same worker ID without a tenant is a different worker, which can claim runs from any tenant.
@@ -129,7 +132,7 @@ test("trigger() deduplicates concurrent and repeated calls with the same request
     (await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "s" }, null))).runId,
     both[0]?.runId,
   );
-  const items = await api.call("run.list", {}, null);
+  const items = await api.call("run.list", { timerId: "a", limit: 10 }, null);
   assert.equal(
     items.map(({ state, task }) => [state, task]),
     [
@@ -140,28 +143,24 @@ test("trigger() deduplicates concurrent and repeated calls with the same request
   await assertRejects(api.call("timer.trigger", { id: "a", payload: 1, requestId: "" }, null), "KRON_OPTION_INVALID");
   await rig.settle(schedule(api, "b", mail));
   const other = await rig.settle(api.call("timer.trigger", { id: "b", payload: 1, requestId: "r" }, null));
-  assert.is(
-    (await api.call("run.status", { runId: other.runId }, null))?.timerId,
-    "b",
-    "request IDs are scoped to a timer",
-  );
+  assert.is((await api.call("job.get", { id: other.jobId }, null))?.timerId, "b", "request IDs are scoped to a timer");
 });
 
-test("run.retry starts a retrying run's next attempt immediately", async () => {
+test("a retry starts a retrying job's next attempt immediately", async () => {
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { base: "1h" } }));
   const claim = { workerId: "w", tasks: ["mail"], max: 1, signal };
   const [first] = await rig.settle(api.claim({ ...claim, waitMs: 0 }));
   assert.ok(first !== undefined);
-  const own = { runId: first.runId, tenant: undefined };
-  await assertRejects(api.call("run.retry", own, null), "KRON_TIMER_STATE");
+  const own = { id: first.jobId, action: "retry" } as const;
+  await assertRejects(api.call("job.act", own, null), "KRON_JOB_STATE");
   const error = { name: "Error", message: "boom" };
   await rig.settle(api.report("w", undefined, [{ ...first, outcome: "failed", error }]));
   const next = api.claim({ ...claim, waitMs: 60_000 });
-  const response = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
-  assert.equal(await rig.settle(api.call("run.retry", { ...own, requestId: "r" }, null)), response);
+  const response = { id: first.jobId, changed: true };
+  assert.equal(await rig.settle(api.call("job.act", { ...own, requestId: "r" }, null)), response);
   assert.is((await rig.settle(next))[0]?.attempt, 2);
-  assert.equal(await api.call("run.retry", { ...own, requestId: "r" }, null), response);
+  assert.equal(await api.call("job.act", { ...own, requestId: "r" }, null), response);
 });
 
 test("Kron for Python's history format includes each attempt's fencing token", async () => {
@@ -224,8 +223,8 @@ test.slow("events() filters by query and tells slow or late subscribers how many
 test("events() doesn't tell a tenant who paused a shared queue", async () => {
   const { api, rig } = open();
   const feeds = [{}, { tenant: "acme" }].map((query) => api.events(query, () => undefined));
-  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, by: "root" }, null));
-  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, tenant: "acme", by: "ada" }, null));
+  await rig.settle(api.call("queue.pause", { queue: "mail", by: "root" }, null));
+  await rig.settle(api.call("queue.pause", { queue: "mail", tenant: "acme", by: "ada" }, null));
   assert.equal(
     feeds.map((feed) => feed.take().events.map(({ by }) => by)),
     [
@@ -242,7 +241,7 @@ test("events() doesn't show a tenant the runs and groups of jobs without a tenan
   const feeds = [{ types }, { types, tenant: "acme" }].map((query) => api.events(query, () => undefined));
   await rig.settle(schedule(api, "a", mail));
   await rig.settle(api.call("timer.trigger", { id: "a" }, null));
-  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, group: "globex" }, null));
+  await rig.settle(api.call("queue.pause", { queue: "mail", group: "globex" }, null));
   assert.equal(
     feeds.map((feed) =>
       feed

@@ -55,7 +55,7 @@ test("a global pause is visible on every transport, blocks workers, and can be l
   const polling = next.run();
   await until(async () => (await root.workers()).some(({ isWaiting }) => isWaiting), "the worker is polling");
   is((await root.resumeAll()).runCount, 1);
-  is((await acme.finished("job")).result, "sent");
+  is((await acme.jobs.finished("job")).result, "sent");
   await Promise.all([next.shutdown(), polling]);
 });
 

@@ -13,7 +13,6 @@ import {
   type operations,
 } from "../../../src/api/contract/operations.ts";
 import { createServiceMethods } from "../../../src/api/handlers/service.ts";
-import { formatRunId } from "../../../src/core/model/runs/run.ts";
 import { sessionLimits } from "../../../src/core/state/session-table.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
@@ -29,7 +28,6 @@ type Step = { [Name in ChangeName]: readonly [Name, InputOf<Name>] }[ChangeName]
 
 interface Scenario<Input = object> {
   readonly before?: readonly Step[];
-  /** An empty `runId` stands for the run of the job named "retrying". */
   readonly input: Input;
   /** Another caller's change, which executing the call again would undo or be confused by. */
   readonly conflict?: Step;
@@ -48,6 +46,9 @@ const recur = (id: string): Step => [
   { id, options: { task: "mail", every: "1d", overlap: "allow" } },
 ];
 const manyCancelled: readonly Step[] = [enqueue(...many), ...many.map((id): Step => ["timer.cancel", { id }])];
+const triggered: readonly Step[] = [recur("daily"), ["timer.trigger", { id: "daily" }]];
+/** The leader's third run. */
+const triggeredId = "daily@run_0000000003";
 const postpone: Step = ["timer.update", { ...job, options: { after: "5h" } }];
 
 const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name>>[] } = {
@@ -64,7 +65,6 @@ const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name
     { before: [["timer.pause", job]], input: job, conflict: ["timer.pause", job] },
     { input: job, conflict: ["timer.pause", job] },
   ],
-  "timer.promote": [{ input: job, conflict: postpone }],
   "timer.dismiss": [{ input: { id: "dead" }, conflict: ["timer.remove", { id: "dead" }] }],
   "timer.remove": [
     { input: job },
@@ -76,7 +76,6 @@ const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name
     { input: job, conflict: ["timer.cancel", job] },
     { input: { id: "dead" } },
   ],
-  "timer.retry": [{ input: { id: "dead" }, conflict: ["timer.cancel", { id: "dead" }] }, { input: { id: "retrying" } }],
   "timer.change": [
     { before: many.map(recur), input: { action: "trigger", prefix: "many" } },
     {
@@ -93,7 +92,15 @@ const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name
     { before: [enqueue(...many)], input: { action: "pause", ...queue }, conflict: ["timer.resume", job] },
     { before: [enqueue(...many)], input: { action: "remove", ids: ["job", ...many] }, conflict: enqueue("job") },
   ],
-  "job.act": [{ input: { ...job, action: "cancel" }, conflict: enqueue("job") }],
+  "job.act": [
+    { input: { ...job, action: "cancel" }, conflict: enqueue("job") },
+    { input: { ...job, action: "promote" }, conflict: postpone },
+    { input: { ...job, action: "remove" }, conflict: enqueue("job") },
+    { input: { id: "dead", action: "retry" }, conflict: ["timer.cancel", { id: "dead" }] },
+    { input: { id: "retrying", action: "retry" }, conflict: ["timer.cancel", { id: "retrying" }] },
+    { before: triggered, input: { id: triggeredId, action: "cancel" } },
+  ],
+  "job.update": [{ input: { ...job, options: { after: "2h" } }, conflict: postpone }],
   "job.copy": [{ input: { ...job, copyId: "copy" }, conflict: ["timer.cancel", { id: "copy" }] }],
   "all.pause": [{ input: {}, conflict: ["all.resume", {}] }],
   "all.resume": [{ before: [["all.pause", {}]], input: {}, conflict: ["all.pause", {}] }],
@@ -109,8 +116,6 @@ const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name
     { before: [enqueue(...many)], input: queue, conflict: enqueue("job", "new") },
     { input: { queue: "fail", state: ["retrying", "dead"] } },
   ],
-  "run.cancel": [{ input: { runId: "" } }],
-  "run.retry": [{ input: { runId: "" }, conflict: ["timer.cancel", { id: "retrying" }] }],
   "notify.test": [{ input: {} }],
   "clock.trust": [{ input: {} }],
   "sync.mark": [
@@ -200,12 +205,7 @@ function survivesJson(value: unknown): boolean {
 
 async function checkEveryCrashPoint(name: string, { before, input, conflict }: Scenario): Promise<void> {
   const reference = await Leader.create(before);
-  const [run] = reference.rig.engine.state.runs.values();
-  const request = {
-    ...input,
-    ...("runId" in input && { runId: formatRunId(run?.id ?? 0) }),
-    requestId: requestIdOf(1),
-  };
+  const request = { ...input, requestId: requestIdOf(1) };
   const original = await reference.resultOf(name, request);
   is(original.startsWith("KRON_"), "id" in input && input.id === "missing", original);
   if (conflict !== undefined) await reference.call(conflict[0], conflict[1]);

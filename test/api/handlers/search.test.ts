@@ -1,7 +1,7 @@
 import { mock } from "node:test";
 import * as assert from "uvu/assert";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
-import { fillPage, parseSearchQuery, type SearchQuery } from "../../../src/api/contract/search-query.ts";
+import { fillPage } from "../../../src/api/contract/search-query.ts";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
 import { search } from "../../../src/api/handlers/search.ts";
 import { containsWord, createBytePrefilter } from "../../../src/api/handlers/search-text.ts";
@@ -42,8 +42,8 @@ class Shop extends ServiceRig {
     return (await this.call("search", Object.fromEntries(fields))) as SearchPage;
   }
 
-  async ids(query: string | SearchQuery, tenant?: string): Promise<string> {
-    const { items } = await fillPage((input) => this.page(input), { ...parseSearchQuery(query), tenant });
+  async ids(query: string | InputOf<"search">, tenant?: string): Promise<string> {
+    const { items } = await fillPage((input) => this.page(input), { ...(typeof query === "string" ? { query } : query), tenant });
     return items.map(({ timerId }) => timerId).join(" ");
   }
 }
@@ -93,7 +93,7 @@ test.slow("each query field narrows the search", async () => {
   await shop.job("a:2", { payload: { to: "Mailbox", bytes: Uint8Array.of(77) }, tags: ["x"] });
   await shop.rig.add("b", { after: 0 });
   await shop.rig.clock.advance("1ms");
-  const cases: readonly (readonly [query: string | SearchQuery, ids: string])[] = [
+  const cases: readonly (readonly [query: string | InputOf<"search">, ids: string])[] = [
     ["", "b a:2 a:1"],
     ["dead", "a:1"],
     ["succeeded task:mail", "a:2"],
@@ -110,8 +110,8 @@ test.slow("each query field narrows the search", async () => {
     ["since:today", "b a:2"],
     ["until:yesterday", "a:1"],
     ["late", ""],
-    [{ query: "mail", outcome: ["DEAD", "MISSED"], text: "a:1" }, "a:1"],
-    [{ since: new Date("2026-01-02"), state: "finished", limit: 1 }, "b"],
+    [{ query: "mail", outcome: ["DEAD", "MISSED"], text: ["a:1"] }, "a:1"],
+    [{ since: "2026-01-02", state: ["finished"], limit: 1 }, "b"],
     [{ until: "2025-12-31", timezone: "America/New_York" }, "a:1"],
   ];
   for (const [query, ids] of cases) assert.is(await shop.ids(query), ids, JSON.stringify(query));
@@ -298,10 +298,8 @@ test("rejects an invalid query with a helpful message", async () => {
   const invalid: readonly (readonly [query: object, message: RegExp])[] = [
     [{ cursor: "7" }, /Invalid cursor/],
     [{ runId: "a1" }, /run ID such as/],
-    [{ outcome: "dead" }, /outcome to be/],
-    [{ text: 4711 }, /text to be a string/],
+    [{ outcome: ["dead"] }, /outcome/],
     [{ tag: "a" }, /tag/],
-    [{ limit: 1_001 }, /limit/],
     [{ since: "soon" }, /since to be an instant/],
     [{ query: "task:a", task: "b" }, /one task/],
   ];

@@ -1,6 +1,6 @@
 import { equal, instance, is, match, ok } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
-import type { InputOf, OutputOf } from "../../../src/api/contract/operations.ts";
+import type { BulkInput, OutputOf } from "../../../src/api/contract/operations.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -8,7 +8,7 @@ import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("bulk changes");
 
-type Input = InputOf<"timer.change"> & { readonly of?: "job" | "timer" };
+type Input = BulkInput & { readonly of?: "job" | "timer" };
 
 /** Drives both clocks, because the search yields in real time while the log commits in virtual time. */
 async function change(service: ServiceRig, { of = "timer", ...input }: Input): Promise<OutputOf<"timer.change">> {
@@ -148,7 +148,7 @@ test("retry starts a callback's pending retry early", async () => {
   const { rig } = service;
   await rig.add("t", { after: 0, retry: { base: "1h" } }, ({ attempt }) => ok(attempt > 1));
   await rig.clock.advance("1s");
-  await change(service, { action: "retry", state: ["retrying"] });
+  await change(service, { of: "job", action: "retry", state: ["retrying"] });
   await rig.clock.advance("1s");
   equal(rig.historySummary("t"), ["SUCCEEDED @0"]);
 });
@@ -204,7 +204,7 @@ test("prioritize works on a job that inherits no other options", async () => {
   await rig.add("callback", { after: "1h" });
   const options = { retry: false, timeout: "1m", grace: "1s", expect: { within: "2h" }, onDead: "cleanup" } as const;
   await rig.add("task", { task: "mail", after: "1h", ...options });
-  const input = { action: "prioritize", ids: ["callback", "task"], priority: -3 } as const;
+  const input = { of: "job", action: "prioritize", ids: ["callback", "task"], priority: -3 } as const;
   equal(await changedIds(service, input), ["callback", "task"]);
   equal([rig.view("callback").options.priority, rig.view("task").options.priority], [-3, -3]);
   equal(await changedIds(service, input), []);

@@ -25,10 +25,10 @@ function open() {
 test("a task timer can't become a command while a run has its own payload", async () => {
   const { rig, api, settle, schedule, trigger, commandPayloads } = open();
   await rig.settle(schedule({ every: "1h", task: "unserved" }));
-  const { runId } = await rig.settle(trigger("injected"));
+  const { jobId } = await rig.settle(trigger("injected"));
   const code = await settle(schedule(command));
   assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  await rig.settle(api.call("run.cancel", { runId }, null));
+  await rig.settle(api.call("job.act", { id: jobId, action: "cancel" }, null));
   await rig.settle(trigger());
   assert.is(await settle(schedule(command)), "ok");
   assert.equal(commandPayloads(), [undefined]);
@@ -55,11 +55,13 @@ test("a task's dead run can't be retried as a command, even during the change", 
   const { rig, api, settle, schedule, trigger, commandPayloads } = open();
   rig.task("failing", () => Promise.reject(new Error("Failed")));
   await rig.settle(schedule({ every: "1h", task: "failing", retry: false }));
-  await rig.settle(trigger("injected"));
-  const code = await settle(Promise.all([schedule(command), api.call("timer.retry", { id }, null)]));
-  assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  const { items } = await rig.settle(api.call("timer.change", { action: "retry", ids: [id] }, null));
-  assert.equal([items[0]?.code, commandPayloads()], ["KRON_TIMER_STATE", []]);
+  const { jobId } = await rig.settle(trigger("injected"));
+  const code = await settle(
+    Promise.all([schedule(command), api.call("job.act", { id: jobId, action: "retry" }, null)]),
+  );
+  assert.equal([code, commandPayloads()], ["KRON_JOB_STATE", []]);
+  const { items } = await rig.settle(api.call("job.change", { action: "retry", timer: id }, null));
+  assert.equal([items[0]?.code, commandPayloads()], ["KRON_JOB_STATE", []]);
 });
 
 test.run();

@@ -50,16 +50,16 @@ test("task.list counts a dead job once, and only until it's retried", async () =
   });
   rig.task("report", () => Promise.reject(new NonRetriableError("No data")));
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
-  await rig.add("report", { every: "1m", task: "report" });
+  await rig.add("report", { every: "1m", task: "report", times: 1 });
   const deadCounts = async (): Promise<number[]> => {
     await rig.clock.advance("5m");
     return ((await service.call("task.list")) as TaskView[]).map(({ deadCount }) => deadCount);
   };
   equal(await deadCounts(), [1, 1]);
-  await service.call("timer.retry", { id: "mail" });
+  await service.call("job.act", { id: "mail", action: "retry" });
   equal(await deadCounts(), [1, 1]);
-  await service.call("timer.retry", { id: "mail" });
-  await service.call("timer.cancel", { id: "report" });
+  await service.call("job.act", { id: "mail", action: "retry" });
+  await service.call("job.change", { timer: "report", action: "dismiss" });
   await rig.add("once", { after: 0, task: "report" });
   equal(await deadCounts(), [0, 1]);
   await rig.add("once", { after: "1d", task: "report" });

@@ -47,11 +47,11 @@ test("suggests the closest match for an unknown ID", async () => {
 test("pause, resume and cancel change existing timers", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1h" });
-  equal(await service.call("timer.pause", { id: "a" }), { timerId: "a", changed: true });
-  equal(await service.call("timer.pause", { id: "a" }), { timerId: "a", changed: false });
+  equal(await service.call("timer.pause", { id: "a" }), { id: "a", changed: true });
+  equal(await service.call("timer.pause", { id: "a" }), { id: "a", changed: false });
   is(service.rig.view("a").state, "paused");
-  equal(await service.call("timer.resume", { id: "a" }), { timerId: "a", changed: true });
-  equal(await service.call("timer.cancel", { id: "a" }), { timerId: "a", changed: true });
+  equal(await service.call("timer.resume", { id: "a" }), { id: "a", changed: true });
+  equal(await service.call("timer.cancel", { id: "a" }), { id: "a", changed: true });
   is(service.rig.view("a").state, "cancelled");
   match(await rejectionMessage(service, "timer.cancel", { id: "a", abort: "yes" }, "KRON_OPTION_INVALID"), /abort/);
 });
@@ -63,8 +63,8 @@ test("a change sent right after a timer's creation waits for the creation", asyn
     service.call(`timer.${operation}`, operation === "pause" ? { id: "a" } : { id: "a", options }),
   );
   equal(await Promise.all(responses), [
-    { timerId: "a", action: "created" },
-    { timerId: "a", changed: true },
+    { id: "a", action: "created" },
+    { id: "a", changed: true },
   ]);
   is(service.rig.view("a").state, "paused");
 });
@@ -93,7 +93,7 @@ test("trigger can override the payload", async () => {
     string,
     unknown
   >;
-  equal([response.timerId, response.state], ["a", "running"]);
+  equal([response.id, response.state], ["a", "running"]);
   match(String(response.runId), /^run_[0-9a-z]{10}$/);
   await service.call("timer.trigger", { id: "a" });
   equal(payloads, [{ mine: [1n] }, { own: 1 }]);
@@ -102,10 +102,10 @@ test("trigger can override the payload", async () => {
 test("schedule accepts timers with a target and rejects callbacks with a hint", async () => {
   const service = new ServiceRig();
   const options = { cron: "0 * * * *", command: ["true"] };
-  equal(await service.call("timer.schedule", { id: "c", options }), { timerId: "c", action: "created" });
-  equal(await service.call("timer.schedule", { id: "c", options }), { timerId: "c", action: "unchanged" });
+  equal(await service.call("timer.schedule", { id: "c", options }), { id: "c", action: "created" });
+  equal(await service.call("timer.schedule", { id: "c", options }), { id: "c", action: "unchanged" });
   const changed = { ...options, cron: "5 * * * *" };
-  equal(await service.call("timer.schedule", { id: "c", options: changed }), { timerId: "c", action: "updated" });
+  equal(await service.call("timer.schedule", { id: "c", options: changed }), { id: "c", action: "updated" });
   const message = await rejectionMessage(
     service,
     "timer.schedule",

@@ -180,7 +180,11 @@ test("a deadlocked queue is critical", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.queue("work", { concurrency: 1 });
     kron.task("child", { queue: "work" }, () => undefined);
-    kron.task("parent", { queue: "work" }, async () => void (await kron.finished((await kron.enqueue("child")).id)));
+    kron.task(
+      "parent",
+      { queue: "work" },
+      async () => void (await kron.jobs.finished((await kron.enqueue("child")).id)),
+    );
     await kron.enqueue("parent");
     await clock.advance("4m");
     assertHas(await expect("critical stalled parent"), { cause: "deadlock" });
@@ -223,11 +227,11 @@ test("a failing timer's issue dates from its first failure, across restarts", as
 test("occurrences missed during a pause aren't an issue", () =>
   withLab(async ({ kron, clock, expect }) => {
     await kron.schedule("report", { cron: "0 * * * *" }, () => undefined);
-    await kron.pause("report");
+    await kron.timers.pause("report");
     await clock.advance("150m");
     await expect();
-    await kron.resume("report");
-    assert.is((await kron.history("report"))[0]?.outcome, "MISSED");
+    await kron.timers.resume("report");
+    assert.is((await kron.timers.history("report"))[0]?.outcome, "MISSED");
     await expect();
   }));
 
@@ -260,7 +264,7 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
       ["paused", null, 7],
     ]);
     assert.equal(await seenBy(globex), [["paused", null, 2]]);
-    await acme.remove(id);
+    await acme.timers.remove(id);
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 

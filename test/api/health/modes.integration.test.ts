@@ -33,7 +33,7 @@ for (const mode of modes) {
         await job.finished();
         assert.equal(await runHealth(cliFlags), [8, ["critical dead-jobs mail"]]);
         assert.match(await kron.metrics(), /^kron_health_issue\{check="dead-jobs",.*task="mail"\} 1$/m);
-        await kron.dismiss(job.id);
+        await kron.jobs.dismiss(job.id);
         await until(async () => (await kron.health()).status === "ok", "every check passes");
         assert.ok((await kron.health()).resolved.some(({ kind }) => kind === "dead-jobs"));
       } finally {
@@ -72,7 +72,7 @@ test("HTTP returns the same issues as the socket, and a tenant sees only its own
     kron.task("mail", { maxAttempts: 1 }, bounce);
     await kron.start({ attach: true });
     const { id } = await kron.tenant("acme").enqueue("mail");
-    await kron.tenant("acme").finished(id);
+    await kron.tenant("acme").jobs.finished(id);
     const { issues } = await kron.health();
     assert.equal([issues.length, (await admin?.health())?.issues], [1, issues]);
     assert.is((await globex?.health())?.status, "ok");

@@ -211,7 +211,7 @@ export const scenarios: readonly Scenario[] = [
       kron.task("mail", { maxAttempts: 1 }, brokenHandler("Bounced").handler);
       const { id } = await kron.enqueue("mail");
       await clock.advance("5m");
-      await kron.remove(id);
+      await kron.timers.remove(id);
       assertHas(await expect("warning notifications-failing"), { rule: 1 });
       page.isFixed = true;
       await clock.advance("30m");

@@ -37,7 +37,7 @@ scenario("a dependent of a dead job dies instead of waiting (BullMQ #1333)", asy
 scenario("a batch callback runs after failures (BullMQ #3122, #3362)", async (kron) => {
   const jobs = await kron.enqueueMany([{ task: "fail" }, { task: "echo" }, { task: "unhandled", id: "idle" }]);
   const job = await kron.enqueue("states", null, { dependsOn: { jobs, on: "finished" } });
-  await kron.cancel("idle");
+  await kron.jobs.cancel("idle");
   assert.deepEqual(await job.result(), ["dead", "completed", "cancelled"]);
 });
 
@@ -45,7 +45,7 @@ scenario("removing a dependency doesn't strand its dependents (BullMQ #800, #175
   const jobs = await kron.enqueueMany([{ task: "fail" }, { task: "unhandled" }]);
   const job = await kron.enqueue("states", null, { dependsOn: { jobs, on: "finished" } });
   await kron.runJobs();
-  for (const { id } of jobs) await kron.remove(id);
+  for (const { id } of jobs) await kron.timers.remove(id);
   assert.deepEqual(await job.result(), ["dead", "cancelled"]);
 });
 
@@ -53,7 +53,7 @@ scenario("the other dependencies finish after their dead dependent is removed (B
   const slow = await kron.enqueue("echo", 1, { after: "1m" });
   const job = await kron.enqueue("echo", 2, { dependsOn: [slow, await kron.enqueue("fail")] });
   await job.finished();
-  await kron.remove(job.id);
+  await kron.jobs.remove(job.id);
 
   await kron.runJobs({ delayed: true });
   assert.deepEqual([await slow.result(), await kron.jobs.get(job.id)], [1, undefined]);
@@ -65,7 +65,7 @@ scenario("a dependent is retried, and can still read its dependencies (BullMQ #3
   await kron.runJobs({ delayed: true });
   assert.equal((await kron.jobs.get(job.id))?.attempts, 2);
 
-  await kron.retry(job.id);
+  await kron.jobs.retry(job.id);
   assert.deepEqual(await job.result(), [{ id: "a", state: "completed", result: 1 }]);
 });
 
@@ -173,7 +173,7 @@ scenario("if a dependency is cancelled, health and alerts report the first job t
     { task: "echo", id: "first", dependsOn: ["root"] },
     { task: "states", dependsOn: ["first"] },
   ]);
-  await kron.cancel("root");
+  await kron.jobs.cancel("root");
   await kron.clock.advance("2m");
 
   assert.deepEqual(
@@ -198,8 +198,8 @@ scenario("a dependent's own severity and notify rule apply when its dependency d
 
 scenario("a job that's forced to run doesn't mistake an unfinished dependency for a dead one", async (kron) => {
   const job = await kron.enqueue("states", null, { dependsOn: [await kron.enqueue("echo", 1, { after: "1h" })] });
-  await kron.cancel(job.id);
-  await kron.trigger(job.id);
+  await kron.jobs.cancel(job.id);
+  await kron.timers.trigger(job.id);
   assert.deepEqual(await job.result(), ["unfinished"]);
 });
 

@@ -125,7 +125,7 @@ test("lists each state in order, with totals that agree with counts(), whether o
     waiting: ["urgent", "first", "second"],
     running: ["running"],
     retrying: ["retrying"],
-    scheduled: ["later", "digest"],
+    scheduled: ["later"],
     paused: ["paused"],
     dead: ["dead-2", "dead-1"],
     dismissed: ["dismissed"],
@@ -152,7 +152,7 @@ test("lists each state in order, with totals that agree with counts(), whether o
     await shop.evict();
   }
   is(await codeOf(() => shop.list("dead", { cursor: "x" })), "KRON_OPTION_INVALID");
-  is(await codeOf(() => shop.list("dead", { queue: "nope" })), "KRON_QUEUE_NOT_FOUND");
+  equal(await shop.ids("dead", { queue: "nope" }), []);
 });
 
 test("an offset starts a page anywhere in the list, whether or not jobs are evicted", async () => {
@@ -191,7 +191,7 @@ test("job.explain returns the conditions that block a job, and the handler's ide
     ["completed", 1, [], idempotencyKey],
   );
   is(shop.started.find(({ id }) => id === "second")?.key, idempotencyKey);
-  is(await codeOf(() => shop.call("job.explain", { id: "nope" })), "KRON_TIMER_NOT_FOUND");
+  is(await codeOf(() => shop.call("job.explain", { id: "nope" })), "KRON_JOB_NOT_FOUND");
 });
 
 test("queue.details returns groups, processes, and errors, with a query that finds each error's jobs", async () => {
@@ -288,7 +288,7 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
     shop.started.map(({ id }) => id).filter((id) => id !== "retrying"),
     ["second", "urgent"],
   );
-  equal(await shop.ids("scheduled"), ["digest"]);
+  is((await shop.call("timer.get", { id: "digest" }))?.timer.state, "scheduled");
   is(await codeOf(() => shop.change("cancel", { tags: [] })), "KRON_OPTION_INVALID");
   is(await codeOf(() => shop.change("cancel", { queue: undefined, query: " " })), "KRON_OPTION_INVALID");
   assertLogVerifies(shop.rig.store.entries());
@@ -343,7 +343,7 @@ test("a dismissed job stays dismissed through eviction and restarts, and can be 
   await shop.enqueue(["a", "b", "c"], { payload: "Down" });
   await shop.enqueue("pending", { after: "1h" });
   await shop.evict();
-  equal(await shop.call("timer.dismiss", { id: "a" }), { timerId: "a", changed: true });
+  equal(await shop.call("timer.dismiss", { id: "a" }), { id: "a", changed: true });
   is((await shop.change("dismiss", { ids: ["b", "c", "gone"], query: "id:b" })).changedCount, 1);
   is((await shop.call("timer.dismiss", { id: "a" })).changed, false);
   is(await codeOf(() => shop.call("timer.dismiss", { id: "pending" })), "KRON_TIMER_STATE");
@@ -354,7 +354,7 @@ test("a dismissed job stays dismissed through eviction and restarts, and can be 
   is((await shop.call("queue.get", { queue: "mail" })).dead, 1);
   // Without a state, a bulk retry only covers the dead jobs.
   is((await shop.call("job.change", { action: "retry", task: "mail", dryRun: true })).changedCount, 1);
-  await shop.call("timer.retry", { id: "a" });
+  await shop.call("job.act", { id: "a", action: "retry" });
   await shop.rig.clock.advance(1);
   is(shop.started.at(-1)?.key, shop.started[0]?.key);
   equal(await shop.ids("dead"), ["a", "c"]);
@@ -373,7 +373,7 @@ test("dismissing a recurring timer lasts until its next result", async () => {
     await shop.rig.clock.advance(hour + 1);
     equal([await deadCount(), await dismiss(), await deadCount(), await dismiss()], [1, true, 0, false]);
   }
-  ok((await shop.call("timer.retry", { id: "report" })).isNewRun);
+  is((await shop.call("job.change", { action: "retry", timer: "report" })).changedCount, 2);
   assertLogVerifies(shop.rig.store.entries());
 });
 
@@ -398,9 +398,9 @@ test("job.copy enqueues one copy of an evicted job, in its tenant and with its o
   const id = lookupId("acme", "a") as string;
   for (const action of ["created", "unchanged"]) is((await shop.call("job.copy", { id, copyId: "b" })).action, action);
   await shop.rig.clock.advance(1);
-  const { job, timer } = await shop.call("job.explain", { id: lookupId("acme", "b") as string });
+  const { job, payload, tags } = await shop.call("job.explain", { id: lookupId("acme", "b") as string });
   equal([job.state, job.group, job.priority, job.maxAttempts], ["dead", "ada", 3, 1]);
-  equal([timer.payload, timer.tags], ["bounced", ["vip"]]);
+  equal([payload, tags], ["bounced", ["vip"]]);
   equal([shop.started.length, new Set(shop.started.map(({ key }) => key)).size], [2, 2]);
 });
 
@@ -448,7 +448,7 @@ test("a repeated selection excludes a timer or job that has finished a run since
   const { asOfMs: asOf } = await shop.list("scheduled");
   await shop.rig.clock.advance(1);
   for (const changedCount of [1, 0])
-    is((await shop.call("timer.change", { action: "retry", queue: "mail", asOf })).changedCount, changedCount);
+    is((await shop.call("job.change", { action: "retry", queue: "mail", asOf })).changedCount, changedCount);
   await shop.rig.clock.advance(hour);
   await shop.enqueue("job", { at: shop.rig.clock.nowMs() + hour, unique: "waiting" });
   is((await shop.change("cancel", { state: ["scheduled"], asOf })).changedCount, 0);

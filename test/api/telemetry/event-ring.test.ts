@@ -63,7 +63,7 @@ test("a stalled cursor retains a bounded number of events and bytes without affe
       onDrop: () => readByOther.push(-1),
     });
     const all = Array.from({ length: count }, (_, atMs) => atMs);
-    const line = { timerId: "a", runId: "run_0", attempt: 1, level: "info", message } as const;
+    const line = { timerId: "a", jobId: "a", runId: "run_0", attempt: 1, level: "info", message } as const;
     for (const atMs of all) runtime.events.emit("log", { ...line, atMs });
     read(stalled, retained);
     ok(retained.length <= maxRetained && retained.length >= maxRetained - 1, String(retained.length));

@@ -96,7 +96,7 @@ test("with begin, events reports the starting log index and each event's index",
 test("sends log lines and progress even if their fields can't be serialized", () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["LOG", "PROGRESS", "WARNING", "WRITABLE"] });
-  const base = { timerId: "a", runId: "run_0", attempt: 1, atMs: 5 };
+  const base = { timerId: "a", jobId: "a", runId: "run_0", attempt: 1, atMs: 5 };
   return Promise.resolve().then(() => {
     const { events } = service.runtime;
     const circular: { self?: unknown } = {};

@@ -121,7 +121,7 @@ test("app.register accepts active timers and returns the IDs it doesn't recogniz
   const client = await attach();
   await leader.schedule("here", { every: "1h" }, () => "here");
   await leader.schedule("cancelled", { every: "1h" }, () => "here");
-  await leader.cancel("cancelled");
+  await leader.timers.cancel("cancelled");
   assert.equal(await client.call("app.register", { ids: ["here", "cancelled", "none"] }), {
     unknown: ["cancelled", "none"],
   });
@@ -143,10 +143,10 @@ test("a draining app takes no new runs, and loses its active run when it disconn
     }),
   );
   // The client never responds on this link, so the run stays active.
-  await leader.trigger("away");
+  await leader.timers.trigger("away");
   await client.call("app.drain");
-  const { state } = await leader.trigger("away");
-  assert.is(state, "waiting", "a draining app takes no new runs");
+  const job = await leader.timers.trigger("away");
+  assert.is((await job.get())?.state, "waiting", "a draining app takes no new runs");
   await client.close();
   await lost;
   assert.ok(isKronError(await client.call("app.ready").then(undefined, (error) => error), "KRON_DISCONNECTED"));

@@ -3,7 +3,6 @@ import type { Claim } from "../../../src/api/contract/handles/work-api.ts";
 import { EngineWorkApi, listWorkers } from "../../../src/api/workers/engine-work-api.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { parseRunId, type Run } from "../../../src/core/model/runs/run.ts";
-import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { viewRun } from "../../../src/engine/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
@@ -338,11 +337,10 @@ test("a cancelled run isn't reassigned when it's released", async () => {
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
   const claim = await work.claimOne("w");
-  const { state } = await new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(claim.runId);
-  assert.is(state, "stopping");
+  assert.ok((await rig.settle(rig.changeJob(claim.jobId, "cancel", { abort: true }))).changed);
   assert.equal(await work.report("w", { ...attemptRefOf(claim), outcome: "released" }), ["ok"]);
   assert.equal(await work.claim("other"), []);
-  assert.equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.reason], ["CANCELLED", "requested"]);
+  assert.equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.reason], ["CANCELLED", "timer-cancelled"]);
   assert.equal(checkState(rig.engine.state), []);
 });
 

@@ -63,11 +63,11 @@ test("an attached app stays within its concurrency limit without blocking other 
   await attached.schedule("manual", { every: "1h", overlap: "allow" }, work);
   await until(() => finishers.length >= 2, "the app's slots are full");
   await leader.enqueue("encode");
-  for (let n = 0; n < 2; n++) await leader.trigger("manual");
+  for (let n = 0; n < 2; n++) await leader.timers.trigger("manual");
   for (let finishedCount = 0; finishedCount < 6; finishedCount++) {
     await until(() => finishers.length === Math.min(6, finishedCount + 2), "the next run has started");
-    await leader.trigger("own");
-    is((await leader.finished("own")).result, "done");
+    await leader.timers.trigger("own");
+    is((await leader.jobs.finished("own")).result, "done");
     is(finishers.length, Math.min(6, finishedCount + 2));
     finishers[finishedCount]?.();
   }
@@ -88,11 +88,8 @@ test("free slots in attached apps don't raise the leader's limit on commands", a
     `setInterval(() => fs.existsSync(${JSON.stringify(gateFile)}) && process.exit(), 9)`,
   ];
   for (const id of ["a", "b"]) await leader.schedule(id, { every: "1h", command });
-  const runs = [await leader.trigger("a"), await leader.trigger("b")];
-  equal(
-    runs.map(({ state }) => state),
-    ["running", "waiting"],
-  );
+  const runs = [await leader.timers.trigger("a"), await leader.timers.trigger("b")];
+  equal(await Promise.all(runs.map(async (job) => (await job.get())?.state)), ["running", "waiting"]);
   writeFileSync(gateFile, "");
   for (const run of runs) is((await run.finished()).outcome, "SUCCEEDED");
   await attached.shutdown();
@@ -109,13 +106,13 @@ test("a hung callback doesn't block other callbacks in its process", async () =>
   const hang = () => new Promise<void>((resolve) => (finish = resolve));
   await leader.schedule("stuck", { every: "1h", timeout: 1, grace: 0 }, hang);
   await leader.schedule("other", { every: "1h" }, () => "done");
-  const { runId } = await leader.trigger("stuck");
+  const stuck = await leader.timers.trigger("stuck");
   for (let n = 0; n < 2; n++) {
-    const { finished } = await leader.trigger("other");
+    const { finished } = await leader.timers.trigger("other");
     let result: unknown;
     void finished().then((run) => (result = run.result));
     await until(() => result === "done", "the other timer has run");
-    if (n === 0) await leader.cancelRun(runId);
+    if (n === 0) await stuck.cancel({ abort: true });
   }
   finish();
   await attached.shutdown();
@@ -131,11 +128,11 @@ test("a draining app's remaining runs don't block other runs", async () => {
   await leader.schedule("other", { every: "1h" }, () => "done");
   const work = () => new Promise<void>((resolve) => void finishers.push(resolve));
   await attached.schedule("long", { every: "1h", overlap: "allow" }, work);
-  for (let n = 0; n < 2; n++) await attached.trigger("long");
+  for (let n = 0; n < 2; n++) await attached.timers.trigger("long");
   await until(() => finishers.length === 2, "both runs have started");
   const closed = attached.shutdown({ drain: 3_600_000 });
   await until(async () => (await leader.runtime()).concurrency < 9, "the app has stopped accepting runs");
-  const { finished } = await leader.trigger("other");
+  const { finished } = await leader.timers.trigger("other");
   let result: unknown;
   void finished().then((run) => (result = run.result));
   await until(() => result === "done", "the other timer has run");
@@ -158,13 +155,13 @@ test("a callback registered in two processes runs in whichever one has a free sl
       return new Promise<void>((resolve) => void finishers.push(resolve));
     });
   }
-  const runs = await Promise.all(Array.from({ length: 6 }, () => leader.trigger("fetch")));
+  const runs = await Promise.all(Array.from({ length: 6 }, () => leader.timers.trigger("fetch")));
   await until(() => finishers.length === 5, "all slots are in use");
   equal(counts, [2, 3]);
   for (const finish of finishers.splice(0)) finish();
   await until(() => finishers.length === 1, "the last run has started");
   finishers[0]?.();
-  for (const { runId } of runs) await leader.finished("fetch", { runId });
+  for (const job of runs) await job.finished();
   await attached.shutdown();
   await leader.shutdown();
 });

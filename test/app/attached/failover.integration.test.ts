@@ -35,7 +35,7 @@ async function checkNotRepeated(kron: Kron, leader: ChildProcess, restart: () =>
   await once(leader, "exit");
   await restart();
   const { outcome, attempts } = await until(
-    async () => (await kron.history("charge").catch(() => []))[0],
+    async () => (await kron.timers.history("charge").catch(() => []))[0],
     "the result is recorded",
   );
   equal([outcome, attempts, startCount], ["SUCCEEDED", 1, 1]);
@@ -135,7 +135,7 @@ test("an attached app's calls are rejected after 10 s without a leader", async (
   await leader.start();
   await attached.start({ attach: true });
   await Promise.all([once(attached, "warning"), leader.shutdown()]);
-  for (const call of [() => attached.enqueue("mail"), () => attached.finished("mail"), () => attached.list()]) {
+  for (const call of [() => attached.enqueue("mail"), () => attached.jobs.finished("mail"), () => attached.list()]) {
     is(await codeOf(call), "KRON_UNREACHABLE");
   }
   await attached.shutdown();

@@ -9,6 +9,7 @@ import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { Kron, KronError, RunContext } from "../../../src/index.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { LiveProcess } from "../../bin/live-process.ts";
+import { runsOf } from "../../support/inspect.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { NonRetriableError } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
@@ -46,7 +47,7 @@ function spawnApp(dataDir: string, role: "leader" | "attach" = "leader"): LivePr
 }
 
 async function attemptsOf(kron: Kron, id: string): Promise<unknown[]> {
-  return (await kron.history(id)).map(({ outcome, attempts }) => [outcome, attempts]);
+  return (await kron.timers.history(id)).map(({ outcome, attempts }) => [outcome, attempts]);
 }
 
 test("a draining leader leaves new runs to other processes, and their active runs continue", async () => {
@@ -102,10 +103,10 @@ test("killing the leader interrupts only its own runs", async () => {
   const list = (): Promise<unknown> => third.list().catch(() => undefined);
   await until(list, "there is a new leader");
   for (const [index, job] of jobs.entries()) {
-    is((await third.finished(job.id)).result, ["two", "three"][index]);
+    is((await third.jobs.finished(job.id)).result, ["two", "three"][index]);
     equal(await attemptsOf(third, job.id), [["SUCCEEDED", 1]]);
   }
-  is((await third.finished("leader")).result, "again");
+  is((await third.jobs.finished("leader")).result, "again");
   equal(await attemptsOf(third, "leader"), [["SUCCEEDED", 2]]);
   ok(runs.every(({ context }) => context?.signal.aborted === false));
   await Promise.all([second.shutdown(), third.shutdown()]);
@@ -122,11 +123,11 @@ test("the new leader completes calls that were in flight when the old one was ki
   await next.schedule("digest", { every: "1h" }, () => "sent");
   leader.child.kill("SIGSTOP");
   const enqueued = next.enqueue("greet", "ada");
-  const triggered = next.trigger("digest");
+  const triggered = next.timers.trigger("digest");
   await leader.kill();
   is((await (await enqueued).finished()).result, "ada");
   is((await (await triggered).finished()).result, "sent");
-  equal((await next.history("digest")).length, 1);
+  equal((await next.timers.history("digest")).length, 1);
   await next.shutdown();
 });
 
@@ -144,9 +145,9 @@ test("a leader that starts after a crash doesn't interrupt runs in attached apps
   await leader.kill();
   next.task("leader", () => "again");
   await next.start();
-  is((await next.finished("leader")).result, "again");
+  is((await next.jobs.finished("leader")).result, "again");
   run.finish("done");
-  is((await next.finished(job.id)).result, "done");
+  is((await next.jobs.finished(job.id)).result, "done");
   equal(await attemptsOf(next, job.id), [["SUCCEEDED", 1]]);
   is(run.context?.signal.aborted, false);
   await Promise.all([worker.shutdown(), next.shutdown()]);
@@ -168,7 +169,7 @@ async function finishUnrecorded(
     return "paid";
   });
   // The leader may be suspended before it responds.
-  worker.trigger("charge").catch(() => undefined);
+  worker.timers.trigger("charge").catch(() => undefined);
   await until(() => count > 0, "the handler has run");
   beforeKill();
   await leader.kill();
@@ -225,7 +226,7 @@ test("an app that exits while there is no leader spools its results and errors t
   for (const finish of finishers) finish();
   await worker.shutdown({ drain: 0 });
   await next.start();
-  const [paid, declined] = [await next.finished("paid"), await next.finished("declined")];
+  const [paid, declined] = [await next.jobs.finished("paid"), await next.jobs.finished("declined")];
   equal([paid.result, declined.outcome, declined.error?.message], [{ cents: 5n }, "DEAD", "declined"]);
   await next.shutdown();
 });
@@ -247,7 +248,7 @@ test("an app keeps its runs when two leaders are killed before it reconnects", a
   slow.child.kill("SIGCONT");
   slow.child.kill("SIGUSR2");
   await until(
-    async () => (await next.runs({ timerId: "attach" })).every(({ state }) => state !== "running"),
+    async () => (await runsOf(next, "attach")).every(({ state }) => state !== "running"),
     "the attempt has finished",
   );
   equal(await attemptsOf(next, "attach"), [["SUCCEEDED", 1]]);
@@ -269,7 +270,7 @@ test("a process that starts while the leader is draining attaches once, then bec
   is(next.listenerCount("removeListener" as never), 1);
   run.finish("done");
   await stopped;
-  is((await next.finished("mine")).result, "ran");
+  is((await next.jobs.finished("mine")).result, "ran");
   await next.shutdown();
 });
 

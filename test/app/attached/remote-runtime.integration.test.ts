@@ -10,6 +10,7 @@ import { quiet } from "../../../scripts/harness/quiet.ts";
 import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
+import { runIdOf, runsOf, search } from "../../support/inspect.ts";
 import { listAll } from "../../support/list-all.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
@@ -26,7 +27,7 @@ test("deeply nested error details don't break reads over the socket", async () =
     details = { details };
     await (await leader.enqueue("fail", details as object)).finished();
     assert.is((await listAll(attached)).length, depth);
-    assert.is((await attached.search({ outcome: ["DEAD"] })).items.length, depth);
+    assert.is((await search(attached, { outcome: ["DEAD"] })).items.length, depth);
   }
   await close(attached, leader);
 });
@@ -42,11 +43,11 @@ test("deeply nested, large and empty values read the same over the socket as in 
   }
   for (const payload of [undefined, null, deepest]) {
     const { id } = await leader.enqueue("echo", payload);
-    deepStrictEqual(await attached.finished(id), await leader.finished(id));
-    deepStrictEqual(await attached.history(id), await leader.history(id));
+    deepStrictEqual(await attached.jobs.finished(id), await leader.jobs.finished(id));
+    deepStrictEqual(await attached.timers.history(id), await leader.timers.history(id));
   }
   deepStrictEqual(await listAll(attached), await listAll(leader));
-  deepStrictEqual((await attached.search({})).items, (await leader.search({})).items);
+  deepStrictEqual((await search(attached, {})).items, (await search(leader, {})).items);
   await close(attached, leader);
 });
 
@@ -57,9 +58,9 @@ test("an instance started with attach: true runs its own callbacks", async () =>
     ran.push(runId);
     return { n: payload.n + 1 };
   });
-  assert.equal(result, { timerId: "there", action: "created" });
+  assert.equal(result, { id: "there", action: "created" });
   const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
-  const { runId } = await leader.trigger("there");
+  const runId = runIdOf(await leader.timers.trigger("there"));
   assert.equal((await succeeded).result, { n: 2 });
   assert.equal(ran, [runId]);
   await close(attached, leader);
@@ -69,30 +70,29 @@ test("an attached instance supports the same API as the leader", async () => {
   const { leader, attached } = await startPair();
   await leader.schedule("mine", { every: "1h", payload: [1n, "x"] }, () => "done");
   const succeeded = nextRunEvent(attached, "RUN_SUCCEEDED");
-  const { state } = await attached.trigger("mine");
-  assert.is(state, "running");
+  assert.is(await (await attached.timers.trigger("mine")).result(), "done");
   await succeeded;
   for (const id of ["mine", "none"]) assert.equal(await attached.status(id), await leader.status(id));
   assert.equal(await attached.list(), await leader.list());
-  assert.equal(await attached.history("mine"), await leader.history("mine"));
-  assert.equal(await attached.history("mine", { limit: 1, before: 1 }), []);
-  assert.equal(await attached.nextRuns("mine", 3), await leader.nextRuns("mine", 3));
+  assert.equal(await attached.timers.history("mine"), await leader.timers.history("mine"));
+  assert.equal(await attached.timers.history("mine", { limit: 1, before: 1 }), []);
+  assert.equal(await attached.timers.nextRuns("mine", 3), await leader.timers.nextRuns("mine", 3));
   await attached.schedule("stuck", { every: "1h", grace: 0 }, ({ signal }) => {
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   });
-  const { runId } = await leader.trigger("stuck");
-  const [run] = await attached.runs({ timerId: "stuck" });
+  const runId = runIdOf(await leader.timers.trigger("stuck"));
+  const [run] = await runsOf(attached, "stuck");
   assert.equal([run?.runId, run?.timerId, run?.state, run?.attempt], [runId, "stuck", "running", 1]);
-  assert.equal(await attached.runs({ timerId: "stuck" }), await leader.runs({ timerId: "stuck" }));
+  assert.equal(await runsOf(attached, "stuck"), await runsOf(leader, "stuck"));
   const cancelled = nextRunEvent(leader, "RUN_CANCELLED");
-  assert.equal(await attached.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
+  assert.ok((await attached.jobs.cancel(`stuck@${runId}`, { abort: true })).changed);
   await cancelled;
-  assert.equal(await attached.runs({ timerId: "stuck" }), []);
-  assert.equal(await attached.cancel("stuck"), { timerId: "stuck", changed: true });
-  assert.equal(await attached.pause("mine"), { timerId: "mine", changed: true });
+  assert.equal(await runsOf(attached, "stuck"), []);
+  assert.equal(await attached.timers.cancel("stuck"), { id: "stuck", changed: true });
+  assert.equal(await attached.timers.pause("mine"), { id: "mine", changed: true });
   assert.is((await leader.status("mine"))?.state, "paused");
-  assert.equal(await attached.resume("mine"), { timerId: "mine", changed: true });
-  assert.equal(await attached.cancel("mine", { abort: true }), { timerId: "mine", changed: true });
+  assert.equal(await attached.timers.resume("mine"), { id: "mine", changed: true });
+  assert.equal(await attached.timers.cancel("mine", { abort: true }), { id: "mine", changed: true });
   await attached.checkpoint();
   const stats = await attached.runtime();
   assert.equal({ ...stats, due: 0 }, { ...(await leader.runtime()), due: 0 });
@@ -106,13 +106,13 @@ test("an attached instance returns the same errors as the leader", async () => {
     () => attached.schedule("x", { every: "-1s" }, () => undefined),
     () => attached.schedule("x", { cron: "99 * * * *" }, () => undefined),
     () => attached.schedule("x", { every: "1s" } as never),
-    () => attached.trigger("none"),
-    () => attached.history("none"),
-    () => attached.history("none", { limit: 0 }),
-    () => attached.nextRuns("none"),
-    () => attached.cancelRun("run_0000000zzz"),
-    () => attached.retry("none"),
-    () => attached.runs({ timerId: "none" }),
+    () => attached.timers.trigger("none"),
+    () => attached.timers.history("none"),
+    () => attached.timers.history("none", { limit: 0 }),
+    () => attached.timers.nextRuns("none"),
+    () => attached.jobs.cancel("none@run_0000000zzz"),
+    () => attached.jobs.retry("none"),
+    () => runsOf(attached, "none"),
   ] as (() => Promise<unknown>)[]) {
     codes.push(await call().then(String, (error) => error.code));
   }
@@ -163,7 +163,7 @@ test("log lines, progress and events reach listeners on both sides", async () =>
     progress(0.25);
   });
   const [leaderEvent, other] = [nextRunEvent(leader, "RUN_SUCCEEDED"), nextRunEvent(attached, "RUN_SUCCEEDED")];
-  await attached.trigger("t");
+  await attached.timers.trigger("t");
   await Promise.all([leaderEvent, other]);
   assert.equal(received.sort(), ["attached 0.25", "attached hello", "leader 0.25", "leader hello"]);
   await close(attached, leader);
@@ -175,10 +175,10 @@ test("the leader retries and records a callback that throws in an attached app",
     throw Object.assign(new RangeError(`no ${attempt}`), { code: "E_NO" });
   });
   const dead = nextRunEvent(leader, "RUN_DEAD");
-  await attached.trigger("t");
+  await attached.timers.trigger("t");
   const { error } = await dead;
   assert.equal([error?.name, error?.message, error?.code], ["RangeError", "no 2", "E_NO"]);
-  assert.is((await attached.history("t"))[0]?.failures.length, 2);
+  assert.is((await attached.timers.history("t"))[0]?.failures.length, 2);
   await close(attached, leader);
 });
 
@@ -198,7 +198,7 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
         });
       }),
   );
-  await attached.trigger("t");
+  await attached.timers.trigger("t");
   await started;
   const firstResult = Promise.race([nextRunEvent(leader, "RUN_LOST"), nextRunEvent(leader, "RUN_SUCCEEDED")]);
   await attached.shutdown({ drain: 0 });
@@ -232,7 +232,7 @@ test("an attached instance waits for its callbacks when it shuts down", async ()
   );
   const started = nextRunEvent(leader, "RUN_STARTED");
   const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
-  await attached.trigger("t");
+  await attached.timers.trigger("t");
   await started;
   await until(() => String(finish).includes("native"), "the callback has started");
   const closed = attached.shutdown();
@@ -249,18 +249,18 @@ test("reconnecting restores all callbacks, and calls made in the meantime wait f
   const warned = new Promise<string>((resolve) => attached.once("warning", ({ code }) => resolve(code)));
   await leader.shutdown();
   assert.is(await warned, "KRON_UNREACHABLE");
-  const calls = Promise.all([attached.schedule("new", { every: "1h" }, () => "new"), attached.cancel("gone")]);
+  const calls = Promise.all([attached.schedule("new", { every: "1h" }, () => "new"), attached.timers.cancel("gone")]);
   assert.is(attached.state, "running");
   const again = createKron(dataDir);
   await again.start();
   assert.equal(await calls, [
-    { timerId: "new", action: "created" },
-    { timerId: "gone", changed: true },
+    { id: "new", action: "created" },
+    { id: "gone", changed: true },
   ]);
-  assert.is((await (await again.trigger("new")).finished()).result, "new");
+  assert.is((await (await again.timers.trigger("new")).finished()).result, "new");
   const succeeded = nextRunEvent(again, "RUN_SUCCEEDED");
   await until(async () => (await again.status("t"))?.state === "scheduled", "the timer is scheduled");
-  await again.trigger("t");
+  await again.timers.trigger("t");
   assert.is((await succeeded).result, "ran");
   await close(attached, again);
 });
@@ -303,11 +303,11 @@ test("retries trigger() after a lost response, and creates only one run", async 
   // The next thing the leader sends is the response.
   leader.once("run", () => proxy.cutOnce());
   const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
-  const { runId } = await attached.trigger("t");
+  const runId = runIdOf(await attached.timers.trigger("t"));
   assert.is(proxy.cuts, 1);
   assert.is((await succeeded).runId, runId);
   assert.equal(
-    (await leader.history("t")).map((row) => row.runId),
+    (await leader.timers.history("t")).map((row) => row.runId),
     [runId],
   );
   await close(attached, leader);
@@ -324,7 +324,7 @@ test("start() retries when the response to a queued change is lost", async () =>
   leader.once("timer", () => proxy.cutOnce());
   await attached.start({ attach: true });
   assert.is(proxy.cuts, 1);
-  assert.is((await (await leader.trigger("t")).finished()).result, "ran");
+  assert.is((await (await leader.timers.trigger("t")).finished()).result, "ran");
   await close(attached, leader);
   proxy.close();
 });
@@ -338,16 +338,16 @@ test("a retried start() doesn't run a job twice after cancelling and reschedulin
   const proxy = await proxySocket(dataDir);
   const attached = createKron(dataDir);
   await attached.schedule("first", { every: "1h" }, () => "ran");
-  await attached.cancel("t");
+  await attached.timers.cancel("t");
   await attached.schedule("t", { task: "mail", after: 0 });
   leader.on("timer", ({ type, timerId }) => {
     if (type === "TIMER_CREATED" && timerId === "t" && proxy.cuts === 0) proxy.cutOnce();
   });
   await attached.start({ attach: true });
   assert.is(proxy.cuts, 1);
-  await leader.finished("t");
-  assert.is((await leader.search({ outcome: "SUCCEEDED" })).items.length, 1);
-  assert.is((await (await leader.trigger("first")).finished()).result, "ran");
+  await leader.jobs.finished("t");
+  assert.is((await search(leader, { outcome: ["SUCCEEDED"] })).items.length, 1);
+  assert.is((await (await leader.timers.trigger("first")).finished()).result, "ran");
   await close(attached, leader);
   proxy.close();
 });
@@ -362,8 +362,8 @@ test("retries schedule() after a lost response, and creates only one run", async
   leader.once("timer", () => proxy.cutOnce());
   await attached.schedule("t", { task: "mail", after: 0 });
   assert.is(proxy.cuts, 1);
-  await leader.finished("t");
-  assert.is((await leader.history("t")).length, 1);
+  await leader.jobs.finished("t");
+  assert.is((await leader.timers.history("t")).length, 1);
   await close(attached, leader);
   proxy.close();
 });
@@ -403,15 +403,15 @@ async function loseResponse(call: (attached: Kron) => Promise<unknown>, interfer
 test("a resent enqueue() doesn't recreate a job that was cancelled in between", async () => {
   const { code, newJob } = await loseResponse(
     (attached) => attached.enqueue("mail", null, { id: "new", after: "1h" }),
-    (leader) => leader.cancel("new"),
+    (leader) => leader.timers.cancel("new"),
   );
   assert.equal([code, newJob?.state], [undefined, "cancelled"]);
 });
 
 test("a resent update() doesn't overwrite a later one", async () => {
   const { code, oldJob } = await loseResponse(
-    (attached) => attached.update("old", { payload: "earlier" }),
-    (leader) => leader.update("old", { payload: "later" }),
+    (attached) => attached.jobs.update("old", { payload: "earlier" }),
+    (leader) => leader.jobs.update("old", { payload: "later" }),
   );
   assert.equal([code, oldJob?.payload], [undefined, "later"]);
 });
@@ -436,14 +436,14 @@ test("retries retry() after a lost response, and creates only one more run", asy
   const proxy = await proxySocket(dataDir);
   const attached = await attach(dataDir);
   const died = nextRunEvent(leader, "RUN_DEAD");
-  await attached.trigger("t");
+  const { id } = await attached.timers.trigger("t");
   await died;
   leader.once("run", () => proxy.cutOnce());
   const diedAgain = nextRunEvent(leader, "RUN_DEAD");
-  const { runId, isNewRun } = await attached.retry("t");
-  assert.equal([proxy.cuts, isNewRun], [1, true]);
-  assert.is((await diedAgain).runId, runId);
-  assert.is((await leader.history("t")).length, 2);
+  const { changed } = await attached.jobs.retry(id);
+  assert.equal([proxy.cuts, changed], [1, true]);
+  assert.is((await diedAgain).jobId, id);
+  assert.is((await leader.timers.history("t")).length, 2);
   assert.is(calls, 2);
   await close(attached, leader);
   proxy.close();
@@ -472,7 +472,7 @@ test("an instance that found the directory locked becomes the leader when the ho
   await leader.shutdown();
   await until(() => standby.status("t").catch(() => undefined), "the standby is the leader");
   const succeeded = nextRunEvent(standby, "RUN_SUCCEEDED");
-  await standby.trigger("t");
+  await standby.timers.trigger("t");
   assert.is((await succeeded).result, "ran here");
   await assertRejects(createKron(dataDir).start(), /already in use by/);
   await close(standby);

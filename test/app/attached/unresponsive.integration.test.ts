@@ -135,11 +135,11 @@ else {
     );
     for (const id of ids.slice(0, 2)) finishers.get(id)?.();
     await server.restart();
-    for (const id of ids.slice(0, 2)) is((await follower.finished(id)).outcome, "SUCCEEDED", id);
+    for (const id of ids.slice(0, 2)) is((await follower.jobs.finished(id)).outcome, "SUCCEEDED", id);
     for (const id of ids.slice(2)) finishers.get(id)?.();
     writeFileSync(releaseFile, "");
     for (const id of [...ids.slice(2), ...Object.keys(targets)])
-      is((await follower.finished(id)).outcome, "SUCCEEDED", id);
+      is((await follower.jobs.finished(id)).outcome, "SUCCEEDED", id);
     equal(
       signals.map(({ aborted }) => aborted),
       ids.map(() => false),

@@ -131,7 +131,7 @@ test("never changes an app's timers, or a directory whose runtime is unreachable
   await runtime.start();
   const locked = sync(fixture);
   assert.is(locked.exitCode, 5, locked.stderr);
-  await runtime.pause("code");
+  await runtime.timers.pause("code");
   await runtime.shutdown();
   assert.is(sync(fixture, "--prune").exitCode, 0);
   writeFileSync(fixture.file, JSON.stringify({ timers: { code: backup } }));
@@ -146,8 +146,8 @@ test("leaves paused timers paused and accounts for a pruned timer's due occurren
   sync(fixture);
   const runtime = new Kron({ dataDir: fixture.dataDir, logger: quiet });
   await runtime.start();
-  await runtime.pause("a");
-  await runtime.pause("b");
+  await runtime.timers.pause("a");
+  await runtime.timers.pause("b");
   await runtime.shutdown();
   writeFileSync(fixture.file, JSON.stringify({ timers: { b: { ...backup, cron: "0 5 * * *" } } }));
   assert.is(sync(fixture, "--prune").exitCode, 0);

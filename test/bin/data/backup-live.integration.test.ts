@@ -70,7 +70,7 @@ async function checkRestored(dataDir: string, acknowledged: number): Promise<voi
     assert.equal(payload?.text, "y".repeat((payload?.n ?? 0) % 500));
   }
   const busy = await restored.status("busy");
-  const rows = await restored.history("busy", { limit: 100_000 });
+  const rows = await restored.timers.history("busy", { limit: 100_000 });
   const accounted = (busy?.succeededCount ?? 0) + (busy?.deadCount ?? 0);
   assert.is(rows.filter(({ runId }) => runId !== undefined).length, accounted, "the history is complete");
   assert.ok(rows.every(({ outcome, result }) => outcome !== "SUCCEEDED" || result === "x".repeat(500)));

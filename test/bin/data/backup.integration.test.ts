@@ -189,10 +189,10 @@ test("includes the snapshot and later journal entries, with either backend", asy
     await source.schedule("kept", { every: "1h", payload: 1 }, noop);
     await source.schedule("changed", { every: "1h", payload: 1 }, noop);
     await source.schedule("cancelled", { every: "1h" }, noop);
-    await source.trigger("kept");
+    await source.timers.trigger("kept");
     await source.checkpoint();
     await source.schedule("changed", { every: "2h", payload: 2 }, noop);
-    await source.cancel("cancelled");
+    await source.timers.cancel("cancelled");
     await source.schedule("new", { cron: "@daily" }, noop);
     const path = backUp(dataDir);
     const list = await source.list();
@@ -215,7 +215,7 @@ test("backup, history, and doctor report damaged history, and journal compact re
   const ran = new Promise<void>((resolve) => {
     source.on("run", ({ type }) => type === "RUN_SUCCEEDED" && resolve());
   });
-  await source.trigger("t");
+  await source.timers.trigger("t");
   await ran;
   await source.shutdown();
   const path = join(dataDir, "history", "timers-0000000000000001.seg");

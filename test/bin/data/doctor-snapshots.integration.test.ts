@@ -220,7 +220,7 @@ test("rereads a journal that's compacted while doctor is running", async () => {
   const early = copyOf(dataDir);
   const payload = "p".repeat(30_000);
   while (readJournalInfo(dataDir, nodeDisk).firstIndex === 1) {
-    await Promise.all(Array.from({ length: 50 }, () => runtime.trigger("big", { payload })));
+    await Promise.all(Array.from({ length: 50 }, () => runtime.timers.trigger("big", { payload })));
     await runtime.checkpoint();
   }
   await runtime.shutdown();

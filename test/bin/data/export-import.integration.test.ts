@@ -146,7 +146,7 @@ test("an export taken while a notification is pending can be imported", async ()
   app.task("page", noop);
   await app.start();
   await app.schedule("failing", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await (await app.trigger("failing")).finished();
+  await (await app.timers.trigger("failing")).finished();
   const pending = await app.list({ prefix: "kron:notify:" });
   await app.shutdown();
   assert.is(pending.length, 1);
@@ -175,8 +175,8 @@ test("import reads stdin and preserves timer definitions exactly", async () => {
   };
   await source.start();
   for (const [id, options] of Object.entries(timers)) await source.schedule(id, options, noop);
-  await source.pause("rate");
-  const nextRuns = await Promise.all(Object.keys(timers).map((id) => source.nextRuns(id, 3)));
+  await source.timers.pause("rate");
+  const nextRuns = await Promise.all(Object.keys(timers).map((id) => source.timers.nextRuns(id, 3)));
   await source.shutdown();
   const { dataDir: from = "" } = await source.runtime();
   const piped = kron(["import", "--data-dir", dataDir], {}, exportOf(from));
@@ -184,14 +184,14 @@ test("import reads stdin and preserves timer definitions exactly", async () => {
   const target = new Kron({ dataDir, logger: quiet });
   await target.start();
   for (const [id, options] of Object.entries(timers)) {
-    assert.equal(await target.schedule(id, { ...options, declare: true }, noop), { timerId: id, action: "unchanged" });
+    assert.equal(await target.schedule(id, { ...options, declare: true }, noop), { id, action: "unchanged" });
   }
   assert.is((await target.status("rate"))?.state, "paused");
   assert.equal(
     await Promise.all(
       Object.keys(timers)
         .filter((id) => id !== "reboot")
-        .map((id) => target.nextRuns(id, 3)),
+        .map((id) => target.timers.nextRuns(id, 3)),
     ),
     nextRuns.slice(0, -1),
   );
@@ -215,7 +215,7 @@ test("applies the misfire policy to occurrences that came due before the import"
   await target.schedule("late", { every: "20m", overlap: "skip", misfire: "skip" }, noop);
   await target.start();
   assert.is(await didRun, "ran");
-  const [missed] = await target.history("late");
+  const [missed] = await target.timers.history("late");
   assert.equal([missed?.outcome, missed?.count], ["MISSED", 4]);
   await target.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
@@ -235,7 +235,9 @@ test("runs long-overdue one-time timers after an import, including replacements"
   const target = new Kron({ dataDir, logger: quiet });
   target.task("mail", noop);
   await target.start();
-  const outcomes = await Promise.all(["at", "after", "old"].map(async (id) => (await target.finished(id)).outcome));
+  const outcomes = await Promise.all(
+    ["at", "after", "old"].map(async (id) => (await target.jobs.finished(id)).outcome),
+  );
   assert.equal(outcomes, ["SUCCEEDED", "SUCCEEDED", "SUCCEEDED"]);
   await target.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
@@ -357,7 +359,7 @@ test("a partly failed replace suggests rerunning with replace", async () => {
   await runtime.start();
   await runtime.schedule("busy", { every: "1h", task: "mail" });
   // A waiting run with a payload blocks the switch to a command.
-  await runtime.trigger("busy", { payload: 1 });
+  await runtime.timers.trigger("busy", { payload: 1 });
   await runtime.shutdown();
   const text = [header(), ...["new", "busy"].map((id) => timer(id, { every: "1h", command: ["true"] }))].join("\n");
   const { exitCode, stderr } = importText(dataDir, text, "--on-conflict", "replace");
@@ -392,7 +394,7 @@ test("import doesn't rerun an occurrence that has already run", async () => {
   target.task("count", countRun);
   await target.start();
   await target.schedule("other", { after: 1 }, noop);
-  await target.finished("other");
+  await target.jobs.finished("other");
   assert.is((await target.status("once"))?.state, "completed");
   await target.shutdown();
   assert.is(runs, 1);
@@ -409,10 +411,10 @@ test("imports into a live runtime without running paused timers that are due", a
     kronAsync(["import", fileOf([header(), ...lines].join("\n")), "--data-dir", dataDir, "--on-conflict", "replace"]);
   const { exitCode, stderr } = await importLive(due("a", "paused"), due("b", "active"));
   assert.is(exitCode, 0, stderr);
-  assert.is((await runtime.finished("b")).outcome, "SUCCEEDED");
-  assert.equal([(await runtime.status("a"))?.state, await runtime.history("a")], ["paused", []]);
+  assert.is((await runtime.jobs.finished("b")).outcome, "SUCCEEDED");
+  assert.equal([(await runtime.status("a"))?.state, await runtime.timers.history("a")], ["paused", []]);
   assert.is((await importLive(due("a", "active"))).exitCode, 0);
-  assert.is((await runtime.finished("a")).outcome, "SUCCEEDED");
+  assert.is((await runtime.jobs.finished("a")).outcome, "SUCCEEDED");
   await runtime.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
@@ -425,7 +427,7 @@ test("a replacement schedule resumes after the occurrences that have already run
   const schedules = { delay: { every: "1h" }, rate: { every: "1h", overlap: "skip" }, cron: { cron: "0 * * * *" } };
   const ids = Object.keys(schedules);
   for (const id of ids) await runtime.schedule(id, { after: 1, task: "mail" });
-  for (const id of ids) await runtime.finished(id);
+  for (const id of ids) await runtime.jobs.finished(id);
   await runtime.shutdown();
   const lines = Object.entries(schedules).map(([id, options]) => timer(id, options, { nextAtMs: 7_200_000 }));
   const beforeMs = Date.now() - 60_000;
@@ -596,8 +598,8 @@ for (const isLive of [false, true]) {
 
       const acme = target.tenant("acme");
       assert.equal((await acme.jobs.get("a"))?.dependencies, { on: "finished", total: 2, done: 0 });
-      await acme.promote("c");
-      assert.equal((await acme.finished("a")).result, ["b completed", "c completed"]);
+      await acme.jobs.promote("c");
+      assert.equal((await acme.jobs.finished("a")).result, ["b completed", "c completed"]);
     } finally {
       await target.shutdown();
     }

@@ -9,6 +9,7 @@ import { ExitCode } from "../../../bin/exit-codes.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { liveRuns } from "../../support/inspect.ts";
 import { allocatePeers, createNode, isLeader, stopAll } from "../../support/modes.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { Kron, SnoozeError } from "../../support/shipped.ts";
@@ -92,7 +93,7 @@ async function populate({ kron }: Place): Promise<void> {
 
   await kron.enqueue("charge", "x".repeat(100_000), { id: "delayed", after: "7d" });
   for (const id of ["snoozed", "retrying"]) await kron.enqueue("charge", null, { id });
-  await until(async () => (await kron.runs()).filter(({ retryAtMs }) => retryAtMs).length === 2, "both jobs wait");
+  await until(async () => (await liveRuns(kron)).filter(({ retryAtMs }) => retryAtMs).length === 2, "both jobs wait");
 }
 
 /** Adds dependents to the jobs of `populate`, pauses one group, and uses up another's rate. */
@@ -106,18 +107,18 @@ async function addWaits({ kron }: Place): Promise<void> {
 
 /** Checks that what `addWaits` left has survived, along with the cursors. */
 async function checkWaits({ kron }: Place): Promise<void> {
-  deepEqual((await kron.finished("blocked")).result, [42n, "retrying cursor"]);
-  await kron.retry("dead");
-  deepEqual((await kron.finished("failed-dependent")).result, ["dead cursor"]);
+  deepEqual((await kron.jobs.finished("blocked")).result, [42n, "retrying cursor"]);
+  await kron.jobs.retry("dead");
+  deepEqual((await kron.jobs.finished("failed-dependent")).result, ["dead cursor"]);
 
   await kron.enqueueMany(["paused", "paced", "free"].map((group) => ({ task: "crawl", id: group, group })));
-  await kron.finished("free");
+  await kron.jobs.finished("free");
   match(String((await kron.jobs.get("paused"))?.delayedBy), /paused/);
   match(String((await kron.jobs.get("paced"))?.delayedBy), /groupRate/);
 }
 
 function describeJobs({ kron }: Place): Promise<unknown> {
-  return Promise.all(ids.map(async (id) => [await kron.status(id), await kron.history(id)]));
+  return Promise.all(ids.map(async (id) => [await kron.status(id), await kron.timers.history(id)]));
 }
 
 async function backUp(place: Place): Promise<string> {
@@ -154,8 +155,8 @@ for (const from of kinds) {
       await source.kron.enqueue("charge", null, { id: "cancelled" });
       await until(() => before.some(({ id }) => id === "cancelled"), "the job is running");
       // Outside a directory, an attempt is leased to its process, and the destination would wait for this one to exit.
-      await source.kron.cancel("cancelled", { abort: from !== "directory" });
-      if (from !== "directory") await source.kron.finished("cancelled");
+      await source.kron.jobs.cancel("cancelled", { abort: from !== "directory" });
+      if (from !== "directory") await source.kron.jobs.finished("cancelled");
       const jobs = await describeJobs(source);
       const file = await backUp(source);
       await stopAll(started.splice(0));
@@ -178,9 +179,9 @@ for (const from of kinds) {
       deepEqual(await describeJobs(target), jobs);
 
       equal(await (await kron.enqueue("charge", new Date(0), { id: "completed" })).result(), 42n);
-      equal((await kron.finished("cancelled")).state, "cancelled");
-      await kron.promote("retrying");
-      await kron.finished("retrying");
+      equal((await kron.jobs.finished("cancelled")).state, "cancelled");
+      await kron.jobs.promote("retrying");
+      await kron.jobs.finished("retrying");
       deepEqual(
         after.map(({ key, attempt }) => [key, attempt]),
         [[before.find(({ id }) => id === "retrying")?.key, 2]],

@@ -6,6 +6,7 @@ import { equal, is, match, ok } from "uvu/assert";
 import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { operations } from "../../../src/api/contract/operations.ts";
+import { runIdOf } from "../../support/inspect.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath } from "../command-line.ts";
@@ -33,8 +34,9 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
   await kron.start();
   await kron.schedule("a", { every: "1h", command: [process.execPath, "--print", "6 * 7"], env: { TOKEN: "hidden" } });
   await kron.task("mail", () => undefined).schedule("b", { every: "1h" });
-  const { runId, finished } = await kron.trigger("a");
-  await finished();
+  const job = await kron.timers.trigger("a");
+  const runId = runIdOf(job);
+  await job.finished();
   await using agent = await connectAgent(dataDir);
   const { call, tools } = agent;
   equal(
@@ -124,10 +126,11 @@ test("caps result sizes and pages through everything with cursors", async () => 
     Array.from({ length: 80 }, (_, n) => ({ task: "mail", payload: { body: bodyOf(n) } })),
   );
   const ids = jobs.map(({ id }) => id);
-  await Promise.all(ids.map((id) => kron.finished(id)));
+  await Promise.all(ids.map((id) => kron.jobs.finished(id)));
   await kron.schedule("noisy", { cron: "@daily", command: [process.execPath, "--print", "'0123456789'.repeat(2000)"] });
-  const { runId, finished } = await kron.trigger("noisy");
-  await finished();
+  const job = await kron.timers.trigger("noisy");
+  const runId = runIdOf(job);
+  await job.finished();
   await using agent = await connectAgent(dataDir);
   const pagesOf = async (name: string, input: object) => {
     const pages = [await agent.call(name, { ...input })];
@@ -209,7 +212,7 @@ test("creates a pipeline, and limits and pauses a group", async () => {
   is((await call("job_get", { id: "last" })).state, "blocked");
 
   await call("queue_resume", { queue: "mail", group: "acme" });
-  is((await kron.finished("last")).state, "completed");
+  is((await kron.jobs.finished("last")).state, "completed");
 });
 
 test.run();

@@ -29,10 +29,10 @@ async function commandDirectory(command: string): Promise<{ dataDir: string; run
   await runtime.schedule("Sends:mail", { every: "1h", command, shell: true });
   for (let run = 0; run < 2; run += 1) {
     const succeeded = nextRun(runtime, "RUN_SUCCEEDED");
-    await runtime.trigger("Sends:mail");
+    await runtime.timers.trigger("Sends:mail");
     await succeeded;
   }
-  const history = await runtime.history("Sends:mail");
+  const history = await runtime.timers.history("Sends:mail");
   await runtime.shutdown();
   return { dataDir, runIds: history.map(({ runId = "" }) => runId).reverse() };
 }
@@ -123,7 +123,7 @@ test("-f follows every attempt until the run finishes", async () => {
   const closed = new Promise<number | null>((resolve) => follower.once("close", resolve));
   await until(() => messages.includes("waiting for a run"), "the follower is waiting");
   const succeeded = nextRun(runtime, "RUN_SUCCEEDED");
-  await runtime.trigger("t");
+  await runtime.timers.trigger("t");
   await until(() => printed.includes("started 1"), "the output so far is shown");
   assert.not.match(printed, /over/);
   writeFileSync(gate, "");
@@ -142,7 +142,7 @@ test("-f finds a run that logs and finishes between two polls", async () => {
   const follower = new KronProcess(["timer", "logs", "t", "-f", "--data-dir", dataDir]);
   try {
     await follower.waitForStderr(/waiting for a run/);
-    await runtime.trigger("t");
+    await runtime.timers.trigger("t");
     await until(() => follower.stdout.includes("quick"), "the line is shown");
     assert.is((await follower.exited()).exitCode, 0);
   } finally {

@@ -49,9 +49,9 @@ test("the ID length limit applies to the tenant and name combined", () => {
   );
 });
 
-test("withoutTenant() strips the tenant from a result's timer ID, and passes other values through", () => {
-  assert.equal(withoutTenant({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
-  for (const value of [undefined, null, {}, { timerId: "digest" }]) assert.is(withoutTenant(value), value);
+test("withoutTenant() strips the tenant from a result's ID, and passes other values through", () => {
+  assert.equal(withoutTenant({ id: "acme\u241fdigest" }), { id: "digest" });
+  for (const value of [undefined, null, {}, { id: "digest" }]) assert.is(withoutTenant(value), value);
 });
 
 test.run();

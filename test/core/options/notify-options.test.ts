@@ -92,7 +92,7 @@ test("renderNotification() links to the most specific page, and says how to retr
   const jobs = { ...job, count: 2 };
   const byTask = "job retry --task receipt --state dead";
   const cases: [event: string, timers: object[], route: string, ...retryArgs: string[]][] = [
-    ["dead", [{ timerId: "import", runId: "run_1" }], "run/import?run=run_1", "timer retry import"],
+    ["dead", [{ timerId: "import", runId: "run_1" }], "run/import?run=run_1", "job retry --timer import --state dead"],
     ["dead", [job], "job/a%2Fb%20%281%29", "job retry 'a/b (1)'"],
     ["dead", [jobs], "queue/mail?state=dead&q=task:receipt", byTask],
     [
@@ -105,7 +105,8 @@ test("renderNotification() links to the most specific page, and says how to retr
       "dead",
       [{ timerId: "-x" }, { timerId: "y", tenant: "acme" }, jobs],
       "overview",
-      "timer retry -- -x 'acme␟y'",
+      "job retry --timer=-x --state dead",
+      "job retry --timer y --state dead --tenant acme",
       byTask,
     ],
     ["critical", [{ timerId: "mail", issue: { kind: "crash-loop", queue: "mail", tenant: null } }], "overview"],

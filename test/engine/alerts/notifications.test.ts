@@ -89,7 +89,7 @@ test("reports a dead run after its last attempt, and a recovery after the next s
     "shop: import has failed",
     "Error: No stock at postgres://ada:[redacted]@db/shop",
     "due 2026-01-01 02:00:00 UTC, RUN",
-    "Retry: kron timer retry import",
+    "Retry: kron job retry --timer import --state dead --query fingerprint:d9d1b3a3cce1",
   ]);
   assert.equal(recovered, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
   rig.assertConsistent();

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
-import { planPromote } from "../../../src/core/plan/change-plans.ts";
+import { jobPlanOf } from "../../../src/core/plan/change-plans.ts";
 import { EngineRig, rigStart } from "../../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
@@ -224,7 +224,7 @@ test("steps that cancel out leave delays as they were", async () => {
 test("a delayed job can be promoted just after a trusted clock is set", async () => {
   const { machine } = await bootWithSavedClock();
   machine.syncClock();
-  await Promise.all([machine.rig.commands.promote("after"), machine.rig.clock.advance("5m")]);
+  await Promise.all([machine.rig.changeJob("after", "promote"), machine.rig.clock.advance("5m")]);
   assert.is(machine.timesOf("after").length, 1);
 });
 
@@ -257,8 +257,9 @@ test("a timer that's rescheduled just after a step back starts on time", async (
 });
 
 const promotions: Readonly<Record<string, (rig: EngineRig) => Promise<unknown>>> = {
-  "by ID": (rig) => rig.commands.promote("job"),
-  "in bulk": (rig) => rig.commands.changeMany(new Map([["job", (context) => planPromote(context, 0)]])),
+  "by ID": (rig) => rig.changeJob("job", "promote"),
+  "in bulk": (rig) =>
+    rig.commands.changeMany(new Map([["job", (context) => jobPlanOf("promote", false, undefined)(context, 0)]])),
 };
 
 for (const [how, promote] of Object.entries(promotions)) {

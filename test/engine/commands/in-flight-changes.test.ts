@@ -4,7 +4,6 @@ import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
-import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -146,7 +145,7 @@ test("an edit of a finished job isn't lost to a concurrent eviction", async () =
   const edited = update(rig, "a", "edit", { after: "1m", payload: "new" });
   rig.log.release();
   await rig.settle(Promise.all([cancelled, edited]));
-  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).retry("a"));
+  await rig.settle(rig.changeJob("a", "retry"));
   assert.equal(payloads, ["new"]);
 });
 

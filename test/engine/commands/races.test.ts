@@ -3,7 +3,6 @@
 import { equal, is } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import { Jobs } from "../../../src/engine/commands/jobs.ts";
-import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -71,7 +70,7 @@ test("retry() of a cancelled follow-up doesn't reuse the key of the run that it 
   await rig.add("t", { after: "1h", payload: "second" }, work.run);
   await rig.settle(rig.commands.cancel("t", true));
   await rig.clock.advance("1s");
-  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).retry("t"));
+  await rig.settle(rig.changeJob("t", "retry"));
   equal(
     work.contexts.map(({ payload }) => payload),
     ["first", "second"],

@@ -27,7 +27,7 @@ test("the last of several concurrent calls wins, even if it restores the origina
   await rig.settle(commands.cancel("t", false));
   await both(rig.schedule("t", every10s), commands.cancel("t", false));
   assert.is(rig.view("t").state, "cancelled");
-  assert.equal(await rig.settle(commands.cancel("t", false)), { timerId: "t", changed: false });
+  assert.equal(await rig.settle(commands.cancel("t", false)), { id: "t", changed: false });
 });
 
 test("a timer that's due immediately doesn't run if the next call pauses, cancels, or postpones it", async () => {
@@ -112,7 +112,7 @@ test("calls made while a timer is being created apply afterward, in order", asyn
     (await rig.settle(Promise.all(scheduled))).map(({ action }) => action),
     ["created", "updated"],
   );
-  assert.equal(await rig.settle(cancelled), { timerId: "t", changed: true });
+  assert.equal(await rig.settle(cancelled), { id: "t", changed: true });
   assert.is(rig.view("t").state, "cancelled");
 });
 

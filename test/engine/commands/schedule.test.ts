@@ -337,8 +337,8 @@ test("cancel() stops a timer and frees its ID", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { every: "1s" }, work.run);
-  assert.equal(await rig.settle(rig.commands.cancel("t", false)), { timerId: "t", changed: true });
-  assert.equal(await rig.settle(rig.commands.cancel("t", false)), { timerId: "t", changed: false });
+  assert.equal(await rig.settle(rig.commands.cancel("t", false)), { id: "t", changed: true });
+  assert.equal(await rig.settle(rig.commands.cancel("t", false)), { id: "t", changed: false });
   await rig.clock.advance("5s");
   assert.equal(work.startedAt, []);
   assert.is(rig.view("t").state, "cancelled");

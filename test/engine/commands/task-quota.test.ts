@@ -35,8 +35,8 @@ test("every change that would add a name is rejected, but only for that tenant",
     () => acme.enqueue("a-0", null, { onDead: "new" }),
     () => acme.enqueueMany([{ task: "a-0", id: "first" }, { task: "new" }]),
     () => acme.schedule("nightly", { every: "1d", task: "new" }),
-    () => acme.update("a-0", { task: "new" }),
-    () => acme.trigger("done"),
+    () => acme.timers.update("a-0", { task: "new" }),
+    () => acme.timers.trigger("done"),
     () => acme.queue("done").pause(),
   ])
     assert.is(await codeOf(change), full, String(change));
@@ -76,12 +76,12 @@ test("a name is free once its jobs have succeeded or been cancelled or dismissed
   await acme.enqueueMany(jobsOf(["succeeds", "dies"]));
   await acme.enqueue("a-0", null, { id: "guarded", onDead: "cleanup" });
   await acme.queue("a-1").pause();
-  await acme.cancel("a-1");
+  await acme.timers.cancel("a-1");
 
   const frees = [
     () => kron.clock.advance("1s"),
-    () => acme.dismiss("dies"),
-    () => acme.cancel("guarded"),
+    () => acme.timers.dismiss("dies"),
+    () => acme.jobs.cancel("guarded"),
     () => acme.queue("a-1").resume(),
   ];
   for (const [at, free] of frees.entries()) {
@@ -104,7 +104,7 @@ test.slow("dead jobs keep their name after they're evicted", async () => {
   await kron.clock.advance("5m");
 
   assert.is(await codeOf(() => acme.enqueue("new")), full);
-  await acme.remove("old");
+  await acme.jobs.remove("old");
   await kron.clock.advance("5m");
   await acme.enqueue("new");
   await kron.shutdown();

@@ -60,12 +60,12 @@ test("each attempt gets a span with its outcome, linked to the span that enqueue
   await kron.start();
   await within("order", () => kron.tenant("acme").enqueue("mail", 1, { id: "job" }));
   await within("setup", () => kron.schedule("hourly", { every: "1h" }, noop));
-  await within("button", () => kron.trigger("hourly"));
+  await within("button", () => kron.timers.trigger("hourly"));
   await within("first", () => kron.schedule("slow", { after: "1m", timeout: "1s", retry: false }, untilAborted));
   await within("second", () => kron.schedule("slow", { after: "2m", timeout: "1s", retry: false }, untilAborted));
   await kron.schedule("stopped", { after: 0 }, untilAborted);
   await clock.advance("1s");
-  await kron.cancel("stopped", { abort: true });
+  await kron.timers.cancel("stopped", { abort: true });
   await clock.advance("90m");
   equal(summarizeSpans(), [
     ...["hourly SUCCEEDED", "hourly SUCCEEDED button", "job FAILED order", "job SUCCEEDED order"],
@@ -118,7 +118,7 @@ test("span links survive a restart from the journal or a snapshot", async () => 
   await first.start();
   await within("early", () => first.schedule("a", { task: "late", after: "1h", payload: 1 }));
   await first.schedule("d", { task: "late", every: "1d" });
-  await within("early", () => first.trigger("d"));
+  await within("early", () => first.timers.trigger("d"));
   await first.checkpoint();
   await within("later", () => first.enqueue("late", 2, { id: "b" }));
   await first.schedule("c", { task: "late", after: "30m" });
@@ -148,7 +148,7 @@ test("span links propagate from attached apps and clients to apps and workers", 
   await within("client", () => client.enqueue("in-app", 1, { id: "b" }));
   await within("client", () => client.schedule("c", { task: "in-worker", after: 0 }));
   await client.schedule("d", { task: "in-app", every: "1h" });
-  await within("client", () => client.trigger("d"));
+  await within("client", () => client.timers.trigger("d"));
   const body = JSON.stringify({ jobs: [{ task: "in-app", id: "e" }], traceparent: "wrong" });
   const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
   is((await fetch(`http://${rig.address}/v1/jobs`, { method: "POST", headers, body })).status, 200);
@@ -169,7 +169,7 @@ test("a command receives its attempt's span in TRACEPARENT", async () => {
   await kron.start();
   const command = ["sh", "-c", 'echo "$TRACEPARENT" >&2; exit 1'];
   await kron.schedule("t", { after: 0, command, retry: false });
-  const { error } = await kron.finished("t");
+  const { error } = await kron.jobs.finished("t");
   const { traceId, spanId } = attempts()[0]?.spanContext() ?? {};
   is(String(error?.details?.stderr).trim(), `00-${traceId}-${spanId}-01`);
 });
@@ -201,7 +201,7 @@ else {
     await within("checkout", () => kron.within(transaction).enqueue("receipt", 1, { id: "r" }));
     await transaction.query("commit");
     transaction.release();
-    await kron.finished("r");
+    await kron.jobs.finished("r");
     await Promise.all([kron.shutdown(), pool.end()]);
     await server.remove();
     equal(summarizeSpans(), ["r SUCCEEDED checkout"]);

@@ -73,9 +73,9 @@ for (const order of [["head"], ["head", "tail"], ["tail", "head"]]) {
   scenario(`a delay still applies after retrying ${order.join(" and ")}`, async ({ kron, clock, ran, stateOf }) => {
     await kron.enqueue("work", "bad", { id: "head" });
     await kron.enqueue("work", null, { id: "tail", dependsOn: ["head"], after: "10m" });
-    await kron.finished("tail");
+    await kron.jobs.finished("tail");
 
-    await kron.update("head", { payload: "good" });
+    await kron.timers.update("head", { payload: "good" });
     is((await kron.jobs.retry({ ids: order })).changedCount, order.length);
     await clock.advance("9m");
     is(await stateOf("tail"), "scheduled");
@@ -89,14 +89,14 @@ scenario("a failure spreads down a chain that's longer than a batch, and one ret
   let deadCount = 0;
   kron.on("job:dead", () => deadCount++);
   await kron.enqueueMany(chain(600));
-  await kron.finished("link-599");
+  await kron.jobs.finished("link-599");
 
   const { error, attempts } = (await kron.jobs.get("link-599")) ?? {};
   equal([error?.code, attempts, deadCount], ["KRON_DEPENDENCY_FAILED", 0, 600]);
   equal(error?.details, { dependencyId: "link-598", rootId: "link-0" });
 
   await kron.queue("work").pause();
-  await kron.retry("link-0");
+  await kron.jobs.retry("link-0");
   is((await kron.queue("work").counts()).blocked, 599);
 });
 
@@ -139,7 +139,7 @@ scenario("an invalid dependency rejects the whole batch", async ({ kron }) => {
 scenario("a follow-up whose dependency has failed dies once the active run is over", async ({ kron, stateOf }) => {
   let stateWhileActive: string | undefined;
   await kron.enqueue("work", "bad", { id: "head" });
-  await kron.finished("head");
+  await kron.jobs.finished("head");
   kron.task("again", async () => {
     await kron.enqueue("again", null, { id: "tail", unique: "waiting", dependsOn: ["head"] });
     stateWhileActive = await stateOf("tail");
@@ -148,7 +148,7 @@ scenario("a follow-up whose dependency has failed dies once the active run is ov
   await (await kron.enqueue("again", null, { id: "tail" })).finished();
   is(stateWhileActive, "running");
   equal(
-    (await kron.history("tail")).map(({ outcome }) => outcome),
+    (await kron.timers.history("tail")).map(({ outcome }) => outcome),
     ["DEAD", "SUCCEEDED"],
   );
 });
@@ -157,7 +157,7 @@ scenario("a dependency that becomes a recurring timer counts as cancelled", asyn
   await kron.enqueue("work", null, { id: "head", after: "1h" });
   await kron.enqueue("work", null, { id: "tail", dependsOn: ["head"] });
   await kron.schedule("head", { task: "work", every: "1h" });
-  is((await kron.finished("tail")).outcome, "DEAD");
+  is((await kron.jobs.finished("tail")).outcome, "DEAD");
 });
 
 scenario(
@@ -169,15 +169,15 @@ scenario(
       { task: "work", id: "dead", payload: "bad", dependsOn: ["done"] },
       { task: "work", id: "cancelled", dependsOn: ["done", "late"] },
     ]);
-    await kron.finished("dead");
-    await kron.cancel("cancelled");
+    await kron.jobs.finished("dead");
+    await kron.jobs.cancel("cancelled");
     // Eviction only happens every thousand jobs.
     await kron.enqueueMany(Array.from({ length: 1_100 }, () => ({ task: "filler", after: "1h" })));
     await kron.jobs.cancel({ task: "filler" });
     await clock.advance("1s");
     equal((await kron.jobs.get("cancelled"))?.dependencies, { on: "completed", total: 2, done: 1 });
 
-    await kron.update("dead", { payload: "good" });
+    await kron.jobs.update("dead", { payload: "good" });
     await kron.jobs.retry({ ids: ["dead", "cancelled"] });
     await kron.enqueue("work", null, { id: "new", dependsOn: ["done"] });
     is(await stateOf("cancelled"), "blocked");
@@ -220,8 +220,8 @@ async function evictFinished({ kron, clock }: App): Promise<void> {
 }
 
 const repairs: Record<string, (kron: Kron, id: string) => Promise<unknown>> = {
-  "a retry": (kron, id) => kron.retry(id),
-  "a trigger": (kron, id) => kron.trigger(id),
+  "a retry": (kron, id) => kron.jobs.retry(id),
+  "a trigger": (kron, id) => kron.timers.trigger(id),
   "a bulk retry": (kron, id) => kron.jobs.retry({ ids: [id] }),
 };
 
@@ -232,7 +232,7 @@ for (const [name, repair] of Object.entries(repairs)) {
       const { kron, stateOf } = app;
       const links = chain(1_200);
       await kron.enqueueMany([...links, { task: "work", id: "dismissed", dependsOn: ["link-0"] }]);
-      await kron.finished("dismissed");
+      await kron.jobs.finished("dismissed");
       await kron.jobs.dismiss({ ids: ["dismissed"] });
       await evictFinished(app);
 
@@ -255,14 +255,14 @@ scenario(
       { task: "work", id: "tail", dependsOn: ["a", "b"], after: "10m" },
     ]);
     // Dying twice gives it a second history row.
-    await kron.finished("tail");
-    await kron.retry("a");
+    await kron.jobs.finished("tail");
+    await kron.jobs.retry("a");
 
     for (const id of ["a", "b"]) {
       await evictFinished(app);
       is(await stateOf("tail"), "dead");
-      await kron.update(id, { payload: "good" });
-      await kron.retry(id);
+      await kron.timers.update(id, { payload: "good" });
+      await kron.jobs.retry(id);
     }
     await clock.advance("9m");
     is(await stateOf("tail"), "scheduled");
@@ -282,7 +282,7 @@ scenario(
     await kron.enqueue("work", null, { id: "link-0", unique: "waiting", dependsOn: ["link-1"] });
     await evictFinished(app);
 
-    await kron.retry("link-0");
+    await kron.jobs.retry("link-0");
     await clock.advance("1s");
     is((await kron.queue("work").counts()).blocked, 0);
   },
@@ -299,11 +299,11 @@ scenario(
     await kron.queue("work").pause();
 
     await kron.enqueue("work", payload, { id: "large" });
-    is(await codeOf(() => kron.retry("link-0")), "KRON_QUEUE_FULL");
+    is(await codeOf(() => kron.jobs.retry("link-0")), "KRON_QUEUE_FULL");
     is(await stateOf("link-0"), "dead");
 
-    await kron.cancel("large");
-    await kron.retry("link-0");
+    await kron.jobs.cancel("large");
+    await kron.jobs.retry("link-0");
     is(await stateOf("tail"), "blocked");
   },
   { maxEvictable: 0 },

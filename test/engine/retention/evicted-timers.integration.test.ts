@@ -79,13 +79,15 @@ test("an evicted dead job is still listed, deduplicated, and retried with its pa
   is(await shop.enqueue("refund", "refund:42", { payload: { order: 42 } }), "unchanged");
   is(await codeOf(() => shop.enqueue("mail", "refund:42")), "KRON_ID_TAKEN");
   shop.isBankDown = false;
-  const retries = await Promise.allSettled([1, 2].map(() => shop.call("timer.retry", { id: "refund:42" })));
+  const retries = await Promise.allSettled(
+    [1, 2].map(() => shop.call("job.act", { id: "refund:42", action: "retry" })),
+  );
   equal([retries.map(({ status }) => status), shop.refunded], [["fulfilled", "rejected"], [{ order: 42 }]]);
   shop.isBankDown = true;
   await shop.forceEviction();
   not(shop.isInState("refund:42"));
   equal([await shop.ids({ state: ["dead"] }), await shop.ids({ state: ["completed"] })], [[], ["refund:42"]]);
-  is(await codeOf(() => shop.call("timer.retry", { id: "refund:42" })), "KRON_TIMER_STATE");
+  is(await codeOf(() => shop.call("job.act", { id: "refund:42", action: "retry" })), "KRON_JOB_STATE");
   assertLogVerifies(shop.rig.store.entries());
 });
 
@@ -94,7 +96,7 @@ test("retry() skips a dead job that has been rescheduled, so only the new payloa
   await shop.enqueue("refund", "job", { payload: "old" });
   await shop.call("timer.schedule", { id: "job", options: { task: "refund", after: "1h", payload: "new" } });
   shop.isBankDown = false;
-  is(await codeOf(() => shop.call("timer.retry", { id: "job" })), "KRON_TIMER_STATE");
+  is(await codeOf(() => shop.call("job.act", { id: "job", action: "retry" })), "KRON_JOB_STATE");
   is((await shop.call("job.change", { action: "retry", task: "refund" })).changedCount, 0);
   await shop.rig.clock.advance("2h");
   equal(shop.refunded, ["new"]);
@@ -109,7 +111,7 @@ test("a job that's edited after it died isn't evicted, so retry() uses the edit"
   await shop.forceEviction();
   await shop.expireJobs();
   shop.isBankDown = false;
-  await shop.call("timer.retry", { id: "edited" });
+  await shop.call("job.act", { id: "edited", action: "retry" });
   equal(shop.refunded, ["right"]);
   shop.rig.runHistory.droppedThrough = { jobs: 2, dead: 2, completed: 0 };
   await shop.rig.clock.advance("1s");
@@ -125,11 +127,13 @@ test("an evicted job keeps its key and scheduled time on every retry", async () 
     throw new Error("declined");
   });
   await shop.enqueue("charge", "job");
-  for (const operation of ["timer.retry", "timer.retry", "timer.trigger", "timer.retry"] as const) {
+  for (const action of ["retry", "retry", "trigger", "retry"] as const) {
     await shop.rig.clock.advance("1s");
     await shop.expireJobs();
     not(shop.isInState("job"));
-    await shop.call(operation, { id: "job" });
+    await (action === "retry"
+      ? shop.call("job.act", { id: "job", action })
+      : shop.call("timer.trigger", { id: "job" }));
   }
   equal(
     identities.map((identity) => identities.indexOf(identity)),
@@ -211,9 +215,9 @@ test("queries about a job return the same results before eviction, after it, and
       ids.map(async (id) => [
         await shop.call("timer.get", { id }),
         await shop.call("timer.history", { id }),
-        await shop.call("run.wait", { id }),
+        await shop.call("job.wait", { id }),
         await shop.call("timer.next", { id }),
-        await shop.call("run.list", { timerId: id }),
+        await shop.call("run.list", { timerId: id, limit: 1 }),
       ]),
     ),
     all: await shop.call("timer.list", { tenant: "", prefix: "" }),
@@ -232,7 +236,7 @@ test("queries about a job return the same results before eviction, after it, and
   ok(ids.every((id) => shop.isInState(id)));
   equal(await queryAll(), before);
   shop.isBankDown = false;
-  await shop.call("timer.retry", { id: "twice" });
+  await shop.call("job.act", { id: "twice", action: "retry" });
   equal(shop.refunded, ["second"]);
 });
 
@@ -351,7 +355,7 @@ test("a change that races with eviction waits for it, then restores the timer", 
   }
   shop.isBankDown = false;
   ok(shop.isInState("refund:0"));
-  const retried = shop.call("timer.retry", { id: "refund:0" });
+  const retried = shop.call("job.act", { id: "refund:0", action: "retry" });
   await rig.clock.settle();
   rig.log.isHeld = false;
   rig.log.commit();
@@ -478,7 +482,7 @@ for (const [how, forget] of Object.entries(waysToForget)) {
     await shop.call("timer.resume", { id: "job" });
     await shop.rig.clock.advance(0);
     await shop.expireJobs();
-    await shop.call("timer.retry", { id: "job" });
+    await shop.call("job.act", { id: "job", action: "retry" });
 
     is.not(keys[0], idempotencyKey);
     equal(keys.slice(1), [idempotencyKey, idempotencyKey]);

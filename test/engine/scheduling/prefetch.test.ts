@@ -3,10 +3,9 @@ import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
-import { formatRunId, type Run } from "../../../src/core/model/runs/run.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import type { AppLeases } from "../../../src/engine/apps/app-leases.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
-import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import {
@@ -327,10 +326,9 @@ test("a timer that comes due during a write starts on time if a slot is free", a
 test("a prefetched job that's cancelled never executes", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.release();
-  const run = [...rig.engine.state.runs.values()].at(5);
-  assert.is(run?.state, "running");
-  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(formatRunId(run?.id ?? 0)));
-  assert.equal(rig.historySummary("job-5"), ["CANCELLED(requested) @1"]);
+  assert.is([...rig.engine.state.runs.values()].at(5)?.state, "running");
+  await rig.settle(rig.changeJob("job-5", "cancel", { abort: true }));
+  assert.equal(rig.historySummary("job-5"), ["CANCELLED(timer-cancelled) @1"]);
   await rig.clock.advance("1m");
   assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
   assert.is(work.startedAt.length, 99);
@@ -340,8 +338,7 @@ test("a prefetched job still runs once if a full disk rejects its cancellation",
   const { rig, work } = await rigWithJobs(50);
   rig.log.isFull = true;
   rig.log.release();
-  const run = [...rig.engine.state.runs.values()].at(5);
-  const cancelled = new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(formatRunId(run?.id ?? 0));
+  const cancelled = rig.changeJob("job-5", "cancel", { abort: true });
   assert.is(await rig.settle(cancelled.catch(({ code }) => code)), "KRON_DISK_FULL");
   await rig.clock.advance("10s");
   rig.log.isFull = false;

@@ -10,6 +10,7 @@ import { VirtualClock } from "../../../src/testing.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { HookServer } from "../../support/hook-server.ts";
+import { activeJobs } from "../../support/inspect.ts";
 import { createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -119,7 +120,7 @@ test("a copy doesn't retry a delivery that was failing", async () => {
   cpSync(join(root, "original"), join(root, "copy"), { recursive: true });
   await using copy = createApp({ dataDir: join(root, "copy") });
   await copy.start();
-  equal(await copy.runs(), []);
+  equal(await activeJobs(copy), []);
   equal(
     (await copy.list({ prefix: "kron:notify:" })).map(({ state }) => state),
     ["cancelled"],

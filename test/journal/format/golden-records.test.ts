@@ -364,6 +364,11 @@ const entries: Entry[] = [
   ],
   [9_992, [Kind.RUN_DEPENDENCY_FAILED, 23]],
   [9_993, [Kind.IDS_DROPPED, 10, 1, 11]],
+  // A recurring timer's job dies, is dismissed and retried, dies again, and is removed.
+  [10_000, [Kind.TIMER_CREATED, "report", bounded, 8_000, 9_000, null], [Kind.RUN_DUE, -1, 9_000, 0, 0, 1]],
+  [10_001, [Kind.RUN_FAILED, 1_143, 1_143, 5, 0, 0, error], [Kind.JOB_DISMISSED, "report@19700101T000009.000Z"]],
+  [10_002, [Kind.RUN_REOPENED, 24, null, "ada", 9_000, 0, stored(7)], [Kind.RUN_STARTED, 1_146, 1]],
+  [10_003, [Kind.RUN_FAILED, 1_146, 1_147, 5, 0, 0, error], [Kind.JOB_REMOVED, "report@19700101T000009.000Z"]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -10,6 +10,7 @@ import { clusterTokenName, httpFileName } from "../../../src/host/storage/servic
 import { createTestKron, runTask } from "../../../src/testing.ts";
 import { KronProcess } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
+import { activeJobs } from "../../support/inspect.ts";
 import { deploy } from "../../support/modes.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -256,7 +257,7 @@ for (const isolate of ["thread", "process"] as const) {
     await before.shutdown({ drain: 0 });
 
     await after.start();
-    assert.equal((await after.finished(id)).result, "whole");
+    assert.equal((await after.jobs.finished(id)).result, "whole");
     await after.shutdown();
   });
 }
@@ -277,7 +278,7 @@ for (const moment of ["before", "during", "after"] as const) {
 
     const left = leader.shutdown();
     if (moment !== "before") await left;
-    if (moment === "after") await kron.runs();
+    if (moment === "after") await activeJobs(kron);
     await task.stop({ drain: 0 });
     await left;
 

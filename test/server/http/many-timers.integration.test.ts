@@ -83,7 +83,7 @@ test("an update doesn't overwrite a concurrent change", async () => {
   const errorCode = await late.catch((error: KronError) => error.code);
   assert.equal(
     [await cancel, errorCode],
-    [{ timerId: "both", changed: true }, "KRON_TIMER_STATE"],
+    [{ id: "both", changed: true }, "KRON_TIMER_STATE"],
     "an update doesn't revive a cancelled timer",
   );
 });

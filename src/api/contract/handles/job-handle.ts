@@ -1,15 +1,26 @@
-/** The objects behind `kron.jobs` and `kron.timers`, and the same properties of a `Client`, a tenant, and a task. */
+/** The object behind `kron.jobs`, and the same property of a `Client`, a tenant, and a task. */
 
-import { maxTimerIdBytes } from "../../../core/model/ids.ts";
+import { maxJobIdBytes, maxTimerIdBytes, parseTimerId } from "../../../core/model/ids.ts";
 import { nameOf } from "../../../core/options/job-options.ts";
 import { optionError, parseNonEmptyString, validateOptions } from "../../../core/options/option-parser.ts";
 import type { InstantInput } from "../../../core/options/timer-options.ts";
-import type { TimerState } from "../../../core/views/views.ts";
-import type { RawOptions } from "../../../primitives/guards.ts";
+import type { HistoryEntry, TimerView } from "../../../core/views/views.ts";
+import type { ChangeResult } from "../../../engine/commands/commands.ts";
+import { quote } from "../../../primitives/describe.ts";
+import { KronError } from "../../../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../../../primitives/guards.ts";
 import { withCallerStacks } from "../../../system/caller-stack.ts";
+import { type FinishedOptions, parseFinishedOptions, type RunResult } from "../finished.ts";
 import type { JobList, JobState, JobView } from "../job-views.ts";
-import { bulkActions, defaultJobsPerPage, filterFields, type InputOf, type OutputOf } from "../operations.ts";
-import { formatTimeParam, parseInput } from "../params.ts";
+import {
+  defaultJobsPerPage,
+  filterFields,
+  type InputOf,
+  jobActionNames,
+  type OutputOf,
+  type TimerOperationName,
+} from "../operations.ts";
+import { formatTimeParam, type HistoryQuery, parseInput, type TimerChanges, type TimersFilter } from "../params.ts";
 import type { TaskDefinition } from "./define-task.ts";
 
 /** Selects jobs. A job must match every property that you set. */
@@ -18,6 +29,8 @@ export interface JobFilter {
   readonly ids?: readonly string[] | undefined;
   /** Matches IDs that start with this prefix. */
   readonly prefix?: string | undefined;
+  /** Matches the jobs that this timer created or, with false, those that no recurring timer did. */
+  readonly timer?: string | false | undefined;
   /** A task's name or definition. */
   readonly task?: string | TaskDefinition | undefined;
   readonly queue?: string | undefined;
@@ -112,47 +125,25 @@ export interface BulkItem {
 }
 
 /**
- * Changes one item if you pass its ID as a string, or everything that matches if you pass a filter. The rules are those
- * of `Kron`'s method of the same name.
+ * Changes one job or timer if you pass its ID, and rejects if the change doesn't apply to it. With a filter, it changes
+ * every match that it applies to, and skips the rest.
  *
- * Changes are written in batches, so a crash can interrupt one, and jobs that are enqueued in the meantime are left
- * alone. Every method rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything.
+ * A bulk change is written in batches, so a crash can interrupt it, and it leaves alone what's created in the meantime.
+ * It rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything.
  */
-export interface BulkChanges<State> {
-  /** By default, selects what's dead or retrying. */
-  retry(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
-  /** With `abort`, also aborts running attempts. */
-  cancel(
-    idOrFilter: string | BulkFilter<State>,
-    options?: BulkOptions & { readonly abort?: boolean | undefined },
-  ): Promise<BulkResult>;
-  promote(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
-  pause(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
-  /** With `catchUp`, a recurring timer's misfire policy applies to the occurrences that passed while it was paused. */
-  resume(
-    idOrFilter: string | BulkFilter<State>,
-    options?: BulkOptions & { readonly catchUp?: boolean | undefined },
-  ): Promise<BulkResult>;
-  /** Unlike the other changes, repeating this one adds more runs. */
-  trigger(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
-  /** By default, selects what's dead. */
-  dismiss(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
-  remove(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
-  /** Sets the priority of items that run once. Without `priority`, they move to the front of their queues. */
-  prioritize(
-    idOrFilter: string | BulkFilter<State>,
-    options?: BulkOptions & { readonly priority?: number | undefined },
-  ): Promise<BulkResult>;
+export interface Change<Filter = BulkFilter, Options = { readonly dryRun?: never }> {
+  // The same for every change, so that `jobs[verb](id)` compiles.
+  (id: string): Promise<ChangeResult>;
+  (id: string, options?: Options): Promise<ChangeResult>;
+  (filter: Filter, options?: Omit<Options, "dryRun"> & BulkOptions): Promise<BulkResult>;
 }
 
-/** Changes timers in bulk. It only touches enqueued jobs if you list them in `ids`. */
-export type Timers = BulkChanges<TimerState>;
-
 /**
- * Reads and changes tasks' jobs, including the finished ones that are still in the history. It never touches a
- * recurring timer.
+ * Reads and changes jobs, whether they were enqueued or a timer created them, for as long as they're in the history. It
+ * never changes a recurring timer. A change by ID rejects with `KRON_JOB_NOT_FOUND` or `KRON_JOB_STATE`. See the
+ * [job lifecycle](docs/guide/lifecycle.md).
  */
-export interface Jobs<Payload = unknown, Result = unknown> extends BulkChanges<JobState> {
+export interface Jobs<Payload = unknown, Result = unknown> {
   /** Returns a job, or undefined if no job has this ID. */
   get(id: string): Promise<JobView<Payload, Result> | undefined>;
   /**
@@ -168,27 +159,101 @@ export interface Jobs<Payload = unknown, Result = unknown> extends BulkChanges<J
   list(query?: JobListQuery | string): Promise<JobList<Payload, Result>>;
   /** Counts the jobs that `list` would return. It checks every job, so to poll a backlog, use a queue's `counts()`. */
   count(filter?: JobFilter | string): Promise<number>;
+  /**
+   * Waits for a job to finish in any process, and resolves at once if it already has. It doesn't reject if the job
+   * fails, so check `state`. A handler that's waiting here doesn't count toward the process's `concurrency`, but it
+   * still counts toward its queue's limits.
+   *
+   * @throws `KRON_JOB_NOT_FOUND`, or the signal's reason.
+   * @example
+   * ```ts
+   * const { state, result, error } = await kron.jobs.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
+   * ```
+   */
+  finished<Returned = Result>(id: string, options?: FinishedOptions): Promise<RunResult<Returned>>;
+  /**
+   * Changes the given options and leaves the rest. The next attempt uses them, and a new `after` or `at` moves a pending
+   * job. You can edit a job that didn't succeed before you retry it, unless a recurring timer created it.
+   */
+  update(id: string, options: JobChanges): Promise<JobView<Payload, Result>>;
+  /**
+   * Skips a retrying job's backoff, or gives a dead, missed, or cancelled one a fresh set of attempts, with the same
+   * idempotency key. A filter selects what's dead or retrying, by default.
+   */
+  readonly retry: Change;
+  /** Keeps a job from starting any more attempts. A running one may finish, unless you `abort`. */
+  readonly cancel: Change<BulkFilter, { readonly abort?: boolean | undefined }>;
+  /** Makes a scheduled or retrying job due now. It still runs only once. */
+  readonly promote: Change;
+  /** Sets a job's priority. Without `priority`, it moves to the front of its queue. */
+  readonly prioritize: Change<BulkFilter, { readonly priority?: number | undefined }>;
+  /** Keeps a job from starting an attempt until you resume it. A running one continues. */
+  readonly pause: Change;
+  readonly resume: Change;
+  /**
+   * Acknowledges a dead or missed job, so that it's no longer a health issue. You can still retry it. A filter selects
+   * what's dead, by default.
+   */
+  readonly dismiss: Change;
+  /** Deletes a job that isn't running, and frees its ID. Of a recurring timer's jobs, you can only remove dead ones. */
+  readonly remove: Change;
 }
 
-/** The operations that the handles call. */
-export type JobOperationName = "job.get" | "job.list" | "job.count" | "job.change" | "timer.change";
+/** Options for `jobs.update`. Null resets an option to its default, except for `payload`, where null is a value. */
+export type JobChanges = Omit<TimerChanges, "cron" | "every">;
 
-/** Executes an operation for the handle's tenant. */
-export type JobCaller = <Name extends JobOperationName>(name: Name, input: InputOf<Name>) => Promise<OutputOf<Name>>;
+/** The operations that the handles call directly. */
+export type HandleOperationName =
+  | ("job.get" | "job.list" | "job.count" | "job.change" | "job.act")
+  | ("timer.next" | "timer.trigger" | "timer.change" | TimerOperationName);
+
+/** Makes the calls behind `jobs` and `timers`, for their tenant. The named methods are those that differ over HTTP. */
+export interface HandleBackend<Filter = TimersFilter> {
+  call<Name extends HandleOperationName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>>;
+  finished(id: string, options: FinishedOptions): Promise<RunResult>;
+  updateJob(id: string, options: TimerChanges): Promise<JobView>;
+  updateTimer(id: string, options: TimerChanges): Promise<TimerView>;
+  getTimer(id: string): Promise<TimerView | undefined>;
+  listTimers(filter: Filter): Promise<TimerView[]>;
+  history(id: string, query: HistoryQuery): Promise<HistoryEntry[]>;
+}
+
+type JobsBackend = Pick<HandleBackend, "call" | "finished" | "updateJob">;
 
 const optionNames: ReadonlySet<string> = new Set(["dryRun", "abort", "catchUp", "priority"]);
 
-/** Creates a `timers` handle. */
-export function createTimersHandle(call: JobCaller): Timers {
-  return withCallerStacks(createBulkChanges(call, "timer.change"));
-}
-
 /** Creates a `jobs` handle. With `task`, it only covers that task's jobs. */
-export function createJobsHandle(call: JobCaller, task?: string): Jobs {
+export function createJobsHandle(backend: JobsBackend, task?: string): Jobs {
+  const call: JobsBackend["call"] = (name, input) => backend.call(name, input);
+
+  const change = async (action: (typeof jobActionNames)[number], target: unknown, options: object = {}) => {
+    if (typeof target !== "string") return changeMatches(backend, "job.change", action, target, options, task);
+
+    const validOptions = validateOptions(rejectDryRun(options), `the ${action}() options`, "", optionNames);
+    // Only a filter can be limited to the task.
+    if (task !== undefined)
+      return toChangeResult(
+        await changeMatches(backend, "job.change", action, { ids: [parseId(target)] }, options, task),
+      );
+    return call("job.act", parseInput("job.act", { ...validOptions, action, id: parseId(target) }));
+  };
+  const changes = jobActionNames.map((action) => [
+    action,
+    (target: unknown, options?: object) => change(action, target, options),
+  ]);
+
   return withCallerStacks<Jobs>({
-    ...createBulkChanges(call, "job.change", task),
+    ...(Object.fromEntries(changes) as Pick<Jobs, (typeof jobActionNames)[number]>),
+    finished: async (id, options = {}) =>
+      backend.finished(parseId(id), parseFinishedOptions(options)) as Promise<never>,
+    async update(id, options) {
+      const job = task === undefined ? null : await call("job.get", { id: parseId(id) });
+      if (job !== null && job.task !== task)
+        throw new KronError("KRON_JOB_NOT_FOUND", `Task ${quote(String(task))} has no job ${quote(id)}`);
+      return backend.updateJob(parseId(id), options);
+    },
     async get(id) {
-      const job = await call("job.get", { id: parseNonEmptyString(id, "id", maxTimerIdBytes) });
+      const job = await call("job.get", { id: parseId(id) });
       return job && (task === undefined || job.task === task) ? job : undefined;
     },
     async list(query = {}) {
@@ -216,30 +281,46 @@ export function createJobsHandle(call: JobCaller, task?: string): Jobs {
   });
 }
 
-function createBulkChanges(call: JobCaller, name: "job.change" | "timer.change", task?: string): Timers {
-  const change = async (action: BulkAction, target: unknown = {}, options: unknown = {}): Promise<BulkResult> => {
-    // As a search, "ship:4" would also match "ship:42".
-    const filter = typeof target === "string" ? { ids: [parseNonEmptyString(target, "id", maxTimerIdBytes)] } : target;
-    const fields = parseFilter(filter, "all", "asOf");
-    const validOptions = validateOptions(options, `the ${action}() options`, "", optionNames);
-    requireCondition(fields);
-    if (fields.all !== true) rejectUndefinedConditions(filter as RawOptions);
+function toChangeResult({ items }: BulkResult): ChangeResult {
+  const { id, changed, code, reason = "" } = items[0] as BulkItem;
+  if (code !== undefined) throw new KronError(code as KronError["code"], `Job ${quote(id)} wasn't changed. ${reason}`);
+  return { id, changed };
+}
 
-    return call(name, parseInput(name, { ...withTask(fields, task), ...validOptions, action }));
-  };
+/** Makes a bulk change. With `task`, it only covers that task's jobs. */
+export function changeMatches(
+  backend: Pick<HandleBackend, "call">,
+  name: "job.change" | "timer.change",
+  action: BulkAction,
+  filter: unknown = {},
+  options: unknown = {},
+  task?: string,
+): Promise<BulkResult> {
+  const fields = parseFilter(filter, "all", "asOf");
+  const validOptions = validateOptions(options, `the ${action}() options`, "", optionNames);
+  requireCondition(fields);
+  if (fields.all !== true) rejectUndefinedConditions(filter as RawOptions);
 
-  const methods = bulkActions.map((action) => [
-    action,
-    (target: unknown, options: unknown) => change(action, target, options),
-  ]);
-  return Object.fromEntries(methods);
+  return backend.call(name, parseInput(name, { ...withTask(fields, task), ...validOptions, action }));
+}
+
+/** Accepts any ID that could exist, since an invalid one simply won't be found. Throws `KRON_ID_INVALID`. */
+export function parseId(id: unknown): string {
+  return typeof id === "string" && id !== "" && id.length <= maxJobIdBytes ? id : parseTimerId(id);
+}
+
+/** Returns the options of a change by ID. Throws `KRON_OPTION_INVALID` if they ask for a dry run. */
+export function rejectDryRun(options: object): object {
+  if (!isPlainObject(options) || options.dryRun === undefined) return options;
+  throw optionError("dryRun", "dryRun only applies to a filter", "Pass { ids: [id] } instead of the ID");
 }
 
 /** Throws `KRON_OPTION_INVALID` if a bulk change's filter would match everything, unless it has `all`. */
 export function requireCondition(filter: RawOptions): void {
   // Blank text and empty lists match everything, except that an empty list of IDs matches nothing.
   const isCondition = (name: string): boolean => name !== "timezone" && /[^\s"]/.test(String(filter[name] ?? ""));
-  if (filter.all === true || filter.ids !== undefined || Object.keys(filterFields).some(isCondition)) return;
+  if (filter.all === true || (filter.ids ?? filter.timer) !== undefined || Object.keys(filterFields).some(isCondition))
+    return;
 
   throw optionError(
     "filter",
@@ -275,9 +356,12 @@ function parseFilter(filter: unknown, ...otherNames: readonly string[]): RawOpti
     if (fields[name] === null) throw optionError(name, `Expected ${name} to have a value, got null`);
   }
 
-  const { state, text, since, until } = fields as JobFilter;
+  const { timer, state, text, since, until } = fields as JobFilter;
   return {
     ...fields,
+    // An empty string stands for false in a request, so it can't also be what an unset variable held.
+    timer:
+      timer === false ? "" : timer === undefined ? undefined : parseNonEmptyString(timer, "timer", maxTimerIdBytes),
     task: nameOf(fields.task),
     state: typeof state === "string" ? [state] : state,
     text: typeof text === "string" ? [text] : text,

@@ -34,8 +34,8 @@ export interface QueueClearOptions {
 }
 
 /**
- * Inspects and operates one queue, across all processes. Every method rejects with `KRON_QUEUE_NOT_FOUND` if there's no
- * such queue. See [Queues, priorities, and fairness](docs/guide/queues.md).
+ * Inspects and operates one queue, across all processes. It works before the queue's first job or worker. Every method
+ * rejects with `KRON_QUEUE_NOT_FOUND` if the name is that of a task in another queue. See [Queues, priorities, and fairness](docs/guide/queues.md).
  */
 export interface Queue {
   readonly name: string;
@@ -62,7 +62,7 @@ export interface Queue {
   update(limits: QueueChanges): Promise<QueueChangeResult>;
   /**
    * Cancels every pending or paused job, recording each in the history. With `state: "dead"`, it removes the dead jobs
-   * instead, which frees their IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause
+   * instead, which frees their IDs. Running jobs and timers' schedules aren't affected. It works in batches, so pause
    * the queue first if no job may start in the meantime, and await this call before you resume.
    */
   clear(options?: QueueClearOptions): Promise<QueueClearResult>;

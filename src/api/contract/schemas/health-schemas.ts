@@ -30,7 +30,7 @@ const issue = object({
   rate: optional(number("The share of jobs that died, or that are retrying or dead")),
   sampleCount: optional(integer("How many jobs `rate` covers")),
   group: optional(string()),
-  jobId: optional(string("The job or timer that has been hung the longest, or that keeps crashing")),
+  jobId: optional(string("The job that has been hung the longest, or that keeps crashing")),
   cause: optional(string("Why work is stalled: `failing`, `snoozing`, `hanging`, `slots`, `deadlock` or `waiting`")),
   hint: optional(string("Suggests a task with a similar name")),
   crashCount: optional(integer()),

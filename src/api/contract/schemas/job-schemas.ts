@@ -17,12 +17,13 @@ import {
   string,
   without,
 } from "./schema.ts";
-import { errorInfo, failures } from "./timer-schemas.ts";
+import { errorInfo, failures, timerRouteSchemas } from "./timer-schemas.ts";
 
 /** A `JobView`. */
 export const jobView = object({
   id: string("Unique within its tenant"),
   tenant: nullable(string()),
+  timerId: optional(string("The recurring timer that created it")),
   task: optional(string()),
   queue: optional(string()),
   state: oneOf(jobStates),
@@ -63,7 +64,7 @@ export const jobRouteSchemas = {
   "job.get": { response: nullable(jobView) },
   "job.list": {
     id: "listJobs",
-    query: without(operations["job.list"].input, "tenant", "isDeclared"),
+    query: without(operations["job.list"].input, "tenant"),
     response: object({ items: array(jobView), cursor: optional(string("Absent on the last page")) }) as Schema<JobList>,
   },
   "run.dependencies": {
@@ -74,6 +75,7 @@ export const jobRouteSchemas = {
       next: optional(integer("Absent on the last page")),
     }) as Schema<unknown> as Schema<DependencyPage>,
   },
+  "job.update": { ...timerRouteSchemas["timer.update"], id: "updateJob", response: jobView },
   "job.act": { id: "changeJob" },
   "job.count": { id: "countJobs" },
   "job.change": { id: "changeJobs" },

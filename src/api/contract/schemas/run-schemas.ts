@@ -3,7 +3,6 @@
  * equivalent.
  */
 
-import { maxTimerIdBytes } from "../../../core/model/ids.ts";
 import { finishedStates, runOutcomes } from "../../../core/model/runs/outcome.ts";
 import { maxQueues } from "../../../core/policy/queue.ts";
 import { maxDurationMs } from "../../../core/time/duration.ts";
@@ -25,17 +24,7 @@ import {
   optional,
   string,
 } from "./schema.ts";
-import {
-  allTenants,
-  cursor,
-  errorInfo,
-  failures,
-  logLine,
-  occurrence,
-  pageLimit,
-  processName,
-  runDiagnostics,
-} from "./timer-schemas.ts";
+import { allTenants, errorInfo, failures, logLine, occurrence, processName, runDiagnostics } from "./timer-schemas.ts";
 
 const workerId = string("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
 const tasks = array(string("", { max: 200 }), "The tasks that the worker handles", 1_000);
@@ -63,6 +52,7 @@ const okResponse = object({ ok: boolean("Always true") });
 const run = object({
   runId: string(),
   timerId: string(),
+  jobId: string(),
   tenant: nullable(string()),
   state: oneOf(runStates),
   isManual: boolean(),
@@ -108,7 +98,7 @@ const { tenant: _, ...searchFields } = operations.search.input.fields;
 /** An attempt claimed by a worker. */
 export const claim = object({
   timerId: string(),
-  jobId: optional(string("Omitted if the run belongs to a recurring timer")),
+  jobId: string("The same as `timer_id`, unless a recurring timer created the job"),
   tenantId: nullable(string()),
   runId: string(),
   task: string(),
@@ -190,17 +180,6 @@ const report = object({
 
 /** The run and worker entries of `routeSchemas` in `routes.ts`. */
 export const runRouteSchemas = {
-  "run.list": {
-    id: "listRuns",
-    query: object({
-      limit: pageLimit("Default 100"),
-      cursor,
-      allTenants,
-      timerId: optional(string("Filter by timer", { max: maxTimerIdBytes })),
-      state: optional(oneOf(runStates)),
-    }),
-    response: array(run),
-  },
   search: {
     id: "search",
     query: object({ ...searchFields, allTenants }),
@@ -214,14 +193,12 @@ export const runRouteSchemas = {
       isDamaged: optional(boolean("Some history is damaged or missing")),
     }),
   },
-  "run.status": { id: "runStatus", response: nullable(run) },
-  "run.wait": {
+  "job.wait": {
     id: "finished",
     query: object({
-      runId: optional(string("Wait for this run instead of the timer's latest", { max: 200 })),
       waitMs: optional(
         integer(
-          "How long to wait for the run to finish. If it doesn't finish in time, the response is null. Default 0",
+          "How long to wait for the job to finish. If it doesn't finish in time, the response is null. Default 0",
           0,
           60_000,
         ),

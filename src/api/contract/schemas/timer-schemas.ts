@@ -158,6 +158,7 @@ export const failures = array(
 /** A history entry: one finished occurrence, or several that never ran and share an outcome. */
 export const occurrence = object({
   timerId: string(),
+  jobId: optional(string("Absent for a recurring timer's missed and skipped occurrences")),
   outcome: oneOf(outcomes),
   runId: nullable(string()),
   isManual: boolean(),

@@ -2,12 +2,9 @@
 
 /** The part of a handler's context that says what's running. `retry.when` gets it too. */
 export interface AttemptInfo<Payload = unknown> {
-  /**
-   * The job's ID. If a recurring timer started the run, it's the timer's ID, so use `idempotencyKey` to tell
-   * occurrences apart.
-   */
+  /** The job's ID. If a recurring timer created the job, it looks like `report@20270101T020000.000Z`. */
   readonly jobId: string;
-  /** The ID that was passed to `schedule`. For a job, it equals `jobId`. */
+  /** The ID that was passed to `schedule`. Unless that's a recurring timer, it equals `jobId`. */
   readonly timerId: string;
   /** The task's name, or null in a scheduled callback or a module. */
   readonly task: string | null;
@@ -39,10 +36,9 @@ export interface AttemptInfo<Payload = unknown> {
 
 /** What an event or log line about a run refers to. */
 export interface RunSubject {
-  /** The ID of the timer or job. */
+  /** The ID of the recurring timer that created the job, or else the job's own. */
   readonly timerId: string;
-  /** The job's ID. Absent if the run belongs to a recurring timer. */
-  readonly jobId?: string | undefined;
+  readonly jobId: string;
   /** The task's name. Absent, like `queue`, for callbacks, modules, commands, and HTTP requests. */
   readonly task?: string | undefined;
   readonly queue?: string | undefined;
@@ -52,11 +48,11 @@ export interface RunSubject {
 
 /** Copies just the `RunSubject` properties, leaving out those that don't apply. */
 export function subjectOf({ timerId, jobId, task, queue, runId, attempt }: RunSubject): RunSubject {
-  return { timerId, ...(jobId !== undefined && { jobId }), ...(task !== undefined && { task, queue }), runId, attempt };
+  return { timerId, jobId, ...(task !== undefined && { task, queue }), runId, attempt };
 }
 
-/** Returns the fields that identify an attempt in a log line. A job has `jobId` instead of `timerId`. */
+/** Returns the fields that identify an attempt in a log line. Only a recurring timer's job has a `timerId`. */
 export function logFieldsOf(subject: RunSubject): object {
   const { timerId, ...fields } = subjectOf(subject);
-  return subject.jobId === undefined ? { timerId, ...fields } : fields;
+  return subject.jobId === timerId ? fields : { timerId, ...fields };
 }

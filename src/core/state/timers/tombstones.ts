@@ -2,6 +2,9 @@
  * Tombstones for one-time timers that have finished and been evicted from the timer table. A tombstone keeps the ID
  * reserved until the history prunes the timer's last row. Everything else about the timer is in its history rows.
  *
+ * A recurring timer's dead job has a tombstone too, which records whether it has been dismissed. Its `rowCount` is 0,
+ * because its rows belong to the timer, and only `ofTimerJob` returns it.
+ *
  * A live timer with the same ID, such as one re-created after a cancellation, takes precedence. The stale tombstone
  * stays until that timer is evicted, which saves a lookup for every new job.
  *
@@ -104,8 +107,9 @@ export function stateOfTombstone({ status }: Tombstone): FinishedState {
 
 /** Tombstones, keyed by the hash of their ID. Only `apply` modifies this. */
 export class Tombstones {
-  /** How many tombstones are in each state. */
-  readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, dismissed: 0, cancelled: 0 };
+  /** How many evicted timers are in each state, and how many of the recurring timers' jobs. */
+  readonly counts = createCounts();
+  readonly timerJobCounts = createCounts();
   droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
   /**
    * The latest due time that was used by a run, but that its timer no longer records. Unlike a tombstone, this never
@@ -117,6 +121,8 @@ export class Tombstones {
    * stored.
    */
   failedRevision = 0;
+  /** Likewise, whenever a timer's job stops being dead. A cache can find the new ones in the newest rows. */
+  timerJobRevision = 0;
   /** How many removed jobs may have had a dead run. It isn't stored, and only invalidates cached counts. */
   removedFailureCount = 0;
   /** Indexed by part number. Empty until the first tombstone is added. */
@@ -151,6 +157,16 @@ export class Tombstones {
   }
 
   get(id: string): Tombstone | undefined {
+    const tombstone = this.#find(id);
+    return tombstone?.rowCount === 0 ? undefined : tombstone;
+  }
+
+  ofTimerJob(id: string): Tombstone | undefined {
+    const tombstone = this.#find(id);
+    return tombstone?.rowCount === 0 ? tombstone : undefined;
+  }
+
+  #find(id: string): Tombstone | undefined {
     if (this.#size === 0) return undefined;
     const part = this.#parts[this.#partNumberOf(id)];
     const at = part?.find(this.#hash) ?? -1;
@@ -219,7 +235,7 @@ export class Tombstones {
   }
 
   delete(id: string): void {
-    const tombstone = this.get(id);
+    const tombstone = this.#find(id);
     if (tombstone === undefined) return;
     const part = this.#writablePart(this.#partNumberOf(id));
     part.remove(part.find(this.#hash));
@@ -304,6 +320,7 @@ export class Tombstones {
     // Preallocate two standard deviations above the mean, which is enough for nearly every part.
     const capacity = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
     const countsByStateByte = new Uint32Array(256);
+    const timerJobsByStateByte = new Uint32Array(256);
 
     visitGroups((group, bytes) => {
       const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -312,13 +329,19 @@ export class Tombstones {
         const number = view.getUint16(at + 12, true);
         this.#parts[number] ??= new Entries(noBytes, capacity);
         this.#parts[number].append(view, at, highRow);
-        (countsByStateByte[view.getUint8(at + 14)] as number) += 1;
+        const counts = view.getUint8(at + 15) === 0 ? timerJobsByStateByte : countsByStateByte;
+        (counts[view.getUint8(at + 14)] as number) += 1;
       }
     });
 
     for (const [stateByte, count] of countsByStateByte.entries()) {
-      if (count > 0) this.counts[finishedStateOf(statusOf(stateByte))] += count;
-      this.#size += count;
+      const timerJobCount = timerJobsByStateByte[stateByte] as number;
+      if (count + timerJobCount === 0) continue;
+
+      const state = finishedStateOf(statusOf(stateByte));
+      this.counts[state] += count;
+      this.timerJobCounts[state] += timerJobCount;
+      this.#size += count + timerJobCount;
     }
   }
 
@@ -357,11 +380,21 @@ export class Tombstones {
 
   #count(tombstone: Tombstone, delta: 1 | -1): void {
     this.#changedGroups.add(groupOf(tombstone.lastRow));
-    const state = stateOfTombstone(tombstone);
-    this.counts[state] += delta;
-    if (state === "dead" || state === "missed") this.failedRevision += 1;
     this.#size += delta;
+
+    const state = stateOfTombstone(tombstone);
+    if (tombstone.rowCount === 0) {
+      this.timerJobCounts[state] += delta;
+      if (state === "dead" && delta < 0) this.timerJobRevision += 1;
+    } else {
+      this.counts[state] += delta;
+      if (state === "dead" || state === "missed") this.failedRevision += 1;
+    }
   }
+}
+
+function createCounts(): Record<FinishedState, number> {
+  return { completed: 0, dead: 0, missed: 0, dismissed: 0, cancelled: 0 };
 }
 
 /**

@@ -1,23 +1,14 @@
-import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import type { HistoryFilter } from "../../../src/core/model/runs/history.ts";
-import { formatRunId } from "../../../src/core/model/runs/run.ts";
 import { overlapPolicies } from "../../../src/core/model/timers/definition.ts";
-import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("cancelling and retrying runs");
+const test = suite("cancelling and retrying jobs");
 
-function commandsOf(rig: EngineRig): RunCommands {
-  return new RunCommands(rig.engine, rig.commands, rig.runHistory);
-}
-
-function timerIndexOf(rig: EngineRig, id: string): number {
-  return rig.engine.state.timers.indexOf(id) ?? -1;
-}
+const abort = (rig: EngineRig, id: string) => rig.changeJob(id, "cancel", { abort: true });
 
 async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
   const error = await rig.settle(promise.then(String, (thrown: unknown) => thrown));
@@ -27,18 +18,17 @@ async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: Kr
 test("cancel() kills an attempt that doesn't stop, and records the termination method", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
-  const { runId } = await rig.settle(rig.commands.trigger("t", undefined));
-  const result = await commandsOf(rig).cancel(runId);
-  assert.equal(result, { timerId: "t", runId, state: "stopping" });
+  const { jobId } = await rig.settle(rig.commands.trigger("t", undefined));
+  assert.equal(await rig.settle(abort(rig, jobId)), { id: jobId, changed: true });
   const attempt = rig.targets.last;
   attempt.onTerminate = () => attempt.end({ kind: "lost", error: new Error("killed"), termination: "process-killed" });
   assert.is(attempt.aborts.length, 1);
-  await commandsOf(rig).cancel(runId);
+  await rig.settle(abort(rig, jobId));
   assert.is(attempt.aborts.length, 1, "a second cancel() doesn't abort again");
   await rig.clock.advance("1s");
   const [row] = rig.history("t");
   assert.equal([row?.outcome, row?.reason, row?.termination], ["CANCELLED", "requested", "process-killed"]);
-  await assertRejects(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
+  assert.is((await rig.settle(abort(rig, jobId))).changed, false);
 });
 
 test("cancelling a job's run marks the job cancelled until a manual run succeeds", async () => {
@@ -49,8 +39,7 @@ test("cancelling a job's run marks the job cancelled until a manual run succeeds
   };
   await rig.add("t", { after: "1s" }, work);
   await rig.clock.advance("2s");
-  const [run] = rig.engine.state.runs.ofTimer(timerIndexOf(rig, "t"));
-  await rig.settle(commandsOf(rig).cancel(formatRunId(run?.id ?? 0)));
+  await rig.settle(abort(rig, "t"));
   assert.is(rig.view("t").state, "cancelled");
   isDown = false;
   await rig.settle(rig.commands.trigger("t", undefined));
@@ -64,15 +53,15 @@ test("cancel() stops a run whose start is being written", async () => {
   await rig.add("first", { every: "1h" }, work.run);
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
   await rig.settle(rig.commands.trigger("first", undefined));
-  const { runId, state } = await rig.settle(rig.commands.trigger("t", undefined));
+  const { jobId, state } = await rig.settle(rig.commands.trigger("t", undefined));
   assert.is(state, "waiting");
   await rig.clock.advance("9s");
   rig.log.isHeld = true;
   await rig.clock.advance("2s");
   // The first run has finished, and the entry with its result also starts the next run.
-  const cancelled = commandsOf(rig).cancel(runId);
+  const cancelled = abort(rig, jobId);
   rig.log.release();
-  assert.is((await rig.settle(cancelled)).state, "stopping");
+  assert.ok((await rig.settle(cancelled)).changed);
   await rig.clock.advance("10s");
   assert.equal(
     rig.history("t").map(({ outcome }) => outcome),
@@ -87,13 +76,13 @@ test("cancel() stops a run whose start is being written", async () => {
 test("cancel() prevents a retry when the failure is still being written", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", retry: { base: "1s" } });
-  const { runId } = await rig.settle(rig.commands.trigger("t", undefined));
+  const { jobId, runId } = await rig.settle(rig.commands.trigger("t", undefined));
   rig.log.isHeld = true;
   rig.targets.last.end({ kind: "failed", error: new Error("no") });
   await rig.clock.settle();
-  const cancelled = commandsOf(rig).cancel(runId);
+  const cancelled = abort(rig, jobId);
   rig.log.release();
-  assert.is((await rig.settle(cancelled)).state, "cancelled");
+  assert.ok((await rig.settle(cancelled)).changed);
   await rig.clock.advance("1h");
   const [row] = rig.history("t").slice(-1);
   assert.equal([row?.runId, row?.outcome, row?.attempts], [runId, "CANCELLED", 1]);
@@ -108,8 +97,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
   });
   const deadRun = await rig.settle(rig.commands.trigger("t", encodePayload("override")));
   await rig.clock.advance(0);
-  const result = await rig.settle(commandsOf(rig).retry("t"));
-  assert.equal([result.isNewRun, result.state, result.runId === deadRun.runId], [true, "waiting", false]);
+  await rig.settle(rig.changeJob(deadRun.jobId, "retry"));
   await rig.clock.advance(0);
   assert.equal(payloads, [
     ["override", true],
@@ -119,7 +107,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     rig.history("t").map(({ outcome }) => outcome),
     ["SUCCEEDED", "DEAD"],
   );
-  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, rig.changeJob(deadRun.jobId, "retry"), "KRON_JOB_STATE");
 });
 
 test("concurrent retries of a dead run create a single run under every overlap policy", async () => {
@@ -131,32 +119,10 @@ test("concurrent retries of a dead run create a single run under every overlap p
       if (calls === 1) throw new Error("no");
     });
     await rig.clock.advance("1s");
-    const retries = await rig.settle(Promise.allSettled([1, 2, 3].map(() => commandsOf(rig).retry("refund"))));
+    const retries = await rig.settle(Promise.allSettled([1, 2, 3].map(() => rig.changeJob("refund", "retry"))));
     await rig.clock.advance("1s");
     assert.equal([retries.map(({ status }) => status), calls], [["fulfilled", "rejected", "rejected"], 2], overlap);
   }
-});
-
-test("retry() uses the dead run's payload, not that of a successful or cancelled run", async () => {
-  const rig = new EngineRig();
-  const payloads: unknown[] = [];
-  await rig.add("t", { every: "1d", payload: "own", retry: { maxAttempts: 2, base: "1h" } }, ({ payload }) => {
-    payloads.push(payload);
-    if (payload !== "own") throw new Error("no");
-  });
-  await rig.settle(rig.commands.trigger("t", undefined));
-  await rig.settle(rig.commands.trigger("t", encodePayload("override")));
-  await rig.clock.advance("2h");
-  const { runId } = await rig.settle(rig.commands.trigger("t", encodePayload("cancelled")));
-  await rig.clock.advance(0);
-  await rig.settle(commandsOf(rig).cancel(runId));
-  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
-  await rig.settle(rig.commands.trigger("t", encodePayload("other")));
-  await rig.clock.advance("2h");
-  payloads.length = 0;
-  await rig.settle(commandsOf(rig).retry("t"));
-  await rig.clock.advance(0);
-  assert.equal(payloads, ["other"]);
 });
 
 test("retry() preserves a dead run's null payload when the timer has another", async () => {
@@ -166,34 +132,38 @@ test("retry() preserves a dead run's null payload when the timer has another", a
     payloads.push(payload);
     throw new Error("no");
   });
-  await rig.settle(rig.commands.trigger("t", encodePayload(null)));
-  await rig.settle(commandsOf(rig).retry("t"));
+  const { jobId } = await rig.settle(rig.commands.trigger("t", encodePayload(null)));
+  await rig.settle(rig.changeJob(jobId, "retry"));
+  await rig.clock.advance(0);
   assert.equal(payloads, [null, null]);
 });
 
-test("retry() fails with a hint if the dead run's payload can't be read", async () => {
+test("retry() uses each of a timer's dead jobs' own payload", async () => {
   const rig = new EngineRig();
-  await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await rig.settle(rig.commands.trigger("t", encodePayload("override")));
-  const damaged = Object.assign(rig.runHistory, { missingRows: 1, read: () => Readable.from([]) });
-  const commands = new RunCommands(rig.engine, rig.commands, damaged);
-  const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
-  assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
-  assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
-  assert.is(rig.engine.state.runs.size, 0);
+  const payloads: unknown[] = [];
+  await rig.add("t", { every: "1d", payload: "own", retry: false }, ({ payload }) => {
+    payloads.push(payload);
+    throw new Error("no");
+  });
+  const jobIds: string[] = [];
+  for (const payload of [encodePayload("old"), undefined, encodePayload("new")])
+    jobIds.push((await rig.settle(rig.commands.trigger("t", payload))).jobId);
+
+  for (const jobId of jobIds) await rig.settle(rig.changeJob(jobId, "retry"));
+  await rig.clock.advance(0);
+  assert.equal(payloads.slice(3), ["old", "own", "new"]);
 });
 
-test("retry() doesn't fall back to an older dead run's payload", async () => {
+test("retry() doesn't run a timer's dead job if its payload can't be read", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
   await rig.settle(rig.commands.trigger("t", encodePayload("old")));
-  await rig.settle(rig.commands.trigger("t", encodePayload("new")));
+  const { jobId } = await rig.settle(rig.commands.trigger("t", encodePayload("new")));
   const read = rig.runHistory.read.bind(rig.runHistory);
-  const damaged = Object.assign(rig.runHistory, {
-    missingRows: 1,
-    read: (filter: HistoryFilter) => read({ ...filter, below: 2 }),
-  });
-  await assertRejects(rig, new RunCommands(rig.engine, rig.commands, damaged).retry("t"), "KRON_SNAPSHOT_CORRUPT");
+  Object.assign(rig.runHistory, { missingRows: 1, read: (filter: HistoryFilter) => read({ ...filter, below: 2 }) });
+
+  await assertRejects(rig, rig.changeJob(jobId, "retry"), "KRON_JOB_STATE");
+  assert.is(rig.history("t").length, 2);
 });
 
 test("retry() completes a dead job, after which further retries are rejected", async () => {
@@ -205,10 +175,10 @@ test("retry() completes a dead job, after which further retries are rejected", a
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead");
   isDown = false;
-  await rig.settle(commandsOf(rig).retry("t"));
+  await rig.settle(rig.changeJob("t", "retry"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");
-  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, rig.changeJob("t", "retry"), "KRON_JOB_STATE");
 });
 
 test("retry() rejects a dead job after any later success, to avoid repeating its side effects", async () => {
@@ -219,7 +189,7 @@ test("retry() rejects a dead job after any later success, to avoid repeating its
   await rig.clock.advance("1s");
   await rig.settle(rig.commands.trigger("t", encodePayload(2)));
   await rig.clock.advance("1s");
-  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, rig.changeJob("t", "retry"), "KRON_JOB_STATE");
   assert.equal([rig.view("t").state, rig.view("t").payload], ["completed", 2]);
 });
 
@@ -231,20 +201,18 @@ test("retry() deduplicates by request ID, even after later changes", async () =>
     throw new Error("no");
   });
   await rig.clock.advance("1s");
-  const retry = (requestId: string) => rig.once(requestId, (call) => commandsOf(rig).retry("t", call));
+  const retry = (requestId: string) => rig.changeJob("t", "retry", { requestId });
   const both = await rig.settle(Promise.all([retry("a"), retry("a")]));
   assert.equal(both[0], both[1]);
-  assert.is(both[0]?.isNewRun, false);
   await rig.clock.advance("1s");
-  assert.equal(await rig.settle(retry("a")), { ...both[0], state: "waiting" });
+  assert.equal(await rig.settle(retry("a")), both[0]);
   assert.is(attempts, 2);
   await rig.settle(retry("b"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead");
   const newRun = await rig.settle(retry("c"));
   await rig.clock.advance("1s");
-  assert.is(newRun.isNewRun, true);
-  assert.equal(await rig.settle(retry("c")), { ...newRun, state: "waiting" });
+  assert.equal(await rig.settle(retry("c")), newRun);
   assert.is(attempts, 4);
   assert.ok(rig.engine.scheduler.hasFreeSlot);
   assert.is(rig.engine.scheduler.startsProposed, 0);
@@ -261,9 +229,8 @@ test("retry() during shutdown makes the next attempt due without starting it", a
   rig.engine.step("drain", () => {
     isIdle = true;
   });
-  const { runId, state } = await rig.settle(commandsOf(rig).retry("t"));
-  const run = commandsOf(rig).find(runId);
-  assert.equal([state, run.state, run.retryAtMs <= rig.clock.nowMs()], ["waiting", "retrying", true]);
+  await rig.settle(rig.changeJob("t", "retry"));
+  assert.is(rig.view("t").state, "waiting");
   assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
 });
 
@@ -274,7 +241,7 @@ test("retry() makes a run due while its handler is gone, and the run starts when
   });
   await rig.clock.advance("1s");
   rig.leave("t");
-  assert.is((await rig.settle(commandsOf(rig).retry("t"))).state, "waiting");
+  await rig.settle(rig.changeJob("t", "retry"));
   assert.equal([rig.engine.state.runs.size, rig.engine.scheduler.startsProposed], [1, 0]);
   rig.rejoin("t");
   await rig.clock.advance("1s");

@@ -1,0 +1,122 @@
+/** The object behind `kron.timers`, and the same property of a `Client` and a tenant. */
+
+import { copyPayload } from "../../../core/model/payload.ts";
+import { parseTriggerOptions } from "../../../core/options/option-parser.ts";
+import type { Storable } from "../../../core/options/storable.ts";
+import type { HistoryEntry, TimerState, TimerView } from "../../../core/views/views.ts";
+import { withActiveTrace } from "../../../engine/execution/tracing.ts";
+import type { ToDate } from "../../../ports.ts";
+import type { Received } from "../../../runners/received.ts";
+import { withCallerStacks } from "../../../system/caller-stack.ts";
+import { toDate } from "../../../system/system.ts";
+import { type EnqueuedJob, toEnqueuedJob } from "../finished.ts";
+import { timerChanges } from "../operations.ts";
+import { type HistoryQuery, parseTimerChange, type TimerChanges, type TimersFilter } from "../params.ts";
+import {
+  type BulkFilter,
+  type BulkOptions,
+  type BulkResult,
+  type Change,
+  changeMatches,
+  type HandleBackend,
+  type Jobs,
+  parseId,
+  rejectDryRun,
+} from "./job-handle.ts";
+
+/** Selects timers for a bulk change. It only matches an enqueued job if that's in `ids`. */
+export type TimerBulkFilter = Omit<BulkFilter<TimerState>, "timer">;
+
+/** Options for `timers.trigger`. */
+export interface TriggerOptions<Payload = unknown> {
+  /** The payload for this job only. Defaults to the timer's. */
+  readonly payload?: (Payload & Storable<Payload>) | undefined;
+  /** Who asked for it, which is recorded as `startedBy` in the history. */
+  readonly by?: string | undefined;
+}
+
+/**
+ * Reads and changes the timers that `schedule` created. To act on what they've started, use `jobs`. A call with an ID
+ * rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the change doesn't apply.
+ */
+export interface Timers<Filter = TimersFilter> {
+  /** Returns a timer, or undefined if no timer has this ID. */
+  get(id: string): Promise<TimerView | undefined>;
+  /**
+   * Lists timers, sorted by ID. Without a filter, it leaves out one-time timers that finished long ago, unless they're
+   * dead.
+   */
+  list(filter?: Filter): Promise<TimerView[]>;
+  /** Returns a timer's occurrences, newest first, including the missed and skipped ones, which aren't jobs. */
+  history(id: string, query?: HistoryQuery): Promise<HistoryEntry[]>;
+  /** Returns a timer's next `count` due times (default 10, maximum 10,000). A fixed-delay timer has at most one. */
+  nextRuns(id: string, count?: number): Promise<ReturnType<ToDate>[]>;
+  /**
+   * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option.
+   *
+   * @throws The same errors as `schedule`.
+   * @example
+   * ```ts
+   * await kron.timers.update("daily-report", { cron: "0 9 * * *", timeout: null });
+   * ```
+   */
+  update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView>;
+  /**
+   * Creates a job now, without affecting the schedule, and resolves once it's durable. A one-time timer runs again if it
+   * has finished, and is otherwise promoted.
+   *
+   * @throws `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
+   * @example
+   * ```ts
+   * const job = await kron.timers.trigger("daily-report", { by: "ada" });
+   * const { state } = await job.finished();
+   * ```
+   */
+  trigger<Payload = unknown, Result = unknown>(
+    id: string,
+    options?: TriggerOptions<Payload>,
+  ): Promise<EnqueuedJob<Received<Result>>>;
+  trigger(filter: TimerBulkFilter, options?: BulkOptions): Promise<BulkResult>;
+  /** Stops a timer from creating jobs until you resume it. The ones that have started continue. */
+  readonly pause: Change<TimerBulkFilter>;
+  /** The occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. */
+  readonly resume: Change<TimerBulkFilter, { readonly catchUp?: boolean | undefined }>;
+  /** Ends a timer and its unfinished jobs, and keeps its history. A running attempt may finish, unless you `abort`. */
+  readonly cancel: Change<TimerBulkFilter, { readonly abort?: boolean | undefined }>;
+  /** Acknowledges a timer's dead, missed, or late occurrence, so that it isn't a health issue until the next one. */
+  readonly dismiss: Change<TimerBulkFilter>;
+  /** Deletes a timer that isn't running, and frees its ID. Its finished jobs stay until they expire. */
+  readonly remove: Change<TimerBulkFilter>;
+}
+
+/** Creates a `timers` handle. The jobs that it triggers use `jobs`. */
+export function createTimersHandle<Filter>(backend: HandleBackend<Filter>, jobs: Jobs): Timers<Filter> {
+  const changes = timerChanges.map(({ name, verb }) => [
+    verb,
+    async (target: unknown, options: object = {}) => {
+      if (typeof target !== "string") return changeMatches(backend, "timer.change", verb, target, options);
+      return backend.call(name, parseTimerChange(name, parseId(target), rejectDryRun(options)));
+    },
+  ]);
+
+  const trigger = async (target: unknown, options: object = {}) => {
+    if (typeof target !== "string") return changeMatches(backend, "timer.change", "trigger", target, options);
+
+    // Copy the payload now. During startup the call waits, and the caller might change it in the meantime.
+    const { payload, by } = parseTriggerOptions(rejectDryRun(options));
+    const input = { id: parseId(target), by, ...(payload !== undefined && { payload: copyPayload(payload) }) };
+    const { jobId, action } = await backend.call("timer.trigger", withActiveTrace(input));
+    return toEnqueuedJob(jobId, action === "promoted" ? "updated" : (action ?? "created"), jobs);
+  };
+
+  return withCallerStacks<Timers<Filter>>({
+    ...Object.fromEntries(changes),
+    trigger,
+    get: async (id: string) => backend.getTimer(parseId(id)),
+    list: async (filter = {} as Filter) => backend.listTimers(filter),
+    history: async (id: string, query = {}) => backend.history(parseId(id), query),
+    nextRuns: async (id: string, count = 10) =>
+      (await backend.call("timer.next", { id: parseId(id), count })).map(toDate),
+    update: async (id: string, options: TimerChanges) => backend.updateTimer(parseId(id), options),
+  });
+}

@@ -1,0 +1,29 @@
+/**
+ * The IDs of recurring timers' jobs, such as `report@20270101T020000.000Z`, or `report@run_00000000a1` if it was
+ * triggered. They're derived from the same fields as the idempotency key, so they survive retries and aren't stored.
+ */
+
+import { formatInstant } from "../../time/instant.ts";
+import type { FinishedRun } from "./history.ts";
+import { formatRunId, keyRunOf, type RunIdentity } from "./run.ts";
+
+export function timerJobIdOf({ timerId, keyRun, scheduledAtMs }: RunIdentity): string {
+  return `${timerId}@${keyRun === 0 ? formatInstant(scheduledAtMs).replace(/[-:]/g, "") : formatRunId(keyRun)}`;
+}
+
+export function keyRunOfRow({ run, isManual, detail }: FinishedRun): number {
+  return keyRunOf({ id: run, isManual, metadata: detail });
+}
+
+/** Returns the ID of the job that a history row belongs to, assuming that `isJobRow`. */
+export function jobIdOfRow(row: FinishedRun): string {
+  if (row.isOneShot) return row.timerId;
+  // A row's `detail` is slow to read, and only a manual run needs it.
+  const keyRun = row.isManual ? keyRunOfRow(row) : 0;
+  return timerJobIdOf({ timerId: row.timerId, keyRun, scheduledAtMs: row.lastScheduledAtMs });
+}
+
+/** A recurring timer's missed and skipped occurrences aren't jobs, unless someone cancelled them once they were due. */
+export function isJobRow(row: FinishedRun): boolean {
+  return row.isOneShot || row.run !== 0 || row.detail?.reason === "cancelled";
+}
