@@ -62,7 +62,9 @@ test("a follow-up keeps its own payload, and starts without a cursor", async () 
     await saveCursor(10);
     return [payload, cursor ?? "none"];
   });
-  assert.deepEqual(await (await kron.enqueue("index", "old", options)).result(), ["new", "none"]);
+  const job = await kron.enqueue("index", "old", options);
+  await until(async () => (await job.get())?.state === "completed", "the follow-up has run");
+  assert.deepEqual(await job.result(), ["new", "none"]);
 });
 
 test.slow("dead jobs keep their cursors across a restart, even if they are too large to stay in memory", async () => {

@@ -8,6 +8,8 @@ export interface ModelJob {
   on: DependencyCondition;
   /** The dependencies that it hasn't seen complete. Empty once it's released. */
   awaited: string[];
+  /** The dependencies that had failed when it was released. A merged request brings them back, if it accepts failures. */
+  failed: string[];
   isPaused: boolean;
   /** Whether it's dead because of a dependency. */
   hasFailed: boolean;
@@ -30,12 +32,18 @@ export class DependencyModel {
   /** Enqueues with `unique: "waiting"`. */
   enqueue(id: string, dependsOn: { jobs: string[]; on: DependencyCondition } | undefined): string {
     const { jobs = [], on = "completed" } = dependsOn ?? {};
-    if (jobs.some((other) => !this.jobs.has(other) || this.#leadsTo(other, id))) return "KRON_DEPENDENCY_INVALID";
-
     const job = this.jobs.get(id);
-    if (job?.phase !== "pending")
-      this.jobs.set(id, { phase: "pending", on, awaited: jobs, isPaused: false, hasFailed: false });
-    else if (dependsOn !== undefined) Object.assign(job, { on, awaited: jobs });
+    const merged = job?.phase === "pending" && jobs.length > 0 ? job : undefined;
+    const earlier = [...(merged?.awaited ?? []), ...(on === "finished" ? (merged?.failed ?? []) : [])];
+    const awaited = [...new Set([...earlier, ...jobs])];
+
+    const isConflict = merged !== undefined && merged.awaited.length > 0 && merged.on !== on;
+    if (isConflict || jobs.some((other) => !this.jobs.has(other)) || awaited.some((other) => this.#leadsTo(other, id)))
+      return "KRON_DEPENDENCY_INVALID";
+
+    if (merged !== undefined) Object.assign(merged, { on, awaited, failed: [] });
+    else if (job?.phase !== "pending")
+      this.jobs.set(id, { phase: "pending", on, awaited, failed: [], isPaused: false, hasFailed: false });
     return "ok";
   }
 
@@ -61,7 +69,7 @@ export class DependencyModel {
         return this.#retry(id, job);
       case "trigger":
         if (isPending) return job.awaited.length > 0 ? "KRON_TIMER_STATE" : "ok";
-        job.awaited = [];
+        this.#release(job);
         this.#reopen(id, job);
         return "ok";
       default:
@@ -90,9 +98,14 @@ export class DependencyModel {
     if (job.on === "completed" && failed.length > 0)
       Object.assign(job, { phase: "dead", hasFailed: true, isPaused: false });
     else if (failed.length === job.awaited.length) {
-      job.awaited = [];
+      this.#release(job);
       if (!job.isPaused) this.start(id);
     }
+  }
+
+  #release(job: ModelJob): void {
+    job.failed.push(...job.awaited.filter((other) => this.#isOver(other)));
+    job.awaited = [];
   }
 
   #retry(id: string, job: ModelJob): string {

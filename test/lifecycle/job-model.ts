@@ -13,7 +13,7 @@ const finishedStates: Partial<Record<RunOutcome, TimerState>> = {
 
 /** A job, which has at most one active run and one pending run. */
 export class JobModel extends TimerModel {
-  /** The pending run, if there is one. */
+  /** An earlier run that has a cursor, and then the pending run. Either may be absent. */
   protected readonly queue: Run[] = [];
   protected declaration: When | undefined;
   /** A new run is never scheduled before this one, which keeps their idempotency keys distinct. */
@@ -28,18 +28,18 @@ export class JobModel extends TimerModel {
   protected isEvicted = false;
 
   get #pending(): Run | undefined {
-    return this.queue[0];
+    return this.queue.find(({ hasFollowUp }) => !hasFollowUp);
   }
 
   get state(): TimerState {
     if (this.active !== undefined) return "running";
     if (this.isPaused) return "paused";
-    if (this.#pending !== undefined) return this.pendingState(this.#pending);
+    if (this.queue[0] !== undefined) return this.pendingState(this.queue[0]);
     return finishedStates[this.last?.outcome ?? "CANCELLED"] ?? "cancelled";
   }
 
-  protected get isSuperseded(): boolean {
-    return this.#pending !== undefined;
+  protected isSuperseded({ work }: Run): boolean {
+    return this.#pending !== undefined && work.cursor === undefined;
   }
 
   protected readonly jobs = [];
@@ -54,8 +54,11 @@ export class JobModel extends TimerModel {
   }
 
   wait(): void {
+    if (this.finished === "pending") return;
     if (this.settings === undefined) this.finished = "KRON_JOB_NOT_FOUND";
-    else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.last?.outcome;
+    else this.finished = this.isBusy ? "pending" : this.last?.outcome;
+
+    for (const run of [this.active?.run, ...this.queue]) if (run?.hasFollowUp) run.isTooEarly = true;
   }
 
   waitAgain(): void {
@@ -109,7 +112,12 @@ export class JobModel extends TimerModel {
 
   promote(): Result {
     if (this.isFinished) return wrongState;
-    return this.#move({ after: 0 });
+
+    const [first] = this.queue;
+    const result = this.#move({ after: 0 });
+    if (first === undefined || first.dueAt <= this.world.now) return result;
+    first.dueAt = this.world.now;
+    return "changed";
   }
 
   trigger(payload: string | undefined): Result {
@@ -117,7 +125,7 @@ export class JobModel extends TimerModel {
       if (payload !== undefined) return wrongState;
       const result = this.promote();
       const run = this.#pending;
-      if (run === undefined || this.active !== undefined || run.isKeyUsed) return result;
+      if (run === undefined || this.active !== undefined || this.queue.length > 1 || run.isKeyUsed) return result;
       // The caller gets a run ID, which fixes the run's `scheduledAt`.
       this.#useTime(run);
       run.isScheduled = false;
@@ -130,7 +138,8 @@ export class JobModel extends TimerModel {
 
   retry(): Result {
     const { last, world } = this;
-    if (this.isRetrying(this.#pending)) this.#move({ after: 0 });
+    const [first] = this.queue;
+    if (first !== undefined && this.isRetrying(first)) first.dueAt = Math.min(first.dueAt, world.now);
     else if (last === undefined || !this.isFinished || last.outcome === "SUCCEEDED") return wrongState;
     else this.queue.push(this.createRun(world.now, false, this.reopenable));
     return "accepted";
@@ -139,7 +148,7 @@ export class JobModel extends TimerModel {
   cancel(abort: boolean): Result {
     const pending = this.#pending;
     const isChange = pending !== undefined || this.active?.run.isCancelled === false;
-    if (pending !== undefined) this.cancelQueued(pending);
+    for (const run of this.queue.toReversed()) this.cancelQueued(run);
     this.cancelActive(abort);
     return isChange ? "changed" : abort && this.active !== undefined ? "accepted" : "unchanged";
   }
@@ -151,9 +160,9 @@ export class JobModel extends TimerModel {
   }
 
   protected takeDueRun(): Run | undefined {
-    const run = this.#pending;
+    const [run] = this.queue;
     if (run === undefined || this.isPaused || run.dueAt > this.world.now) return undefined;
-    this.queue.pop();
+    this.queue.shift();
     this.#useTime(run);
     const isTooLate =
       this.settings?.hasCutoff && run.isScheduled && run.attempts.length === 0 && run.dueAt < this.world.now;
@@ -167,10 +176,10 @@ export class JobModel extends TimerModel {
     this.isEvicted = false;
     super.finish(run, outcome);
     if (!run.hasFollowUp) this.reopenable = run.work.scheduledAt > this.world.now ? undefined : run.work;
-    if (this.isBusy) return;
+    if (!this.isBusy) this.isPaused = false;
 
-    this.isPaused = false;
-    if (this.finished === "pending") this.finished = outcome;
+    const isAnswer = !this.isBusy || (outcome === "SUCCEEDED" && !run.isTooEarly);
+    if (this.finished === "pending" && isAnswer) this.finished = outcome;
   }
 
   #useTime({ isScheduled, work: { scheduledAt, isExact = false }, isKeyUsed }: Run): void {
@@ -183,9 +192,10 @@ export class JobModel extends TimerModel {
     return isChange ? "changed" : "unchanged";
   }
 
-  /** Requests a run. A pending run is moved if it hasn't started, and replaced if it has. */
+  /** Requests a run. A pending run is moved if it hasn't started, followed if it has a cursor, and otherwise replaced. */
   #request(when: When, settings: Settings): Result {
     const older = this.#pending;
+    const { payload } = this.settings ?? {};
     this.when = when;
     this.settings = settings;
     if (older?.isKeyUsed === false) {
@@ -195,8 +205,14 @@ export class JobModel extends TimerModel {
     const run = this.createRun(this.#dueAt(when), true);
     run.work.isExact = this.#isExact(when);
     this.queue.push(run);
-    if (this.active !== undefined) this.active.run.hasFollowUp = true;
-    if (older !== undefined) this.cancelQueued(older);
+
+    const isReplaced = older !== undefined && older.work.cursor === undefined;
+    if (isReplaced) this.cancelQueued(older);
+    for (const earlier of [this.active?.run, isReplaced ? undefined : older]) {
+      if (earlier === undefined || earlier.hasFollowUp) continue;
+      earlier.hasFollowUp = true;
+      earlier.work.payload = payload;
+    }
     return "changed";
   }
 

@@ -6,7 +6,7 @@ import { checkSequence, shrink } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
 import { Embedded } from "./deployments.ts";
-import { type Call, generateSequence, type Step } from "./sequence.ts";
+import { type Call, type Ending, generateSequence, type Step } from "./sequence.ts";
 
 const test = suite("lifecycle model");
 
@@ -80,6 +80,29 @@ test("retry reopens a timer's dead run after a skipped occurrence", () =>
     calls({ id: "timer", op: "end", ending: "die" }),
     calls({ id: "timer", op: "changeJob", action: "retry", back: 0 }),
   ));
+
+const request = calls({
+  id,
+  op: "enqueue",
+  when: { after: 0 },
+  settings: { ...settings, payload: "b" },
+  unique: "waiting",
+});
+const end = (ending: Ending): Step => calls({ id, op: "end", ending });
+
+test("a run with a cursor is followed, whether the request comes before or after the save", async () => {
+  const save: Step = { op: "saveCursors", cursor: 1 };
+  const rest = [{ op: "advance" }, end("succeed"), end("succeed")] as const;
+  await check(calls(scheduleNow), save, end("snooze"), request, request, ...rest);
+  await check(calls(scheduleNow), request, save, end("fail"), ...rest);
+  await check(calls(scheduleNow), request, calls({ id, op: "cancel" }), save, end("fail"), ...rest);
+  await check(calls(scheduleNow), save, end("snooze"), request, calls({ id, op: "promote" }), ...rest);
+});
+
+test("finished is answered by the first success of the newest run, or of a later one", async () => {
+  await check(calls(scheduleNow), { op: "finished", id }, request, end("succeed"), end("fail"));
+  await check(calls(scheduleNow), request, { op: "finished", id }, end("succeed"), request, end("succeed"));
+});
 
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
 

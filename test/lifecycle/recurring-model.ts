@@ -10,7 +10,6 @@ const finishedStates: Partial<Record<RunOutcome, JobState>> = { SUCCEEDED: "comp
 export class RecurringModel extends TimerModel {
   /** A retrying run, followed by the extra runs that are waiting for it. */
   protected readonly queue: Run[] = [];
-  protected readonly isSuperseded = false;
   protected isCancelled = false;
   /**
    * When the next occurrence is due. `every` has none while its run is unfinished, because it counts from the end of
@@ -145,6 +144,10 @@ export class RecurringModel extends TimerModel {
     for (const run of [...this.queue]) this.cancelQueued(run);
     this.cancelActive(abort);
     return !wasCancelled ? "changed" : abort && this.active !== undefined ? "accepted" : "unchanged";
+  }
+
+  protected isSuperseded(): boolean {
+    return false;
   }
 
   protected takeDueRun(): Run | undefined {

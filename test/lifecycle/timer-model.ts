@@ -46,8 +46,10 @@ export interface Run {
   snoozes: number;
   isSnoozed: boolean;
   isCancelled: boolean;
-  /** Whether a newer request arrived while the run was active. */
+  /** Whether a newer request arrived while the run was active, or had a cursor. */
   hasFollowUp?: boolean;
+  /** Whether it already had a follow-up when `finished` was called, so that its success doesn't answer that call. */
+  isTooEarly?: boolean;
 }
 
 /** An attempt, as its handler sees it. */
@@ -111,7 +113,7 @@ export abstract class TimerModel {
   /** The unfinished runs other than the active one. */
   protected abstract get queue(): Run[];
   /** Whether a newer run replaces the active run's retries. */
-  protected abstract get isSuperseded(): boolean;
+  protected abstract isSuperseded(run: Run): boolean;
   /** Calls `finished`, unless an earlier call is still waiting. */
   abstract wait(): void;
   /** Repeats the latest `finished` call. */
@@ -206,7 +208,7 @@ export abstract class TimerModel {
     else if (how === "stop" || how === "crash") run.interruptions += 1;
 
     if (how === "succeed") this.finish(run, "SUCCEEDED");
-    else if (run.isCancelled || this.isSuperseded) this.finish(run, "CANCELLED");
+    else if (run.isCancelled || this.isSuperseded(run)) this.finish(run, "CANCELLED");
     else if (how === "die" || (how === "fail" && run.failures >= settings.maxAttempts)) this.finish(run, "DEAD");
     else {
       if (how === "crash") run.crashes += 1;

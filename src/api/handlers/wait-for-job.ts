@@ -73,8 +73,19 @@ async function waitForOneTimeJob(
   // The job may be evicted or removed while we wait, and its index reused. The reference detects that.
   const reference = timers.reference(timerIndex);
   const exists = (): boolean => timers.resolve(reference) === timerIndex;
-  while (exists() && state.isJob(timerIndex) && !state.evictable.has(timerIndex))
-    await nextTimerEvent(events, id, signal);
+
+  // The first success answers the caller, even if there has been another request since. An earlier run's doesn't count.
+  const earlierRun = state.earlierRunOf(timerIndex)?.id ?? 0;
+  let seenRow = timers.lastRow.get(timerIndex);
+  while (exists() && state.isJob(timerIndex) && !state.evictable.has(timerIndex)) {
+    const above = seenRow;
+    seenRow = timers.lastRow.get(timerIndex);
+    if (seenRow === above) await nextTimerEvent(events, id, signal);
+    else {
+      const success = await newestRun(history, { timerId: id, above, outcomes: ["SUCCEEDED"] });
+      if (success !== undefined && success.run > earlierRun) return success;
+    }
+  }
 
   // Whoever was already waiting when a job was removed still learns how it ended.
   if (!exists()) return newestRun(history, { timerId: id });

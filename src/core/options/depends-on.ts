@@ -27,7 +27,7 @@ export interface ParsedDependsOn {
 /** The most dependencies that one job can have. */
 export const maxDependencies = 10_000;
 /** A job's history row and snapshot page hold these IDs. */
-const maxIdBytes = 1 << 20;
+export const maxDependencyIdBytes = 1 << 20;
 const names: ReadonlySet<string> = new Set(["jobs", "on"]);
 
 /** Parses `dependsOn`, or an earlier result of this function. Throws `KRON_OPTION_INVALID` or `KRON_ID_INVALID`. */
@@ -50,8 +50,12 @@ export function parseDependsOn(value: unknown): ParsedDependsOn {
 
   const ids = [...new Set(Array.from(jobs, parseReference))];
   const bytes = ids.reduce((sum, id) => sum + utf8Length(id), 0);
-  if (bytes > maxIdBytes) {
-    throw optionError("dependsOn", `Expected at most ${maxIdBytes} bytes of dependency IDs, got ${bytes}`, hint);
+  if (bytes > maxDependencyIdBytes) {
+    throw optionError(
+      "dependsOn",
+      `Expected at most ${maxDependencyIdBytes} bytes of dependency IDs, got ${bytes}`,
+      hint,
+    );
   }
 
   return { jobs: ids, on: parseChoice(on, "dependsOn.on", ["completed", "finished"]) };

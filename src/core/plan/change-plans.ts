@@ -126,10 +126,15 @@ export function planRemove(isOverdue: (run: Run) => boolean): ChangePlan {
   };
 }
 
-/** Makes a job's pending run due now. */
+/** Makes a job's pending run due now, along with an earlier run that it's waiting for. */
 const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {
   requireUnfinished(state, timerIndex, "promote");
-  return isPendingLater(state, timerIndex, nowMs) ? [[Kind.TIMER_PROMOTED, state.timers.reference(timerIndex)]] : [];
+
+  const records: LogRecord[] = [];
+  const earlier = state.earlierRunOf(timerIndex);
+  if (earlier !== undefined && earlier.retryAtMs > nowMs) records.push([Kind.RUN_RETRY_ADVANCED, earlier.id]);
+  if (isPendingLater(state, timerIndex, nowMs)) records.push([Kind.TIMER_PROMOTED, state.timers.reference(timerIndex)]);
+  return records;
 };
 
 /** Gives an unfinished job a priority of its own, and changes nothing else. */

@@ -161,9 +161,17 @@ export class State {
     return this.timers.status.get(timerIndex) === Status.PAUSED && this.isJob(timerIndex);
   }
 
-  /** Whether this is a job that can't start an attempt, because it's paused or blocked. */
-  isJobHeld(timerIndex: number): boolean {
-    return this.isJobPaused(timerIndex) || this.dependencies.isBlocked(timerIndex);
+  /**
+   * Whether this is a job that can't start an attempt of `run`, because it's paused or blocked. A follow-up's
+   * dependencies don't hold up an earlier run.
+   */
+  isJobHeld(timerIndex: number, run?: Run): boolean {
+    return this.isJobPaused(timerIndex) || (this.dependencies.isBlocked(timerIndex) && !run?.payload);
+  }
+
+  /** Returns the newest of a job's runs that a later request has followed, if there is one. */
+  earlierRunOf(timerIndex: number): Run | undefined {
+    return this.runs.ofTimer(timerIndex).findLast(({ payload }) => payload !== null);
   }
 
   /**

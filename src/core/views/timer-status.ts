@@ -29,7 +29,7 @@ export function statusOf(state: State, timerIndex: number, nowMs: number): Timer
   const status = timers.status.get(timerIndex);
   const nextAtMs = timers.nextAtMs.get(timerIndex);
   if (status === Status.PAUSED) return ["paused", nextAtMs || timers.createdAtMs.get(timerIndex)];
-  if (state.dependencies.isBlocked(timerIndex))
+  if (state.dependencies.isBlocked(timerIndex) && state.earlierRunOf(timerIndex) === undefined)
     return ["blocked", nextAtMs || runStatusOf(currentRunOf(state, timerIndex) as Run, nowMs)[1]];
 
   if (timers.liveRuns.get(timerIndex) > 0) {

@@ -5,14 +5,14 @@ import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
 import { parseGroup } from "../../core/model/group.ts";
-import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
+import { parseNewTimerId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { atomicBatch, Kind, type TimerBlocked, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { type TimerDefinition, withOwnPriority } from "../../core/model/timers/timer-definition.ts";
-import { parseDependsOn } from "../../core/options/depends-on.ts";
+import { type ParsedDependsOn, parseDependsOn } from "../../core/options/depends-on.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
@@ -149,11 +149,11 @@ export class Jobs {
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     // No other call can name an ID that was just generated.
-    const hasDependencies = jobs.some(({ dependsOn }) => dependsOn !== undefined);
-    if (areIdsNew && !hasDependencies) return this.#enqueue(jobs, areIdsNew, call);
+    const isDependent = jobs.some(hasDependencies);
+    if (areIdsNew && !isDependent) return this.#enqueue(jobs, areIdsNew, call);
 
     // A dependency may still be on its way to the log.
-    const keys = hasDependencies ? [...idsOf(jobs), ...jobs.flatMap(dependencyIdsOf)] : idsOf(jobs);
+    const keys = isDependent ? [...idsOf(jobs), ...jobs.flatMap(dependencyIdsOf)] : idsOf(jobs);
     const enqueue = () => this.#enqueue(jobs, /* areIdsNew */ false, call);
     return this.#engine.admission.run({ keys, pipeline: "enqueue" }, () => call?.conclude(enqueue) ?? enqueue());
   }
@@ -200,7 +200,11 @@ export class Jobs {
       const { id } = job;
       const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
       if (exists && job.intent !== "coalesce") return { id, action: "unchanged" };
-      planned.set(id, this.#plan(exists ? this.#coalesce(job, planned.get(id)?.request) : job));
+
+      const request = exists ? this.#coalesce(job, planned.get(id)?.request) : job;
+      // A job has to come after its dependencies.
+      if (hasDependencies(job)) planned.delete(id);
+      planned.set(id, this.#plan(request));
       return { id, action: exists ? "updated" : "created" };
     });
 
@@ -212,7 +216,10 @@ export class Jobs {
     const { backPressure, mergesInFlight } = this.#engine;
 
     // A job's dependencies go in a separate `TIMER_BLOCKED` record.
-    const blocks = batch.filter(changesDependencies).map(({ request }) => blockRecord(request));
+    const blocks = batch
+      .map(({ request }) => request)
+      .filter(hasDependencies)
+      .map(blockRecord);
     const records = [...batch.map(({ record }) => record), ...blocks];
 
     // `apply` checks again, in case a dependency changes in the meantime.
@@ -304,7 +311,7 @@ export class Jobs {
     const priority = priorityOf(pending);
     const definition = priority < priorityOf(merged) ? withOwnPriority(merged.definition, priority) : merged.definition;
 
-    const dependsOn = job.dependsOn ?? earlierInBatch?.dependsOn;
+    const dependsOn = uniteDependsOn(job, earlierInBatch?.dependsOn);
     return { ...job, ...merged, definition, dependsOn, key: definitionKey(definition) };
   }
 
@@ -385,10 +392,18 @@ function idsOf(jobs: readonly Registration[]): string[] {
   return jobs.map(({ id }) => id);
 }
 
-/** An empty list only matters if it replaces an earlier one. */
-function changesDependencies(job: PlannedJob): boolean {
-  const { dependsOn } = job.request;
-  return dependsOn !== undefined && (dependsOn.jobs.length > 0 || isMerge(job));
+/** Combines the dependencies of two requests in a batch. `apply` does the same across batches. */
+function uniteDependsOn(job: Registration, earlier: ParsedDependsOn | undefined): ParsedDependsOn | undefined {
+  const { id, dependsOn } = job;
+  if (!dependsOn?.jobs.length || !earlier?.jobs.length) return hasDependencies(job) ? dependsOn : earlier;
+  if (dependsOn.on === earlier.on) return { ...earlier, jobs: [...new Set([...earlier.jobs, ...dependsOn.jobs])] };
+
+  const reason = `"${splitScopedId(id).name}" is already waiting with on: "${earlier.on}"`;
+  throw new KronError("KRON_DEPENDENCY_INVALID", `Cannot enqueue: ${reason}`);
+}
+
+function hasDependencies({ dependsOn }: Registration): boolean {
+  return dependsOn !== undefined && dependsOn.jobs.length > 0;
 }
 
 function isMerge({ record }: PlannedJob): boolean {

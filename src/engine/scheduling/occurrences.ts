@@ -164,7 +164,7 @@ export function overlapAllowsStart(state: State, run: Run, startingCount: number
   const { timerIndex } = run;
   const definition = state.definitionOf(timerIndex);
 
-  if (state.isJobHeld(timerIndex)) return false;
+  if (state.isJobHeld(timerIndex, run)) return false;
   if (definition.overlap === "allow") return hasTimerCapacity(state, timerIndex, definition, startingCount);
   if (startingCount > 0) return false;
   if (run.state === "retrying") return timers.runningRuns.get(timerIndex) === 0;

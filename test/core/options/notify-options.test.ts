@@ -105,7 +105,7 @@ test("renderNotification() links to the most specific page, and says how to retr
       "dead",
       [{ timerId: "-x" }, { timerId: "y", tenant: "acme" }, jobs],
       "overview",
-      "job retry --timer=-x --state dead",
+      "job retry --timer -x --state dead",
       "job retry --timer y --state dead --tenant acme",
       byTask,
     ],

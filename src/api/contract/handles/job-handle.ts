@@ -160,8 +160,8 @@ export interface Jobs<Payload = unknown, Result = unknown> {
   /** Counts the jobs that `list` would return. It checks every job, so to poll a backlog, use a queue's `counts()`. */
   count(filter?: JobFilter | string): Promise<number>;
   /**
-   * Waits for a job to finish in any process, and resolves at once if it already has. It doesn't reject if the job
-   * fails, so check `state`. A handler that's waiting here doesn't count toward the process's `concurrency`, but it
+   * Waits for a job to finish in any process, and resolves at once if it already has. A success counts even if the job
+   * has been requested again since the call. It doesn't reject if the job fails, so check `state`. A handler that's waiting here doesn't count toward the process's `concurrency`, but it
    * still counts toward its queue's limits.
    *
    * @throws `KRON_JOB_NOT_FOUND`, or the signal's reason.

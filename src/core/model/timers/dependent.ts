@@ -21,5 +21,8 @@ export type StoredDependent = readonly [
   phase: DependentPhase,
   on: DependencyCondition,
   dueMs: number,
-  dependencies: readonly (readonly [id: string, status: number, row: number])[],
+  dependencies: readonly StoredDependency[],
 ];
+
+/** See `Dependency`. */
+export type StoredDependency = readonly [id: string, status: number, row: number, earlierRun?: number];

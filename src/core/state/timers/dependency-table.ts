@@ -7,7 +7,12 @@
 
 import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
 import type { Run } from "../../model/runs/run.ts";
-import { type DependentPhase, phases, type StoredDependent } from "../../model/timers/dependent.ts";
+import {
+  type DependentPhase,
+  phases,
+  type StoredDependency,
+  type StoredDependent,
+} from "../../model/timers/dependent.ts";
 import type { DependencyCondition } from "../../options/depends-on.ts";
 
 /**
@@ -21,6 +26,8 @@ export interface Dependency {
   status: number;
   /** The sequence number of the history row with its outcome, or 0 if there's none. */
   row: number;
+  /** The dependency's earlier run when the wait began, if it had one. That run's success comes too soon to count. */
+  readonly earlierRun?: number | undefined;
 }
 
 /** A job that has dependencies. Only `DependencyTable` modifies it. */
@@ -184,8 +191,16 @@ export function estimateDependencyBytes(ids: readonly string[]): number {
 }
 
 /** Returns a dependency in its stored form. */
-export function toStored({ id, status, row }: Dependency): StoredDependent[3][number] {
-  return [id, status, row];
+export function toStored({ id, status, row, earlierRun }: Dependency): StoredDependency {
+  return earlierRun === undefined ? [id, status, row] : [id, status, row, earlierRun];
+}
+
+/** Combines two requests' dependencies, in the order that they were first listed. The later entry for an ID wins. */
+export function uniteDependencies(
+  earlier: readonly StoredDependency[],
+  later: readonly StoredDependency[],
+): StoredDependency[] {
+  return [...new Map([...earlier, ...later].map((dependency) => [dependency[0], dependency])).values()];
 }
 
 /** Whether a value that was read from disk is a `StoredDependent`. */
@@ -201,11 +216,15 @@ export function isStoredDependent(value: unknown): value is StoredDependent {
 }
 
 function isStoredDependency(value: unknown): boolean {
-  return Array.isArray(value) && typeof value[0] === "string" && [value[1], value[2]].every(Number.isSafeInteger);
+  return (
+    Array.isArray(value) &&
+    typeof value[0] === "string" &&
+    [value[1], value[2], value[3] ?? 0].every(Number.isSafeInteger)
+  );
 }
 
 function dependenciesOf({ 3: dependencies }: StoredDependent): Dependency[] {
-  return dependencies.map(({ 0: id, 1: status, 2: row }) => ({ id, status, row }));
+  return dependencies.map(({ 0: id, 1: status, 2: row, 3: earlierRun }) => earlierRun === undefined ? { id, status, row } : { id, status, row, earlierRun });
 }
 
 function count(dependent: Dependent, { status }: Dependency, delta: 1 | -1): void {

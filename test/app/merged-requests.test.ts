@@ -1,0 +1,107 @@
+import assert from "node:assert/strict";
+import { type RunContext, SnoozeError } from "../../src/index.ts";
+import { createTestKron, type TestKron } from "../../src/testing.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("a later request takes nothing from an earlier one");
+
+const waiting = { id: "job", unique: "waiting" } as const;
+
+/** Defines `slow`, which takes a minute and returns its payload, and `collect`, which returns its dependencies' results. */
+async function start(): Promise<TestKron> {
+  const kron = await createTestKron({ logger: false });
+  kron.task("slow", ({ payload }) => new Promise((resolve) => kron.clock.wakeAfter(60_000, () => resolve(payload))));
+  kron.task("collect", async ({ dependencies }) => (await dependencies()).map(({ result }) => result));
+  return kron;
+}
+
+test("waiters are answered by the request that they wait for, however many follow it", async () => {
+  await using kron = await start();
+  const results: Promise<unknown>[] = [];
+  for (let version = 0; version < 3; version++) {
+    const job = await kron.enqueue("slow", version, waiting);
+    results.push(job.result(), (await kron.enqueue("collect", null, { dependsOn: [job] })).result());
+    await kron.clock.advance("45s");
+  }
+
+  await kron.clock.advance("1m");
+  assert.deepEqual(await Promise.all(results), [0, [0], 1, [1], 2, [2]]);
+});
+
+test("merged requests wait for all of their dependencies, within a batch or across calls", async () => {
+  await using kron = await start();
+  const step = (id: string, after: string) => [
+    { task: "slow", id, payload: id, after },
+    { task: "collect", ...waiting, dependsOn: [id] },
+  ];
+  await kron.enqueueMany([...step("big", "10m"), ...step("small", "1m")]);
+  await kron.enqueueMany(step("last", "2m"));
+  await kron.enqueue("collect", null, { ...waiting, dependsOn: [] });
+
+  await kron.runJobs({ delayed: true });
+  await kron.clock.advance("1m");
+  assert.deepEqual((await kron.jobs.get("job"))?.result, ["big", "small", "last"]);
+});
+
+test("a released job that hasn't started keeps its dependencies, and a running one doesn't pass them on", async () => {
+  await using kron = await start();
+  const seen: unknown[] = [];
+  kron.task("record", async ({ dependencies }) => {
+    seen.push((await dependencies()).map(({ id }) => id));
+    await new Promise<void>((resolve) => kron.clock.wakeAfter(60_000, resolve));
+  });
+  for (const id of ["a", "b", "c", "d"]) await kron.enqueue("collect", null, { id });
+  const request = (id: string) => kron.enqueue("record", null, { ...waiting, dependsOn: [id] });
+
+  await kron.queue("record").pause();
+  await kron.runJobs();
+  for (const id of ["a", "b"]) await request(id);
+  await kron.queue("record").resume();
+  await kron.runJobs();
+  for (const id of ["c", "d"]) await request(id);
+
+  await kron.clock.advance("2m");
+  assert.deepEqual(seen, [
+    ["a", "b"],
+    ["c", "d"],
+  ]);
+});
+
+test("requests with different conditions can't be merged", async () => {
+  await using kron = await start();
+  await kron.enqueue("slow", null, { id: "a", after: "1h" });
+  const request = (on: "completed" | "finished") => ({ task: "collect", ...waiting, dependsOn: { jobs: ["a"], on } });
+  const invalid = { code: "KRON_DEPENDENCY_INVALID" };
+
+  await assert.rejects(kron.enqueueMany([request("completed"), request("finished")]), invalid);
+  await kron.enqueueMany([request("completed")]);
+  await assert.rejects(kron.enqueueMany([request("finished")]), invalid);
+});
+
+for (const fate of ["promote", "cancel"] as const) {
+  test(`a run with a cursor finishes while its follow-up is blocked, if you ${fate} the dependency`, async () => {
+    await using kron = await start();
+    const pages: string[] = [];
+    kron.task("sync", async ({ payload, cursor = 0, saveCursor }: RunContext<string, number>) => {
+      pages.push(`${payload} ${cursor}`);
+      await saveCursor(cursor + 1);
+      if (cursor < 2) throw new SnoozeError("5m");
+    });
+    await kron.enqueue("collect", null, { id: "gate", after: "1d" });
+
+    await kron.enqueue("sync", "first", waiting);
+    await kron.runJobs();
+    await kron.enqueue("sync", "second", { ...waiting, dependsOn: ["gate"] });
+    await kron.clock.advance("6m");
+    const { scheduled, blocked } = await kron.queue("sync").counts();
+    assert.deepEqual([(await kron.jobs.get("job"))?.state, scheduled, blocked], ["scheduled", 1, 0]);
+
+    await kron.jobs[fate]("gate");
+    await kron.clock.advance("1h");
+    const followUp = fate === "promote" ? ["second 0", "second 1", "second 2"] : [];
+    assert.deepEqual(pages, ["first 0", "first 1", "first 2", ...followUp]);
+    assert.equal((await kron.jobs.get("job"))?.state, fate === "promote" ? "completed" : "dead");
+  });
+}
+
+test.run();
