@@ -71,12 +71,10 @@ export interface TaskView {
   readonly pids: readonly (number | null)[];
   /** The IDs of the workers that handle the task. */
   readonly workers: readonly string[];
-  /** Runs that are due but haven't started. */
+  /** Its jobs in each state, in every tenant. */
   readonly waitingCount: number;
   readonly runningCount: number;
-  /** Runs waiting for their next attempt. */
   readonly retryingCount: number;
-  /** Dead jobs, plus recurring timers whose last run is dead, unless dismissed. */
   readonly deadCount: number;
   /** The pause or limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
   readonly delayedBy: string | null;

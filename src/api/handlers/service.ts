@@ -1,13 +1,9 @@
 /** Builds a runtime's socket methods, one per operation, validating each input against the operations table. */
 
-import { canReopen } from "../../core/apply/apply-run.ts";
+import { jobCountsOf } from "../queues/job-counts.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
 import { formatPause } from "../../core/state/queues/pauses.ts";
-import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
-import { runStatusOf } from "../../core/views/timer-status.ts";
-import { lastRowsOf } from "../../engine/retention/evicted-timers.ts";
 import { describeTaskDelay } from "../../engine/scheduling/delay-reasons.ts";
 import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -210,9 +206,9 @@ async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrer
 }
 
 /** Lists all tasks, sorted by name. */
-async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSignal): Promise<readonly TaskView[]> {
-  const { state: engineState, scheduler } = runtime.engine;
-  const { timers, workers } = engineState;
+async function listTasks(runtime: ServedRuntime): Promise<readonly TaskView[]> {
+  const { state: engineState, scheduler, clock } = runtime.engine;
+  const { workers } = engineState;
   const views = new Map<string, ReturnType<typeof emptyView>>();
   const viewOf = (task: string): ReturnType<typeof emptyView> => {
     const view = views.get(task) ?? emptyView(task);
@@ -225,28 +221,12 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
   }
 
-  const nowMs = runtime.engine.clock.nowMs();
-  const add = (timerIndex: number): void => {
-    const task = scheduler.router.taskOf(timerIndex);
-    if (task === undefined) return;
-
-    const view = viewOf(task);
-    const runs = timers.liveRuns.get(timerIndex) === 0 ? [] : engineState.runs.ofTimer(timerIndex);
-    for (const run of runs) {
-      const state = runStatusOf(run, nowMs)[0];
-      if (state !== "scheduled") view[`${state}Count`] += 1;
-    }
-
-    // With a live run, "unclaimed" may describe that run, which is already counted.
-    const isActive = runs.length === 0 && timers.status.get(timerIndex) === Status.ACTIVE;
-    const isDue = isActive && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
-    if (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined) view.waitingCount += 1;
-    if (isDead(engineState, timerIndex)) view.deadCount += 1;
-  };
-
-  await scanTimers(runtime.engine.state, add, { signal });
-  for await (const rows of lastRowsOf(engineState, runtime.history, ["dead"], {})) {
-    for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
+  for (const counts of await jobCountsOf(engineState).read(runtime.history, () => clock.nowMs())) {
+    const view = viewOf(counts.task);
+    view.waitingCount += counts.waiting.size;
+    view.runningCount += counts.running;
+    view.retryingCount += counts.retrying.size;
+    view.deadCount += counts.dead + counts.evictedDead + counts.timersDead;
   }
 
   const pause = engineState.pauses.get(null);
@@ -254,20 +234,6 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     view.delayedBy = pause === undefined ? (describeTaskDelay(scheduler, view.task) ?? null) : formatPause(pause);
   }
   return [...views.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
-}
-
-/**
- * Whether a job is dead, or a recurring timer's last run is dead and hasn't been dismissed. Evicted jobs are counted by
- * the same rule.
- */
-function isDead(state: State, timerIndex: number): boolean {
-  const { timers } = state;
-  if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;
-
-  const status = timers.status.get(timerIndex);
-  if (isFinishedStatus(status)) return finishedStateOf(status) === "dead";
-  if (timers.dismissedAtMs.get(timerIndex) !== 0) return false;
-  return !state.isJob(timerIndex) && canReopen(state, timerIndex);
 }
 
 function emptyView(task: string) {
