@@ -15,6 +15,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import type { InternalOptions } from "../src/config/kron-options.ts";
 import { Kron, type KronOptions } from "../src/index.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
@@ -66,7 +67,7 @@ async function measure(options: KronOptions): Promise<Measurement> {
   const dataDir = mkdtempSync(join(".bench", "board-"));
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   const { disk, writtenBytes } = countingDisk();
-  const kron = new Kron({ ...options, dataDir, logger, disk, ipc: true });
+  const kron = new Kron({ ...options, dataDir, logger, disk, ipc: true } as InternalOptions);
   await kron.start();
   const startMs = Date.now() + 3_000;
   for (let number = 0; number < timers; number++) {

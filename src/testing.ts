@@ -22,7 +22,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { internalsOf } from "./app/kron-internals.ts";
 import type { Task } from "./app/tasks.ts";
-import type { KronOptions } from "./config/kron-options.ts";
+import type { InternalOptions, KronOptions } from "./config/kron-options.ts";
 import { optionError, parseBoolean, parseInteger, validateOptions } from "./core/options/option-parser.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
@@ -89,7 +89,7 @@ export async function createTestKron(options: TestKronOptions = {}): Promise<Tes
       ...options,
       clock,
       dataDir,
-    });
+    } as InternalOptions);
     await kron.start();
   } catch (error) {
     deleteData();

@@ -149,7 +149,6 @@ test("rejects invalid arguments with an error code and remains usable", async ()
     [() => kron.shutdown({ drain: Number.NaN }), "KRON_DURATION_INVALID"],
     [() => kron.shutdown({ drain: 1, timeout: 5 }), "KRON_OPTION_INVALID"],
     [() => new Kron({ concurrency: 0 }), "KRON_OPTION_INVALID"],
-    [() => new Kron({ maxWaiting: 0 }), "KRON_OPTION_INVALID"],
     [() => new Kron({ durability: "sometimes" }), "KRON_OPTION_INVALID"],
     [() => new Kron(untyped({ dir: "x" })), "KRON_OPTION_INVALID"],
   ];

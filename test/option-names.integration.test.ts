@@ -232,7 +232,6 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["KronOptions", "logs", "output"],
     ["KronOptions", "orphanGrace", "orphanAfter"],
     ["KronOptions", "tz", "timezone"],
-    ["KronConfig", "queueMax", "maxWaiting"],
     ["KronConfig", "drainMs", "drain"],
     ["HistoryOptions", "bytes", "size"],
     ["OutputOptions", "runBytes", "runSize"],

@@ -161,7 +161,7 @@ function keptChangingError(directory: string, cause?: KronError): KronError {
     `Cannot back up ${directory}: its files kept changing while they were being read`,
     {
       cause,
-      hint: "Try again, or increase the checkpoint and segmentSize options",
+      hint: "Try again, or make checkpoints less frequent with the checkpoint option",
     },
   );
 }

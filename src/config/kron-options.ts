@@ -27,7 +27,7 @@ import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alerts/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
-import type { RawOptions } from "../primitives/guards.ts";
+import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
 import { type Middleware, parseMiddleware } from "../runners/middleware.ts";
 import { defaultThreads, maxThreads } from "../runners/module/module-protocol.ts";
 import { parseLogger } from "../system/logger.ts";
@@ -91,11 +91,6 @@ export interface KronOptions {
    */
   readonly concurrency?: number | undefined;
   /**
-   * The maximum number of waiting runs per timer, 1 or more. Once a timer has that many, `trigger` rejects with
-   * `KRON_QUEUE_FULL`. Default: as many as fit in memory, at about 400 bytes plus the payload each.
-   */
-  readonly maxWaiting?: number | undefined;
-  /**
    * The maximum total size of unfinished jobs' payloads, such as `"2GB"`. Beyond it, calls that add work reject with
    * `KRON_QUEUE_FULL`. Default: as much as memory and the disk allow. See
    * [Limit the backlog](docs/guide/queues.md#limit-the-backlog).
@@ -142,11 +137,9 @@ export interface KronOptions {
    * it's available.
    */
   readonly snapshot?: "auto" | "lmdb" | "file" | undefined;
-  /** The maximum journal segment size, from 64 KiB to 1 GiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
-  readonly segmentSize?: SizeInput | undefined;
   /**
-   * Whether the `kron` CLI and other programs run by the same user can connect to this process. Default: true, unless
-   * `disk` is set. An attached process that becomes the leader always listens.
+   * Whether the `kron` CLI and other programs run by the same user can connect to this process. Default: true. An
+   * attached process that becomes the leader always listens.
    */
   readonly ipc?: boolean | undefined;
   /**
@@ -163,7 +156,13 @@ export interface KronOptions {
   readonly logger?: Logger | false | undefined;
   /** Replaces the system clock. In tests, pass a `VirtualClock` from `kron-scheduler/testing`. */
   readonly clock?: Clock | undefined;
-  /** Replaces the file system, for Kron's own tests. Setting it makes `ipc` default to false. */
+}
+
+/** Options that only Kron's own tests and test helpers set. */
+export interface InternalOptions extends KronOptions {
+  /** The maximum journal segment size, from 64 KiB to 1 GiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
+  readonly segmentSize?: SizeInput | undefined;
+  /** Replaces the file system, and makes `ipc` default to false. */
   readonly disk?: Disk | undefined;
 }
 
@@ -214,7 +213,6 @@ export interface KronSettings {
   readonly concurrency: number;
   /** Whether `concurrency` was given, in which case it also limits the queues that have their own. */
   readonly isConcurrencyCeiling: boolean;
-  readonly maxWaiting: number;
   readonly maxBacklogBytes: number;
   readonly orphanAfterMs: number;
   readonly keepAlive: boolean;
@@ -251,7 +249,6 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "durability",
   "profile",
   "concurrency",
-  "maxWaiting",
   "maxBacklog",
   "orphanAfter",
   "keepAlive",
@@ -264,20 +261,17 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "baseDir",
   "timezone",
   "snapshot",
-  "segmentSize",
   "ipc",
   "metrics",
   "middleware",
   "logger",
   "clock",
-  "disk",
 ]);
 const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
 const outputNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
 const maxGroupCommitMs = 60_000;
 const maxConcurrency = 60_000;
-const maxWaitingLimit = 1_000_000_000;
 const minOutputBytes = 4_096;
 const minJournalBytes = 64 * 1024;
 const maxSegmentBytes = 1024 * bytesPerMiB;
@@ -286,8 +280,9 @@ const maxSegmentBytes = 1024 * bytesPerMiB;
  * Validates the options and applies defaults. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or
  * `KRON_ZONE_INVALID`.
  */
-export function parseKronOptions(options: KronOptions, labelFor = identityLabel): KronSettings {
-  const raw: RawOptions = validateOptions(options, "the Kron options", "", kronOptionNames);
+export function parseKronOptions(options: InternalOptions, labelFor = identityLabel): KronSettings {
+  const { segmentSize, disk, ...given } = isPlainObject(options) ? options : {};
+  const raw = validateOptions(isPlainObject(options) ? given : options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
   const store = "store" in raw ? parseExclusiveStore(raw) : undefined;
 
@@ -303,10 +298,6 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     profile,
     concurrency: parseInteger(raw.concurrency ?? 64, labelFor("concurrency"), 1, maxConcurrency),
     isConcurrencyCeiling: raw.concurrency !== undefined && raw.concurrency !== null,
-    maxWaiting:
-      raw.maxWaiting === undefined
-        ? Number.POSITIVE_INFINITY
-        : parseInteger(raw.maxWaiting, "maxWaiting", 1, maxWaitingLimit),
     maxBacklogBytes: raw.maxBacklog === undefined ? Number.POSITIVE_INFINITY : parseSize(raw.maxBacklog, "maxBacklog"),
     orphanAfterMs: parseDuration(options.orphanAfter ?? 5_000, "orphanAfter", { minMs: 0 }),
     keepAlive: parseBoolean(raw.keepAlive ?? true, "keepAlive"),
@@ -320,10 +311,8 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     timezone: parseZone(raw.timezone),
     snapshot: parseChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),
     segmentBytes:
-      raw.segmentSize === undefined
-        ? undefined
-        : parseSize(raw.segmentSize, "segmentSize", minJournalBytes, maxSegmentBytes),
-    ipc: parseBoolean(raw.ipc ?? raw.disk === undefined, "ipc"),
+      segmentSize === undefined ? undefined : parseSize(segmentSize, "segmentSize", minJournalBytes, maxSegmentBytes),
+    ipc: parseBoolean(raw.ipc ?? disk === undefined, "ipc"),
     metrics: raw.metrics === undefined ? undefined : parseMetricsAddress(raw.metrics, labelFor("metrics")),
     middleware: parseMiddleware(raw.middleware),
     logger: parseLogger(raw.logger),
@@ -362,11 +351,11 @@ function parseAllow(value: unknown, store: StoreSettings | undefined): readonly 
 }
 
 /**
- * Like `store: undefined`, `cluster: undefined` is an error. A custom clock or disk can't be shared with the node's
+ * Like `store: undefined`, `cluster: undefined` is an error. A custom clock can't be shared with the node's
  * thread.
  */
 function parseExclusiveCluster(raw: RawOptions): EmbeddedNodeSettings {
-  const other = ["store", "clock", "disk"].find((name) => raw[name] !== undefined);
+  const other = ["store", "clock"].find((name) => raw[name] !== undefined);
   if (other !== undefined) throw optionError("cluster", `Pass either cluster or ${other}, not both`);
   if (raw.role === "producer") {
     const hint = "Every node holds the whole backlog. To enqueue from outside a cluster, use a server and a Client";
@@ -440,7 +429,6 @@ export type RuntimeOptions = Pick<
   | "durability"
   | "profile"
   | "concurrency"
-  | "maxWaiting"
   | "maxBacklog"
   | "notify"
   | "checkpoint"
@@ -448,7 +436,6 @@ export type RuntimeOptions = Pick<
   | "output"
   | "threads"
   | "snapshot"
-  | "segmentSize"
   | "metrics"
 >;
 

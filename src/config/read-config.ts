@@ -125,8 +125,8 @@ export interface ValidatedConfig {
 }
 
 const runtimeNames: readonly (keyof RuntimeOptions)[] = [
-  ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting", "maxBacklog"] as const),
-  ...(["notify", "checkpoint", "history", "output", "threads", "snapshot", "segmentSize", "metrics"] as const),
+  ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxBacklog"] as const),
+  ...(["notify", "checkpoint", "history", "output", "threads", "snapshot", "metrics"] as const),
 ];
 const configOnlyNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...configOnlyNames]);

@@ -135,7 +135,7 @@ export class EngineHost {
     const { clock } = settings;
     this.#waitsForApps = waitsForApps;
     this.engine = engine;
-    this.commands = new Commands(engine, settings.maxWaiting);
+    this.commands = new Commands(engine);
     this.snapshots = snapshots;
     this.history = opened.history;
     this.#directory = directory;

@@ -361,8 +361,8 @@ export const ERROR_CODES = {
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
    * - **When**: A call would take the [backlog](docs/guide/queues.md#limit-the-backlog) past `maxBacklog`, or past what
-   *   memory or the disk can hold, as `details.resource` says. Or `trigger()` finds that `maxWaiting` of the timer's
-   *   runs are already waiting; that limit is one unless `overlap` is `"allow"` or `"replace"`. You also get this code
+   *   memory or the disk can hold, as `details.resource` says. Or `timers.trigger` finds that one of the timer's
+   *   jobs is already waiting, and its `overlap` isn't `"allow"` or `"replace"`. You also get this code
    *   if there are too many tokens, paused tenants, paused or overridden queues, or
    *   [concurrent dashboard queries](docs/operations/dashboard.md#performance). The call had no effect.
    * - **What to do**: Try again once some work has finished. If it keeps happening, raise `concurrency` or the limit,

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { methodNames, operations } from "../../src/api/contract/operations.ts";
 import type { RuntimeStatus } from "../../src/api/contract/results.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
@@ -126,7 +127,7 @@ test("removes the socket if start() fails after listening", async () => {
       return nodeDisk.write(file, from, position);
     },
   };
-  const kron = new Kron({ dataDir, logger: createRecordingLogger(), disk, ipc: true });
+  const kron = new Kron({ dataDir, logger: createRecordingLogger(), disk, ipc: true } as InternalOptions);
   open.add(kron);
   await kron.schedule("not-to-be-written", { every: "1h" }, () => undefined);
   is(await codeOf(() => kron.start()), "KRON_DISK_FULL");

@@ -7,6 +7,7 @@
 
 import { writeSync } from "node:fs";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir = "", snapshot = "auto"] = process.argv.slice(2);
@@ -17,7 +18,7 @@ const runtime = new Kron({
   segmentSize: 65_536,
   checkpoint: { records: 500, size: 65_536 },
   snapshot: snapshot === "lmdb" ? "lmdb" : "file",
-});
+} as InternalOptions);
 process.stdin.on("end", () => process.exit(0)).resume();
 await runtime.schedule(
   "busy",

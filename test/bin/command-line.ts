@@ -8,6 +8,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -116,7 +117,7 @@ export const exampleNow = "2026-03-30T02:00:00Z";
 export async function exampleDirectory(): Promise<string> {
   const dataDir = join(scratchDirectory(), "data");
   const clock = new VirtualClock("2026-03-28T22:00:00Z");
-  const runtime = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
+  const runtime = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet } as InternalOptions);
   const payload = { count: 1n, bytes: new Uint8Array([104, 105]), text: "ü\u202e" };
   await runtime.schedule("nightly", { cron: "30 3 * * *", timezone: "Europe/Riga", payload }, () => "ok");
   await runtime.schedule("flaky", { every: "10h", overlap: "skip", retry: { maxAttempts: 2 } }, () => {

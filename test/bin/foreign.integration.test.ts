@@ -2,6 +2,7 @@ import { copyFileSync, existsSync, readdirSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { isKronError, Kron, type KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -16,7 +17,13 @@ const names = { lmdb: "kron.snapshot", file: "kron.snapshot.pages" } as const;
 const directories = new Map<string, string>();
 
 function createKron(dataDir: string, options: KronOptions = {}): Kron {
-  return new Kron({ dataDir, logger: quiet, segmentSize: 65_536, checkpoint: { size: 65_536 }, ...options });
+  return new Kron({
+    dataDir,
+    logger: quiet,
+    segmentSize: 65_536,
+    checkpoint: { size: 65_536 },
+    ...options,
+  } as InternalOptions);
 }
 
 async function addTimers(instance: Kron, prefix: string, count: number, mark = ""): Promise<void> {

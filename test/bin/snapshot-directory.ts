@@ -3,6 +3,7 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { Kron } from "../support/shipped.ts";
 import { scratchDirectory } from "./command-line.ts";
@@ -22,11 +23,10 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
     logger: quiet,
     keepAlive: false,
     concurrency: 200,
-    maxWaiting: 10_000,
     checkpoint: { records: 200, size: 65_536 },
     segmentSize: 65_536,
     history: { count: 100_000 },
-  });
+  } as InternalOptions);
   await runtime.schedule("busy", { every: "1d", overlap: "allow", concurrency: 200 }, () => "done");
   await runtime.schedule("own", { every: "1d", overlap: "allow", history: { count: 5 } }, () => undefined);
   await runtime.schedule("flaky", { every: "1d", retry: { maxAttempts: 1 }, payload: "p".repeat(1_000) }, () => {
@@ -53,7 +53,13 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
 
   // The last checkpoint may have been copied, which leaves no entries between the snapshots. Add a few segments of
   // them.
-  const filler = new Kron({ dataDir, snapshot, logger: quiet, segmentSize: 65_536, history: { count: 100_000 } });
+  const filler = new Kron({
+    dataDir,
+    snapshot,
+    logger: quiet,
+    segmentSize: 65_536,
+    history: { count: 100_000 },
+  } as InternalOptions);
   await filler.start();
   for (const length of [60_000, 60_001, 1_000]) await filler.timers.update("flaky", { payload: "p".repeat(length) });
   await filler.shutdown();

@@ -6,6 +6,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { SpillDisk } from "../support/spill-disk.ts";
@@ -64,7 +65,7 @@ test("makes a PostgreSQL leader step down and load the state again", async () =>
   const warn = (_: object, message: string): void => {
     if (message.includes("no longer the leader")) faults.fault = undefined;
   };
-  const kron = new Kron({ store: server.url, disk: faults.disk, logger: { ...quiet, warn } });
+  const kron = new Kron({ store: server.url, disk: faults.disk, logger: { ...quiet, warn } } as InternalOptions);
   kron.on("error", () => undefined);
   try {
     await startWithSpilledJob(kron, faults);

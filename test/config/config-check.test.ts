@@ -42,7 +42,6 @@ test("validateConfig() accepts runtime and config-only options", () => {
     durability: "group:5ms",
     profile: "edge",
     concurrency: 2,
-    maxWaiting: 5,
     maxBacklog: "2GB",
     checkpoint: { every: "5m" },
     history: { count: 5 },

@@ -3,6 +3,7 @@
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
@@ -47,7 +48,7 @@ function createPaths(): { readonly directory: string; readonly dataDir: string }
 async function day(): Promise<RunningScenario> {
   const { directory, dataDir } = createPaths();
   const clock = new VirtualClock("2026-11-24T00:00:00Z");
-  const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
+  const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet } as InternalOptions);
   const retry = { maxAttempts: 2, base: "10s" } as const;
   await kron.schedule("flaky", { every: "1h", overlap: "skip", retry }, () => {
     throw new Error("connect ECONNREFUSED 10.0.0.5:5432");
@@ -79,7 +80,7 @@ async function lost(): Promise<RunningScenario> {
   const clock = new VirtualClock("2026-11-24T09:00:00Z");
   const options = { after: "1m", retry: { base: "10s" } } as const;
   for (const callback of [stuck, () => "charged"]) {
-    const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
+    const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet } as InternalOptions);
     await kron.schedule("charge", options, callback);
     await kron.start();
     await clock.advance("2m");
@@ -136,7 +137,7 @@ async function full(): Promise<RunningScenario> {
     },
   };
   const { directory, dataDir } = createPaths();
-  const kron = new Kron({ dataDir, logger: quiet, disk, ipc: true });
+  const kron = new Kron({ dataDir, logger: quiet, disk, ipc: true } as InternalOptions);
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
   faults.isFull = true;
@@ -180,7 +181,7 @@ async function brokenModule(): Promise<RunningScenario> {
 async function clock(): Promise<RunningScenario> {
   const { directory, dataDir } = createPaths();
   const virtual = new VirtualClock("2026-11-24T09:00:00Z");
-  const kron = new Kron({ dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet });
+  const kron = new Kron({ dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet } as InternalOptions);
   await kron.schedule("report", { every: "1m", overlap: "skip" }, () => "sent");
   await kron.start();
   await virtual.advance("5m");

@@ -52,7 +52,6 @@ export interface RecordedEvent {
 export interface RigOptions {
   readonly concurrency?: number;
   readonly orphanAfterMs?: number;
-  readonly maxWaiting?: number;
   /** Overrides for the rig's logger methods. */
   readonly logger?: Partial<Logger>;
   readonly backlogLimits?: BacklogLimits;
@@ -177,7 +176,7 @@ export class EngineRig {
 
   /** Simulates a new process starting on the same log. */
   start(): void {
-    const { concurrency = 64, orphanAfterMs = 5_000, maxWaiting = 10_000 } = this.#options;
+    const { concurrency = 64, orphanAfterMs = 5_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
     this.runHistory = new History({ state, retention: defaultRetention, clock: this.clock });
@@ -234,7 +233,7 @@ export class EngineRig {
       targets,
       callbacks,
       processClock: clock,
-      commands: new Commands(engine, maxWaiting),
+      commands: new Commands(engine),
     });
   }
 

@@ -4,7 +4,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { quiet } from "../../scripts/harness/quiet.ts";
-import { Kron, type KronError, type KronOptions } from "./shipped.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
+import { Kron, type KronError } from "./shipped.ts";
 
 const root = mkdtempSync(join(tmpdir(), "kron-test-"));
 let directoryCount = 0;
@@ -28,7 +29,7 @@ export function removeDirectories(): void {
  * Creates a Kron instance with logging off, in a fresh directory by default. It uses the file snapshot backend, because
  * probing for LMDB spawns a process and takes longer than most tests.
  */
-export function createKron(options: KronOptions = {}): Kron {
+export function createKron(options: InternalOptions = {}): Kron {
   return new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 }
 

@@ -1,6 +1,6 @@
 /** Random options for Kron under test. Some are fixed per directory, and others vary per process. */
 
-import type { KronOptions } from "../../src/index.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /** The settings that are fixed for a directory. */
@@ -26,12 +26,11 @@ export function randomDirectoryPlan(random: Seeded): DirectoryPlan {
 }
 
 /** Picks one process's options, except for the directory, logger, and disk. */
-export function runtimeOptions(random: Seeded, plan: DirectoryPlan): KronOptions & { readonly durability: string } {
+export function runtimeOptions(random: Seeded, plan: DirectoryPlan): InternalOptions & { readonly durability: string } {
   return {
     durability: random.chance(0.8) ? "always" : random.pick(["group:2ms", "everysec"]),
     profile: random.pick(["standard", "edge"]),
     concurrency: random.int(1, 12),
-    maxWaiting: random.pick([5, 100]),
     orphanAfter: random.int(0, 30),
     segmentSize: random.pick([65_536, 65_536, 262_144]),
     checkpoint: { records: random.int(20, 500), size: 65_536, every: random.pick(["50ms", "1m"]) },

@@ -10,15 +10,20 @@ import { once } from "node:events";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import type { InternalOptions } from "../../src/config/kron-options.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { liveRuns } from "../support/inspect.ts";
-import { type Kron, type KronOptions, SnoozeError } from "../support/shipped.ts";
+import { type Kron, SnoozeError } from "../support/shipped.ts";
 
 /** Has a subdirectory for each release. */
 export const releasesPath = repositoryPath("test/golden/releases");
 
 /** For both writing and opening the data. */
-export const frozenOptions = { logger: quiet, history: { age: "36500d" }, segmentSize: "64KiB" } satisfies KronOptions;
+export const frozenOptions = {
+  logger: quiet,
+  history: { age: "36500d" },
+  segmentSize: "64KiB",
+} satisfies InternalOptions;
 
 const generations = ["snapshot", "log"];
 const payload = { text: "ü🙂", big: 2n ** 60n, bytes: new Uint8Array([0, 255]), nested: [null, true, -1.5] };

@@ -25,7 +25,6 @@ const defaults: Readonly<Record<string, unknown>> = {
   durability: "always",
   profile: "standard",
   concurrency: 64,
-  maxWaiting: "limited by memory",
   maxBacklog: "limited by memory and disk",
   snapshot: "auto",
   timezone: "UTC",

@@ -48,7 +48,6 @@ const commonMistakes: Readonly<Record<string, readonly string[]>> = {
   maxdelay: ["cap", "max"],
   maxheap: ["resourcelimits"],
   maxrunsperthread: ["maxrunsperworker"],
-  maxwaiting: ["queuemax"],
   orphanafter: ["orphangrace"],
   output: ["logs"],
   payload: ["data", "args"],

@@ -50,7 +50,7 @@ export function createOfflineContext(
     orphanAfterMs: 0,
     keepAlive: false,
   });
-  return { engine, commands: new Commands(engine, Number.POSITIVE_INFINITY), history, events };
+  return { engine, commands: new Commands(engine), history, events };
 }
 
 /** An in-memory copy of a directory or store, loaded on the first call. Changes aren't persisted. Must be closed. */

@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import type { InternalOptions } from "../../../src/config/kron-options.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
@@ -230,7 +231,7 @@ test("read-only commands don't change any contents, timestamps, or permissions",
 test("timer history shows that an attempt was abandoned after ignoring its timeout", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const clock = new VirtualClock("2026-03-28T22:00:00Z");
-  const runtime = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
+  const runtime = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet } as InternalOptions);
   const ignoreAbort = () => new Promise(() => undefined);
   await runtime.schedule("deaf", { after: "1s", timeout: "1s", grace: "1s", retry: false }, ignoreAbort);
   await runtime.start();

@@ -135,28 +135,9 @@ test("a manual run waits for a slot when all are taken", async () => {
   assert.equal(work.startedAt, [0, 1]);
 });
 
-test("rejects trigger() when the timer's queue is full", async () => {
-  const rig = new EngineRig({ concurrency: 1, maxWaiting: 2 });
-  await rig.add("t", { every: "1h", overlap: "allow" }, () => rig.sleep(1_000));
-  await rig.add("other", { every: "1h", overlap: "allow" }, () => undefined);
-  const outcomes: string[] = [];
-  for (let n = 0; n < 4; n++) {
-    outcomes.push(
-      await rig.settle(rig.commands.trigger("t", undefined)).then(
-        ({ state }) => state,
-        ({ code }) => code,
-      ),
-    );
-  }
-  assert.equal(outcomes, ["running", "waiting", "waiting", "KRON_QUEUE_FULL"]);
-  assert.is((await rig.settle(rig.commands.trigger("other", undefined))).state, "waiting");
-  await rig.clock.advance("5s");
-  assert.is(rig.view("t").succeededCount, 3);
-});
-
 test.slow("rejects a long backlog only under memory pressure, and processes it in order", async () => {
   const backlogLimits = { ...noBacklogLimits };
-  const rig = new EngineRig({ concurrency: 1, maxWaiting: Number.POSITIVE_INFINITY, backlogLimits });
+  const rig = new EngineRig({ concurrency: 1, backlogLimits });
   const seen: number[] = [];
   await rig.add("t", { every: "100d", overlap: "allow" }, async ({ payload }) => {
     seen.push(payload as number);
