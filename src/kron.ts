@@ -30,6 +30,7 @@ import {
 } from "./api/contract/params.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import type { QueueView } from "./api/contract/schemas/queue-schemas.ts";
+import type { BeforeStart } from "./app/before-start.ts";
 import {
   checkCallback,
   type DrainOptions,
@@ -47,7 +48,13 @@ import { ScheduleWarnings } from "./app/schedule-warnings.ts";
 import { bindToTask, type Task, Tasks } from "./app/tasks.ts";
 import { TenantCalls } from "./app/tenant-calls.ts";
 import { stoppedError } from "./attach/shutdown-errors.ts";
-import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
+import {
+  type Environment,
+  type KronOptions,
+  type KronSettings,
+  parseKronOptions,
+  readEnvironment,
+} from "./config/kron-options.ts";
 import { extractCallback, type TaskChoice, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
 import { parseName, scopeToTenant, type Tenant, withoutTenant } from "./core/model/ids.ts";
@@ -73,6 +80,7 @@ import { validateEventName } from "./engine/events/event-types.ts";
 import type { KronEvents } from "./engine/events/events.ts";
 import { withActiveTrace } from "./engine/execution/tracing.ts";
 import { Recurrences } from "./engine/scheduling/recurrences.ts";
+import { KronError } from "./primitives/errors.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Received } from "./runners/received.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
@@ -88,6 +96,14 @@ type TenantMethod =
 export interface TenantKron extends Pick<Kron, TenantMethod> {
   /** Like `kron.queue(name)`, for this tenant's jobs only. Other tenants' jobs aren't counted, paused, or cleared. */
   queue(name: string): Queue;
+}
+
+/** The parts of a `Kron` that depend on its settings, and are only good for one start. */
+interface Parts {
+  readonly lifecycle: Lifecycle;
+  readonly calls: Calls;
+  readonly outbox: Outbox | undefined;
+  readonly warnings: ScheduleWarnings;
 }
 
 /**
@@ -110,13 +126,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     withCallerStacks(Kron.prototype);
   }
 
-  readonly #lifecycle: Lifecycle;
-  readonly #calls: Calls;
+  readonly #options: KronOptions;
+  readonly #environment: Environment;
   readonly #recurrences = new Recurrences(systemZones());
   readonly #events = new EventHub(createListenerSink(this, () => this.#settings.logger));
   readonly #tasks: Tasks;
-  readonly #outbox: Outbox | undefined;
-  readonly #warnings: ScheduleWarnings;
+  #parts: Parts;
+  /** The changes that the app made before its first test, which every test starts with. */
+  #beforeTests: BeforeStart | undefined;
 
   /**
    * Reads and changes jobs, by ID or in bulk. It excludes tenants' jobs: use `tenant(name).jobs` for those.
@@ -147,32 +164,67 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
     let settings: KronSettings;
     try {
-      settings = parseKronOptions(options);
+      this.#environment = readEnvironment(options);
+      settings = parseKronOptions(options, undefined, this.#environment);
     } catch (error) {
       throw withCallerStack(error, Kron);
     }
 
-    this.#tasks = new Tasks(settings, this.#recurrences, ({ runId, fencingToken }, offset) =>
-      this.#calls.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }, null), null),
+    this.#options = { ...options };
+    this.#tasks = new Tasks(
+      () => this.#settings,
+      this.#recurrences,
+      ({ runId, fencingToken }, offset) =>
+        this.#calls.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }, null), null),
     );
-    this.#outbox = this.#createOutbox(settings);
-    this.#warnings = new ScheduleWarnings(settings);
-    this.#lifecycle = new Lifecycle(settings, {
-      kron: this,
-      recurrences: this.#recurrences,
-      events: this.#events,
-      tasks: this.#tasks,
-      outbox: this.#outbox,
-    });
-    this.#calls = new Calls(this.#lifecycle, this.#tasks, this.#outbox);
-    registerInternals(this, this.#lifecycle, this.#calls);
+    this.#parts = this.#assemble(settings);
 
     this.jobs = createJobsHandle(this.#callsFor(null));
     this.timers = createTimersHandle(this.#callsFor(null), this.jobs);
   }
 
+  #assemble(settings: KronSettings): Parts {
+    const outbox = this.#createOutbox(settings);
+    const deps = { kron: this, recurrences: this.#recurrences, events: this.#events, tasks: this.#tasks, outbox };
+    const lifecycle = new Lifecycle(settings, deps);
+    const calls = new Calls(lifecycle, this.#tasks, outbox);
+
+    registerInternals(this, lifecycle, calls, (options) => this.#resetForTest(options));
+    return { lifecycle, calls, outbox, warnings: new ScheduleWarnings(settings) };
+  }
+
+  /** Starts over with other settings. The tasks, listeners, and handles stay. */
+  #reassemble(settings: KronSettings, queued: BeforeStart): void {
+    this.#lifecycle.discard();
+    this.#parts = this.#assemble(settings);
+    this.#lifecycle.beforeStart.copyFrom(queued, settings.clock.nowMs());
+  }
+
+  #resetForTest(options: KronOptions): void {
+    const { state, beforeStart } = this.#lifecycle;
+    if (state !== "new" && (state !== "stopped" || this.#beforeTests === undefined)) {
+      const hint =
+        "Call createTestKron() before you import the module that starts Kron, and shutdown() after each test";
+      throw new KronError("KRON_ALREADY_STARTED", "This Kron instance has already been started", { hint });
+    }
+
+    // A test must not reach the app's storage, ports, or alert channels.
+    const { dataDir, store, allow, cluster, outbox, role, metrics, notify, ipc, keepAlive, ...own } = this.#options;
+    const settings = parseKronOptions({ ...own, ...options });
+    this.#beforeTests ??= beforeStart;
+    this.#reassemble(settings, this.#beforeTests);
+  }
+
   #callsFor(tenant: Tenant): TenantCalls {
-    return new TenantCalls(tenant, { calls: this.#calls, tasks: this.#tasks, settings: this.#settings });
+    return new TenantCalls(tenant, () => ({ calls: this.#calls, tasks: this.#tasks, settings: this.#settings }));
+  }
+
+  get #lifecycle(): Lifecycle {
+    return this.#parts.lifecycle;
+  }
+
+  get #calls(): Calls {
+    return this.#parts.calls;
   }
 
   get #settings(): KronSettings {
@@ -223,7 +275,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const { options: named, schema } = extractSchema(options);
       const extracted = extractCallback(named, callback, this.#settings.middleware);
       const withZone = withDefaultZone(extracted.options, this.#settings.timezone);
-      this.#warnings.checkZone(id, withZone);
+      this.#parts.warnings.checkZone(id, withZone);
 
       const isDeclared = this.#lifecycle.isDeclaring;
       const { clock } = this.#settings;
@@ -245,8 +297,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const { state } = this.#lifecycle;
     if (state === "stopped") throw stoppedError();
 
-    if (callback === undefined) this.#warnings.checkTarget(registration);
-    else if (state === "open") this.#warnings.checkCallback(registration);
+    if (callback === undefined) this.#parts.warnings.checkTarget(registration);
+    else if (state === "open") this.#parts.warnings.checkCallback(registration);
     return this.#calls.schedule(registration, callback, this.#tasks.check(registration, schema));
   }
 
@@ -481,7 +533,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   #withinFor(tenant: Tenant, transaction: Transaction): WithinTransaction {
-    if (this.#outbox !== undefined) return withCallerStacks(this.#outbox.within(transaction, tenant));
+    const { outbox } = this.#parts;
+    if (outbox !== undefined) return withCallerStacks(outbox.within(transaction, tenant));
 
     const hint = "Use new Kron({ outbox: process.env.DATABASE_URL }), with the same database as the transaction";
     throw optionError("outbox", "within() requires the outbox or store option", hint);
@@ -604,6 +657,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   async start(options: StartOptions = {}): Promise<void> {
+    if (this.#lifecycle.state === "new" && this.#beforeTests === undefined) this.#checkEnvironment(options);
     await this.#lifecycle.start(options);
 
     const { concurrency, isConcurrencyCeiling, logger } = this.#settings;
@@ -611,6 +665,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       ? checkQueueConcurrency(this.#tasks.queues.declarations, concurrency)
       : undefined;
     if (warning !== undefined) logger.warn(...warning);
+  }
+
+  /** An app that uses other storage than its CLI would seem to have lost its jobs. */
+  #checkEnvironment(options: StartOptions): void {
+    const { dataDir } = Object(options) as StartOptions;
+    const current = readEnvironment({ ...this.#options, ...(dataDir !== undefined && { dataDir }) });
+    const late = (["KRON_STORE", "KRON_ROLE"] as const).find((name) => current[name] && !this.#environment[name]);
+    if (late !== undefined) {
+      const hint = 'Load it before Kron is imported, with node --env-file or import "dotenv/config"';
+      throw optionError(late, `${late} was set after this Kron instance was created`, hint);
+    }
+
+    if (dataDir !== undefined && this.#environment.KRON_STORE !== undefined)
+      this.#reassemble(parseKronOptions(this.#options, undefined, current), this.#lifecycle.beforeStart);
   }
 
   /**

@@ -16,6 +16,7 @@
  */
 
 import { AsyncResource, asyncWrapProviders, createHook, executionAsyncResource } from "node:async_hooks";
+import { EventEmitter } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -61,9 +62,12 @@ export interface TestKron extends Kron {
 
 /**
  * Starts a real scheduler with its own temporary directory and a virtual clock. Call `shutdown()` at the end of the
- * test. See [Testing](docs/guide/testing.md).
+ * test. It ignores `KRON_STORE` and `KRON_ROLE`. See [Testing](docs/guide/testing.md).
  *
- * @throws `KRON_OPTION_INVALID`
+ * Pass your app's instance to start that one instead, with its tasks and the timers that it has declared so far, but
+ * without its storage, `outbox`, `metrics`, or `notify`. After `shutdown()`, you can pass it again for the next test.
+ *
+ * @throws `KRON_OPTION_INVALID`, or `KRON_ALREADY_STARTED` if the instance is running or has run outside of a test
  * @example
  * ```ts
  * const kron = await createTestKron();
@@ -72,31 +76,31 @@ export interface TestKron extends Kron {
  * await kron.shutdown();
  * ```
  */
-export async function createTestKron(options: TestKronOptions = {}): Promise<TestKron> {
+export function createTestKron(options?: TestKronOptions): Promise<TestKron>;
+export function createTestKron(kron: Kron, options?: Omit<TestKronOptions, "middleware">): Promise<TestKron>;
+export async function createTestKron(first?: Kron | TestKronOptions, second?: TestKronOptions): Promise<TestKron> {
   // A test that only needs the clock or `runTask` shouldn't have to load the scheduler.
   const { Kron } = await import("./kron.ts");
+  const [given, options = {}] =
+    first instanceof EventEmitter ? [first as Kron, second] : [undefined, first as TestKronOptions];
   const clock = parseTestClock(options);
+  if (given !== undefined && "middleware" in options)
+    throw optionError("middleware", "An existing instance keeps its own middleware");
 
   const dataDir = mkdtempSync(join(tmpdir(), "kron-test-"));
   const deleteData = (): void => rmSync(dataDir, { recursive: true, force: true });
+  const testOptions = { ...testDefaults, ...options, clock, dataDir };
   let kron: Kron;
   try {
-    kron = new Kron({
-      ipc: false,
-      keepAlive: false,
-      snapshot: "file",
-      segmentSize: "64KiB",
-      ...options,
-      clock,
-      dataDir,
-    } as InternalOptions);
+    kron = given ?? new Kron(testOptions);
+    if (given !== undefined) internalsOf(given).resetForTest(testOptions);
     await kron.start();
   } catch (error) {
     deleteData();
     throw error;
   }
 
-  const shutdown = kron.shutdown.bind(kron);
+  const shutdown = (Object.getPrototypeOf(kron) as Kron).shutdown.bind(kron);
   return Object.assign<Kron, Pick<TestKron, "clock" | "runJobs" | "shutdown">>(kron, {
     clock,
     runJobs: (runOptions = {}) => runJobs(kron, clock, runOptions),
@@ -130,6 +134,13 @@ export async function runTask<Payload, Result, Cursor = unknown>(
 /** The properties of a handler's context that `runTask` can replace. */
 export type ContextOverrides = Partial<Omit<RunContext, "payload">>;
 
+const testDefaults: InternalOptions = {
+  role: "worker",
+  ipc: false,
+  keepAlive: false,
+  snapshot: "file",
+  segmentSize: "64KiB",
+};
 const maxDelaySteps = 1_000;
 
 /**

@@ -74,6 +74,14 @@ export class BeforeStart {
     await applyChanges(runtime, this.#queue);
   }
 
+  /** Queues the changes that `other` has, as if they had been made at `nowMs`. */
+  copyFrom(other: BeforeStart, nowMs: number): void {
+    const times = { requestedAtMs: nowMs, requestedMonotonicMs: undefined };
+    this.#queue = other.#queue.map((queued) =>
+      queued.kind === "schedule" ? { ...queued, registration: { ...queued.registration, ...times } } : queued,
+    );
+  }
+
   /** Call once a start has succeeded. */
   clear(): void {
     this.#queue = [];

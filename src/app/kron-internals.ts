@@ -4,6 +4,7 @@
  */
 
 import type { Runtime } from "../attach/runtime.ts";
+import type { InternalOptions } from "../config/kron-options.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
@@ -18,14 +19,22 @@ export interface KronInternals
   readonly source: string | undefined;
   readonly logger: Logger;
   readonly clock: Clock;
+  /** Starts over with test options in place of anything that reaches outside the process. See `createTestKron`. */
+  resetForTest(options: InternalOptions): void;
 }
 
 /** A global symbol, so that it works across copies of this package, which Next.js creates. */
 const internalsKey = Symbol.for("kron.watch");
 
-/** Makes `internalsOf` work for a new instance. */
-export function registerInternals(kron: object, lifecycle: Lifecycle, calls: Calls): void {
+/** Makes `internalsOf` work for an instance. */
+export function registerInternals(
+  kron: object,
+  lifecycle: Lifecycle,
+  calls: Calls,
+  resetForTest: KronInternals["resetForTest"],
+): void {
   const getInternals = (): KronInternals => ({
+    resetForTest,
     execute: (name, input, callerTenant) => calls.call((runtime) => runtime.execute(name, input, callerTenant)),
     ready: () => lifecycle.ready(),
     deferSupervisedReady: () => lifecycle.deferSupervisedReady(),

@@ -51,7 +51,7 @@ export interface KronOptions {
   /**
    * Stores data in PostgreSQL instead of a data directory. Pass a connection URL or `StoreOptions`. Processes that
    * share a store coordinate so that only one of them runs each occurrence. See
-   * [PostgreSQL](docs/operations/postgres.md).
+   * [PostgreSQL](docs/operations/postgres.md). Default: `KRON_STORE`, unless you pass `dataDir` or `cluster`.
    */
   readonly store?: string | StoreOptions | undefined;
   /**
@@ -73,7 +73,8 @@ export interface KronOptions {
   /**
    * A `"producer"` makes calls, but never leads, holds the backlog, or runs a handler. Its tasks only provide types and
    * validation. With a `store` or `outbox`, it can enqueue without `start()`, and while no worker is running. Not
-   * available with `cluster`. Default: `"worker"`. See [Producers](docs/guide/producers.md).
+   * available with `cluster`. Default: `KRON_ROLE`, or `"worker"` if that isn't set. See
+   * [Producers](docs/guide/producers.md).
    */
   readonly role?: "worker" | "producer" | undefined;
   /**
@@ -208,6 +209,8 @@ export interface KronSettings {
   /** Whether the outbox is the store's own, which the leader's engine reads. */
   readonly isOutboxInStore: boolean;
   readonly role: "worker" | "producer";
+  /** Whether the role comes from `KRON_ROLE`, which means that the workers run this same code. */
+  readonly isRoleFromEnvironment: boolean;
   readonly durability: Durability;
   readonly profile: "standard" | "edge";
   readonly concurrency: number;
@@ -276,24 +279,46 @@ const minOutputBytes = 4_096;
 const minJournalBytes = 64 * 1024;
 const maxSegmentBytes = 1024 * bytesPerMiB;
 
+/** The variables that stand in for `store` and `role`. Empty ones count as unset. */
+export interface Environment {
+  readonly KRON_STORE?: string | undefined;
+  readonly KRON_ROLE?: string | undefined;
+}
+
+/** Returns the variables that apply to an instance with these options, which win over them. */
+export function readEnvironment(options: KronOptions): Environment {
+  const { KRON_STORE, KRON_ROLE } = process.env;
+  const { dataDir, store, cluster, role } = Object(options) as KronOptions;
+  return {
+    KRON_STORE: ((dataDir ?? store ?? cluster) === undefined && KRON_STORE) || undefined,
+    KRON_ROLE: (role === undefined && KRON_ROLE) || undefined,
+  };
+}
+
 /**
  * Validates the options and applies defaults. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or
  * `KRON_ZONE_INVALID`.
  */
-export function parseKronOptions(options: InternalOptions, labelFor = identityLabel): KronSettings {
+export function parseKronOptions(
+  options: InternalOptions,
+  labelFor = identityLabel,
+  { KRON_STORE, KRON_ROLE }: Environment = {},
+): KronSettings {
   const { segmentSize, disk, ...given } = isPlainObject(options) ? options : {};
   const raw = validateOptions(isPlainObject(options) ? given : options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
-  const store = "store" in raw ? parseExclusiveStore(raw) : undefined;
+  const store = parseExclusiveStore(KRON_STORE === undefined ? raw : { store: KRON_STORE });
+  const role = parseChoice(raw.role ?? KRON_ROLE ?? "worker", KRON_ROLE ? "KRON_ROLE" : "role", ["worker", "producer"]);
 
   return {
     dataDir: raw.dataDir === undefined ? undefined : parseDataDir(raw.dataDir, labelFor("dataDir")),
     store,
-    allow: raw.allow === undefined ? [] : parseAllow(raw.allow, store),
-    cluster: "cluster" in raw ? parseExclusiveCluster(raw) : undefined,
+    allow: raw.allow === undefined ? [] : parseAllow(raw),
+    cluster: "cluster" in raw ? parseExclusiveCluster({ ...raw, role }) : undefined,
     outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
     isOutboxInStore: store !== undefined && raw.outbox === undefined,
-    role: parseChoice(raw.role ?? "worker", "role", ["worker", "producer"]),
+    role,
+    isRoleFromEnvironment: KRON_ROLE !== undefined,
     durability: parseDurability(raw.durability, labelFor("durability")),
     profile,
     concurrency: parseInteger(raw.concurrency ?? 64, labelFor("concurrency"), 1, maxConcurrency),
@@ -335,16 +360,18 @@ export function fromConfigFile(settings: KronSettings): KronSettings {
  * `store: undefined` is an error. Otherwise, an unset environment variable would make every machine run all timers from
  * its own files.
  */
-function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
-  const settings = parseStore(store);
-  if (dataDir === undefined) return settings;
+function parseExclusiveStore(raw: RawOptions): StoreSettings | undefined {
+  if (!("store" in raw)) return undefined;
+
+  const settings = parseStore(raw.store);
+  if (raw.dataDir === undefined) return settings;
   const hint = "Use new Kron(url ? { store: url } : { dataDir })";
   throw optionError("store", "Pass either dataDir or store, not both", hint);
 }
 
-/** Without a store, the option would seem to restrict targets, and do nothing. */
-function parseAllow(value: unknown, store: StoreSettings | undefined): readonly string[] {
-  if (store === undefined)
+/** Where there can never be a store, the option would seem to restrict targets, and do nothing. */
+function parseAllow({ allow: value, dataDir, cluster }: RawOptions): readonly string[] {
+  if ((dataDir ?? cluster) !== undefined)
     throw optionError("allow", "The allow option requires a store", "With a data directory, every target is allowed");
   if (!Array.isArray(value)) throw optionError("allow", `Expected allow to be an array, got ${describe(value)}`);
   return value.map((kind) => parseChoice(kind, "allow", builtInTargets));

@@ -116,7 +116,14 @@ class RuntimeService {
     const { store } = deps.context;
     const location = store === undefined ? { dataDir } : { store, allow: deps.allow };
     // Run modules in a separate process, so that they can't crash the runtime.
-    this.#kron = new Kron({ ...options, ...location, isolate: "process", baseDir, logger: deps.logger });
+    this.#kron = new Kron({
+      ...options,
+      ...location,
+      role: "worker",
+      isolate: "process",
+      baseDir,
+      logger: deps.logger,
+    });
 
     this.#stopRequested = new Promise((resolve) => {
       this.#requestStop = (reason) => {

@@ -125,6 +125,7 @@ export class Supervisor {
           ...process.env,
           ...colorVariables(deps.colorDepth, process.env),
           KRON_HOME: dataDir,
+          KRON_STORE: undefined,
           KRON_LOG_FORMAT: deps.logFormat,
           // For compatibility with pm2.
           NODE_APP_INSTANCE: String(instance),

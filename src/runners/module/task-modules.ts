@@ -39,18 +39,18 @@ const unusableSnoozeMs = 5_000;
 
 /** The threads and processes for one app's or worker's tasks. They start on first use. */
 export class TaskModules {
-  readonly #deps: TaskModulesDeps;
+  readonly #deps: () => TaskModulesDeps;
   readonly #contexts = new WeakMap<ContextSpec, RunContext>();
   #runner: TargetRunner | undefined;
   #reaper: Reaper | undefined;
 
-  constructor(deps: TaskModulesDeps) {
+  constructor(deps: () => TaskModulesDeps) {
     this.#deps = deps;
   }
 
   /** Returns a handler that runs the module. Throws `KRON_MODULE_UNUSABLE` if its file is missing. */
   createHandler(task: string, target: ModuleTarget): Callback {
-    const file = new ModuleFile(target, this.#deps.baseDir);
+    const file = new ModuleFile(target, this.#deps().baseDir);
     if (file.version(0) === missingVersion) throw unusableTaskError(task, file.missingError());
     return (context) => this.#run(target, context);
   }
@@ -89,7 +89,7 @@ export class TaskModules {
   #open(): TargetRunner {
     if (this.#runner !== undefined) return this.#runner;
 
-    const { baseDir, clock, logger, hostModules = false } = this.#deps;
+    const { baseDir, clock, logger, hostModules = false } = this.#deps();
     const deps: RunnerDeps = {
       baseDir,
       logger,

@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { Kron, type KronOptions } from "../../src/index.ts";
+import { createTestKron } from "../../src/testing.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("an app with tasks at module level");
+
+const unreachableStore = "postgres://nobody@127.0.0.1:1/none";
+
+test.afterEach(() => {
+  delete process.env.KRON_STORE;
+  delete process.env.KRON_ROLE;
+});
+
+async function importApp(options: KronOptions = {}) {
+  const kron = new Kron({ logger: false, ...options });
+  const sent: unknown[] = [];
+  const email = kron.task("email", ({ payload }) => void sent.push(payload));
+  await kron.schedule("digest", { every: "1d" }, () => email.enqueue("digest"));
+  await email.schedule("welcome", { after: "1h", payload: "welcome" });
+  return { kron, email, sent };
+}
+
+test("each test gets the app's tasks and timers with fresh data, whatever the environment says", async () => {
+  Object.assign(process.env, { KRON_STORE: unreachableStore, KRON_ROLE: "producer" });
+  const { kron, email, sent } = await importApp();
+
+  for (const _ of ["first", "second"]) {
+    await using testKron = await createTestKron(kron);
+    assert.equal((await email.enqueue("hello", { id: "once" })).action, "created");
+    await testKron.clock.advance("1d");
+    assert.deepEqual([sent.splice(0), await email.jobs.count()], [["hello", "welcome", "digest"], 3]);
+    await assert.rejects(createTestKron(kron), { code: "KRON_ALREADY_STARTED" });
+  }
+
+  await using fresh = await createTestKron({ logger: false });
+  assert.equal(await (await fresh.task("one", () => 1).enqueue()).result(), 1);
+});
+
+test("an instance that has run for real can't be used for a test", async () => {
+  const { kron } = await importApp({ dataDir: freshDirectory() });
+  await kron.start();
+  await kron.shutdown();
+  await assert.rejects(createTestKron(kron), { code: "KRON_ALREADY_STARTED" });
+});
+
+test("explicit options win over the environment", async () => {
+  Object.assign(process.env, { KRON_STORE: unreachableStore, KRON_ROLE: "producer" });
+  for (const [options, startOptions] of [
+    [{ dataDir: freshDirectory() }, {}],
+    [{}, { dataDir: freshDirectory() }],
+  ]) {
+    const { kron, email } = await importApp({ ...options, role: "worker" });
+    await kron.start(startOptions);
+    assert.equal((await (await email.enqueue("hello")).finished()).state, "completed");
+    assert.equal((await kron.timers.list()).length, 2);
+    await kron.shutdown();
+  }
+});
+
+test("a variable that's invalid, or set too late, is an error", async () => {
+  const { kron } = await importApp();
+  process.env.KRON_STORE = unreachableStore;
+  await assert.rejects(kron.start(), { code: "KRON_OPTION_INVALID", details: { option: "KRON_STORE" } });
+
+  process.env.KRON_ROLE = "web";
+  assert.throws(() => new Kron(), { code: "KRON_OPTION_INVALID", details: { option: "KRON_ROLE" } });
+});
+
+test.run();
