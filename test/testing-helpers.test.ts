@@ -77,7 +77,7 @@ test("runTask gives a plain handler its own copy of the payload", async () => {
 test("drain skips ahead through a rate limit", async () => {
   const kron = await createTestKron();
   const task = defineTask("limited");
-  await kron.task(task, { rate: "2/1m" }, () => undefined).enqueueMany([{}, {}, {}, {}, {}]);
+  await kron.task(task, { rate: "2/1m" }, () => undefined).enqueueMany([1, 2, 3, 4, 5].map((payload) => ({ payload })));
 
   await kron.runJobs({ delayed: true });
   assert.equal(await kron.jobs.count({ task, state: "completed" }), 5);

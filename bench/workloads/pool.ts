@@ -43,7 +43,7 @@ async function startKron(module: string, isolate: "thread" | "process", director
   await kron.start();
 
   return async (count) => {
-    const jobs = await task.enqueueMany(Array.from({ length: count }, () => ({})));
+    const jobs = await task.enqueueMany(Array.from({ length: count }, () => ({ payload: undefined })));
     await Promise.all(jobs.map((job) => job.result()));
   };
 }

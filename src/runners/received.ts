@@ -37,8 +37,10 @@ type ConvertedContents<Value> = Value extends Primitive
 
 /** Only a tuple is mapped. An array type is resolved lazily, which a recursive type such as JSON needs. */
 type ConvertedArray<Items extends readonly unknown[]> = Items[number][] extends Items
-  ? Converted<Items[number]>[]
-  : { -readonly [Index in keyof Items]: Converted<Items[Index]> };
+  ? ConvertedElement<Items[number]>[]
+  : { -readonly [Index in keyof Items]: ConvertedElement<Items[Index]> };
+
+type ConvertedElement<Value> = unknown extends Value ? Value : Value extends undefined ? null : Converted<Value>;
 
 /** `Name`, unless it's a symbol or a method. */
 type DataName<Name, Property> = Name extends symbol ? never : IsMethod<Property> extends true ? never : Name;

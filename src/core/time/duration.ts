@@ -3,8 +3,8 @@
  *
  * The compact form is a series of numbers with units, largest first, with no unit repeated and a fraction only in the
  * last part: `500ms`, `1h30m`, `1.5h`, `2d 12h`, `1w`. ISO 8601 works too: `P1DT12H`, `PT1H30M`. Years and months are
- * rejected because their length varies. A bare number means milliseconds, even in a string, as it would be on the
- * command line.
+ * rejected because their length varies. A number means milliseconds, but a string needs a unit, because elsewhere "120"
+ * usually means seconds.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
@@ -96,7 +96,7 @@ function parseString(value: unknown, label: string): number {
   if (text === "") throw invalid(value, label, "it's empty");
   if (text.startsWith("-")) throw invalid(value, label, "it can't be negative");
 
-  if (/^\d+$/.test(text)) return Number(text);
+  if (text === "0") return 0;
   if (text.startsWith("P")) return parseIso(text, label);
   if (/,\d{3}(?!\d)/.test(text))
     throw invalid(value, label, "the comma could be a thousands separator or a decimal point");

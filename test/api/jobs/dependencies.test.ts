@@ -80,7 +80,7 @@ scenario("a failure stops spreading at a batch callback (BullMQ #3235)", async (
 
 scenario("rate limits and delays apply on both sides (BullMQ #2644, #2909)", async (kron) => {
   const paced = kron.task("paced", { rate: "1/1m" }, () => undefined);
-  const dependsOn = await paced.enqueueMany([{}, {}, { after: "5m" }]);
+  const dependsOn = await paced.enqueueMany([0, 0, "5m"].map((after) => ({ payload: null, after })));
   const { id } = await kron.enqueue("echo", 1, { dependsOn, after: "10m" });
 
   for (const state of ["blocked", "scheduled", "completed"]) {
@@ -126,7 +126,8 @@ scenario("results that span several pages keep their order", async (kron) => {
 scenario("a handler can extend a pipeline, as in PeerTube's transcoding", async (kron) => {
   const order: string[] = [];
   const step = kron.task("step", { concurrency: 1 }, ({ jobId }) => void order.push(jobId));
-  const chain = (...ids: string[]) => ids.map((id, at) => ({ id, dependsOn: ids.slice(Math.max(0, at - 1), at) }));
+  const chain = (...ids: string[]) =>
+    ids.map((id, at) => ({ id, payload: null, dependsOn: ids.slice(Math.max(0, at - 1), at) }));
   kron.task("build", async () => {
     const renditions = await step.enqueueMany([...chain("web-480", "hls-480"), ...chain("web-720", "hls-720")]);
     await step.enqueue(undefined, { id: "move", dependsOn: renditions, priority: -1 });

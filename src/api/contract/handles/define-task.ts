@@ -75,11 +75,13 @@ export type EnqueueArguments<Payload> = undefined extends Payload
   : [payload: Checked<Payload>, options?: JobOptions | undefined];
 
 /** One job in a task's `enqueueMany`: its `payload`, and any of `enqueue`'s options. */
-export type TaskJobInput<Payload> = JobOptions &
-  (undefined extends Payload ? { readonly payload?: Checked<Payload> } : { readonly payload: Checked<Payload> });
+export type TaskJobInput<Payload> = JobOptions & { readonly payload: Checked<Payload> };
 
 /** One job in `enqueueMany`: a task's name or definition, its `payload`, and any of `enqueue`'s options. */
-export type JobInput<Task = string> = { readonly task: Task } & TaskJobInput<PayloadOf<Task>>;
+export type JobInput<Task = string> = { readonly task: Task } & JobOptions &
+  (undefined extends PayloadOf<Task>
+    ? { readonly payload?: Checked<PayloadOf<Task>> }
+    : { readonly payload: Checked<PayloadOf<Task>> });
 
 /** The argument of `enqueueMany`, in which each job is checked against its own task. */
 export type JobInputs<Tasks extends TaskList> = { readonly [Index in keyof Tasks]: JobInput<Tasks[Index]> };
