@@ -167,10 +167,8 @@ async function runJobs(kron: Kron, clock: VirtualClock, options: unknown): Promi
   const includesDelayed = parseBoolean(delayed, "delayed");
 
   await clock.advance(0);
-  if (!includesDelayed) return;
-
   for (let step = 0; step < maxDelaySteps; step++) {
-    const delayMs = await longestDelayMs(kron, clock.nowMs());
+    const delayMs = await (includesDelayed ? longestDelayMs : rerunDelayMs)(kron, clock.nowMs());
     if (delayMs === 0) return;
     await clock.advance(delayMs);
   }
@@ -178,6 +176,13 @@ async function runJobs(kron: Kron, clock: VirtualClock, options: unknown): Promi
   throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxDelaySteps} times`, {
     hint: "A job may keep snoozing or enqueuing itself. Use clock.advance() instead",
   });
+}
+
+/** No two runs of a job are due at the same time, so one that's requested again at once has to wait a millisecond. */
+async function rerunDelayMs(kron: Kron, nowMs: number): Promise<number> {
+  const query = { state: ["scheduled"], allTenants: true, limit: 1 } as const;
+  const [next] = (await internalsOf(kron).execute("job.list", query, null)).items;
+  return next?.dueAtMs === nowMs + 1 ? 1 : 0;
 }
 
 /** Returns the longest that any job is known to be waiting for the clock, or 0 if none is. */

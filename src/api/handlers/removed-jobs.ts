@@ -1,5 +1,4 @@
 import type { FinishedRun } from "../../core/model/runs/history.ts";
-import { maxCountedRows } from "../../core/state/timers/tombstones.ts";
 import type { QueryContext } from "./query-context.ts";
 
 type Context = Pick<QueryContext, "engine" | "history">;
@@ -9,7 +8,7 @@ type Context = Pick<QueryContext, "engine" | "history">;
  * per request.
  *
  * Nothing is stored about a removed job. But whatever has its ID now knows how many rows it has written, and any older
- * ones aren't its own.
+ * ones aren't its own. A tombstone stops counting at 255, so the runs before those are hidden too.
  */
 export class RemovedJobs {
   readonly #context: Context;
@@ -24,8 +23,7 @@ export class RemovedJobs {
     if (!isOneShot) return false;
 
     const { rowCount, lastRow } = this.#rowsOf(timerId);
-    // A count that may have been capped doesn't say where the job's rows begin.
-    if (seq === lastRow || rowCount >= maxCountedRows) return false;
+    if (seq === lastRow) return false;
     if (rowCount <= 1) return true;
 
     const firstRow = this.#firstRows.get(timerId) ?? (await this.#readFirstRow(timerId));

@@ -150,7 +150,7 @@ export class Outbox {
       const jobOptions = "jobs" in call ? call.jobs : [call.options];
       const withIds = timers.filter((_, index) => jobOptions[index]?.id !== undefined);
       const existing = await this.#lookUp(withIds);
-      rejectTakenIds(withIds, (id) => existing.get(id)?.definition);
+      rejectTakenIds(withIds, ({ id }) => existing.get(id)?.definition);
 
       const schemas = timers.map((_, index) => schemaOfJob(call, index));
       await write(prepared, schemas);

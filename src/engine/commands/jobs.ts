@@ -28,6 +28,7 @@ import {
   dataBytesOf,
   dependencyIdsOf,
   estimateRecordBytes,
+  isRerun,
   parseRegistration,
   type Registration,
   rejectTakenIds,
@@ -193,7 +194,11 @@ export class Jobs {
 
   /** Returns each job's result, and a record for each ID that changes. */
   #planBatch(jobs: readonly Registration[], areIdsNew: boolean): { batch: PlannedJob[]; results: ScheduleResult[] } {
-    rejectTakenIds(jobs, (id) => this.#definitionOf(id));
+    const { timers } = this.#engine.state;
+    rejectTakenIds(jobs, (job) => {
+      const existing = this.#definitionOf(job.id);
+      return existing && !isRerun(job, timers.status.get(timers.indexOf(job.id) as number)) ? existing : undefined;
+    });
 
     const planned = new Map<string, PlannedJob>();
     const results = jobs.map((job): ScheduleResult => {

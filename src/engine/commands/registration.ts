@@ -5,6 +5,7 @@
 
 import { scopedId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type TimerBlocked } from "../../core/model/record.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
 import { definitionKey } from "../../core/model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { type ParsedDependsOn, parseDependsOn } from "../../core/options/depends-on.ts";
@@ -149,7 +150,7 @@ function rejectUnixSeconds(option: string, atMs: number, nowMs: number): void {
 }
 
 // An ID belongs to one task. If two tasks could share it, one of the jobs would never run, and its caller would get the
-// other's result.
+// other's result. Once a job has completed, though, a request that runs it again may name any task.
 
 /** Returns a definition's task name, or undefined for other targets. */
 export function taskOf({ target }: TimerDefinition): string | undefined {
@@ -184,10 +185,16 @@ export function checkIdConflict(
  * Like `checkIdConflict`, for an evicted timer. It compares the tombstone's `taskHashOf` hash, so it doesn't need to
  * read the history.
  */
-export function checkTombstoneConflict(tombstone: Tombstone, { id, definition }: Registration): KronError | undefined {
+export function checkTombstoneConflict(tombstone: Tombstone, job: Registration): KronError | undefined {
+  const { id, definition } = job;
   const task = taskOf(definition);
-  if (tombstone.taskHash === taskHashOf(task)) return undefined;
+  if (tombstone.taskHash === taskHashOf(task) || isRerun(job, tombstone.status)) return undefined;
   return idTakenError(id, "a finished one-time timer for another task", task);
+}
+
+/** Whether an `enqueue` gives a completed job a new run, given that job's `Status`. */
+export function isRerun({ intent }: Registration, status: number): boolean {
+  return intent === "coalesce" && status === Status.COMPLETED;
 }
 
 function idTakenError(id: string, existingTimer: string, task: string | undefined): KronError {
@@ -207,11 +214,11 @@ function idTakenError(id: string, existingTimer: string, task: string | undefine
  */
 export function rejectTakenIds(
   jobs: readonly Registration[],
-  definitionOf: (id: string) => TimerDefinition | undefined,
+  definitionOf: (job: Registration) => TimerDefinition | undefined,
 ): void {
   const earlier = new Map<string, TimerDefinition>();
   for (const job of jobs) {
-    const existing = earlier.get(job.id) ?? definitionOf(job.id);
+    const existing = earlier.get(job.id) ?? definitionOf(job);
     const takenError = existing === undefined ? undefined : checkIdConflict(existing, job, "enqueue");
     if (takenError !== undefined) throw takenError;
     earlier.set(job.id, job.definition);

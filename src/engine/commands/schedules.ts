@@ -4,6 +4,7 @@ import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { atomicBatch, Kind, keepDueTime, nextAtMsOf, previousTimer } from "../../core/model/record.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { declaredTimeOf, planSchedule, type SchedulePlan } from "../../core/plan/schedule-plan.ts";
@@ -229,7 +230,12 @@ export class Schedules {
     const { id, intent, definition } = registration;
 
     if (intent !== undefined) findTimer(state, id);
-    if (existing !== undefined && intent !== "edit")
+    // An unchanged `at` wouldn't request a run.
+    const isRerun =
+      existing !== undefined &&
+      state.timers.status.get(existing) === Status.COMPLETED &&
+      registration.atMs !== state.timers.lastScheduledAtMs.get(existing);
+    if (existing !== undefined && intent !== "edit" && !isRerun)
       throwIfSet(checkIdConflict(state.definitionOf(existing), registration, "schedule"));
 
     // Refer to a shared definition by number, which is shorter.

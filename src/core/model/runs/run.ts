@@ -1,7 +1,9 @@
 /** A live run, from the record that creates it until it has an outcome. */
 
+import { keyedHash } from "../../../primitives/hash.ts";
 import { formatInstant } from "../../time/instant.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
+import { scopedId, tenantOf } from "../ids.ts";
 import { type CancelReason, Kind, type LogRecord } from "../record.ts";
 import type { RetryPolicy } from "../timers/retry.ts";
 import type { Failures } from "./failures.ts";
@@ -163,7 +165,19 @@ export interface RunIdentity {
   readonly scheduledAtMs: number;
 }
 
+/** With the suffix, this fits in the 255 characters that services such as Stripe allow. */
+const maxKeyIdLength = 200;
+
 /** Returns a key that's unique to a unit of work, and the same for all of its attempts and retries. */
 export function idempotencyKeyOf({ timerId, keyRun, scheduledAtMs }: RunIdentity): string {
-  return `${timerId}:${keyRun === 0 ? formatInstant(scheduledAtMs) : formatRunId(keyRun)}`;
+  return `${shortenId(timerId)}:${keyRun === 0 ? formatInstant(scheduledAtMs) : formatRunId(keyRun)}`;
+}
+
+/** Handlers derive the next job's ID from their key, so keys that contained whole IDs would grow with every step. */
+function shortenId(id: string): string {
+  if (id.length <= maxKeyIdLength) return id;
+
+  const hash = new Uint32Array(4);
+  for (const half of [0, 2]) keyedHash(id, Uint32Array.of(half, 0), hash.subarray(half));
+  return scopedId(tenantOf(id), Array.from(hash, (word) => word.toString(16).padStart(8, "0")).join(""));
 }
