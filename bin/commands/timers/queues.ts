@@ -111,10 +111,11 @@ export async function queueClear(
   queue: string,
   {
     tenant,
+    allTenants,
     state,
     dryRun = false,
     yes,
-  }: Options<"tenant", "dryRun" | "yes"> & { readonly state?: (typeof clearableStates)[number][] },
+  }: Options<"tenant", "allTenants" | "dryRun" | "yes"> & { readonly state?: (typeof clearableStates)[number][] },
 ): Promise<ExitCodeValue> {
   const [verb, past] = clearVerbs(state);
   const describeJobs = ({ changedCount, tenantCount = 0 }: QueueClearResult): string => {
@@ -125,7 +126,7 @@ export async function queueClear(
   const { provenance, ...result } = await sendIfConfirmed(context, {
     needsConfirmation: !dryRun && !yes,
     send: (overrides) => {
-      const input = { queue, tenant, dryRun, state, ...overrides };
+      const input = { queue, tenant, allTenants, dryRun, state, ...overrides };
       return withProvenance(context, input.dryRun ? "read" : "write", (client) =>
         client.call("queue.clear", input, { deadlineMs: 0 }),
       );

@@ -58,6 +58,8 @@ export interface JobFilter {
 
 /** A filter, and which page of its jobs to return. */
 export interface JobListQuery extends JobFilter {
+  /** `"oldest"` reverses the list, unless it's of a single unfinished state, which already starts with the oldest. */
+  readonly order?: "newest" | "oldest" | undefined;
   /** From 1 to 1,000. Default: 50. */
   readonly limit?: number | undefined;
   /** The previous page's `cursor`. Pass the same filter with it. */
@@ -257,7 +259,7 @@ export function createJobsHandle(backend: JobsBackend, task?: string): Jobs {
       return job && (task === undefined || job.task === task) ? job : undefined;
     },
     async list(query = {}) {
-      const input = parseInput("job.list", withTask(parseFilter(query, "limit", "cursor", "offset"), task));
+      const input = parseInput("job.list", withTask(parseFilter(query, "order", "limit", "cursor", "offset"), task));
       // A query string can't express an empty list, so a server would match every job.
       if (input.ids?.length === 0) return { items: [], cursor: undefined };
 

@@ -29,6 +29,8 @@ export interface QueuePauseOptions extends Omit<PauseAllOptions, "dryRun"> {
 export interface QueueClearOptions {
   /** Only clears jobs in this state. By default, it clears every pending or paused job, and no dead ones. */
   readonly state?: (typeof clearableStates)[number] | undefined;
+  /** Also clears tenants' jobs. Otherwise it covers the same ones as `jobs` does. A tenant can only clear its own. */
+  readonly allTenants?: boolean | undefined;
   /** Counts the jobs without changing anything. */
   readonly dryRun?: boolean | undefined;
 }
@@ -77,7 +79,7 @@ export type QueueCaller = <Name extends QueueOperationName>(
   input: InputOf<Name>,
 ) => Promise<OutputOf<Name>>;
 
-const clearOptionNames: ReadonlySet<string> = new Set(["state", "dryRun"]);
+const clearOptionNames: ReadonlySet<string> = new Set(["state", "allTenants", "dryRun"]);
 const pauseOptionNames: ReadonlySet<string> = new Set(["group", "for", "until", "reason"]);
 const resumeOptionNames: ReadonlySet<string> = new Set(["group"]);
 
@@ -105,10 +107,10 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
       return call("queue.resume", { queue, ...groupOf(options) });
     },
     async clear(options = {}) {
-      const { state, dryRun } = validateOptions(options, "the clear() options", "", clearOptionNames);
+      const { state, ...flags } = validateOptions(options, "the clear() options", "", clearOptionNames);
       return call(
         "queue.clear",
-        parseInput("queue.clear", { queue, dryRun, state: state === undefined ? state : [state] }),
+        parseInput("queue.clear", { queue, ...flags, state: state === undefined ? state : [state] }),
       );
     },
     async update(limits) {
