@@ -234,6 +234,9 @@ const movedCommands: Readonly<Record<string, string>> = {
 
 /** Maps commonly guessed flags to Kron's equivalents. We suggest the first one that the command has. */
 const flagSynonyms: Readonly<Record<string, readonly string[]>> = {
+  "--delay": ["--after"],
+  "--run-at": ["--at"],
+  "--job-id": ["--id"],
   "--expect": ["--expect-within"],
   "--timezone": ["--tz"],
   "--zone": ["--tz"],

@@ -16,6 +16,22 @@ test("every command and option has a description", () => {
   }
 });
 
+test("the overview fits on one screen, and names every command", () => {
+  const program = createProgram();
+  const help = program.helpInformation();
+  assert.ok(help.trimEnd().split("\n").length <= 24);
+
+  const words = new Set(help.split(/[\s,()]+/));
+  const visible = program
+    .createHelp()
+    .visibleCommands(program)
+    .map((command) => command.name());
+  assert.equal(
+    visible.filter((name) => !words.has(name) && name !== "completion"),
+    [],
+  );
+});
+
 test("every command has at least one example that invokes it", () => {
   for (const [path, { examples, commands: subcommands }] of commands) {
     assert.ok(examples.length > 0, path);

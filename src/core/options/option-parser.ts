@@ -36,7 +36,7 @@ export const defaultDrainMs = 10_000;
 /** Maps our option names to the names people try instead, mostly from other schedulers. All lowercase. */
 const commonMistakes: Readonly<Record<string, readonly string[]>> = {
   after: ["delay", "in"],
-  at: ["date", "when"],
+  at: ["date", "when", "runat", "startafter"],
   base: ["delay"],
   before: ["until"],
   cron: ["pattern", "expression", "schedule"],
