@@ -29,6 +29,58 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     );
   },
 
+  async "a timer's occurrences are jobs, which can be counted, listed, and retried"({ kron, cliFlags }) {
+    const deadIds: string[] = [];
+    kron.on("job:dead", ({ jobId }) => deadIds.push(jobId));
+    const report = kron.task("report", { retry: false }, ({ isManual }) => assert.ok(isManual));
+    await report.schedule("nightly", { every: 10, times: 3 });
+    await until(async () => (await report.queue.counts()).dead === 3 && deadIds.length === 3, "all three are dead");
+
+    const { items } = await report.jobs.list({ state: "dead", order: "oldest" });
+    assert.deepEqual(
+      items.map(({ id, timerId }) => [id, timerId]),
+      deadIds.map((id) => [id, "nightly"]),
+    );
+    await kron.jobs.dismiss(deadIds[0] as string);
+    assert.equal((await kronAsync(["job", "retry", "--timer", "nightly", "--yes", ...cliFlags])).exitCode, 0);
+
+    const results = await Promise.all(deadIds.map((id) => kron.jobs.finished(id)));
+    assert.deepEqual(
+      results.map(({ state }) => state),
+      ["dead", "completed", "completed"],
+    );
+    assert.equal((await report.queue.counts()).dead, 0);
+  },
+
+  async "a later request keeps an earlier one's dependencies, waiters, and cursor"({ kron }) {
+    const seen: unknown[] = [];
+    const request = (payload: string, dependsOn: string[] = []) =>
+      kron.enqueue("resync", payload, { id: "resync", unique: "waiting", dependsOn });
+    kron.task("resync", { retry: { base: 1 } }, async ({ payload, cursor, saveCursor, dependencies }) => {
+      seen.push([payload, cursor, (await dependencies()).map(({ id }) => id)]);
+      if (payload === "last" || cursor !== undefined) return payload;
+      await request("last");
+      await saveCursor(1);
+      throw new Error("Failed");
+    });
+    for (const id of ["part-1", "part-2"]) {
+      await kron.enqueue("part", null, { id });
+      await request("first", [id]);
+    }
+    const dependent = await kron.enqueue("after-resync", null, { dependsOn: ["resync"] });
+
+    kron.task("after-resync", async ({ dependencies }) => (await dependencies())[0]?.result);
+    kron.task("part", () => undefined);
+    assert.equal(await dependent.result(), "first");
+    assert.equal((await kron.jobs.finished("resync")).result, "last");
+    const parts = ["part-1", "part-2"];
+    assert.deepEqual(seen, [
+      ["first", undefined, parts],
+      ["first", 1, parts],
+      ["last", undefined, parts],
+    ]);
+  },
+
   async "dependents read their dependencies' results, in a handler or a module"({ kron }) {
     const tenant = kron.tenant("studio");
     const result = { at: new Date(0), file: Buffer.of(1) };

@@ -73,6 +73,7 @@ export function renderGoals(results: Results | undefined): string {
     ["Leader CPU per job with 40 replicas, relative to 2", "at most", 1.5, "×", fleetCost],
     ["Round trip behind a saturated group, relative to an empty queue", "at most", 1, "×", slowdown],
     ["`counts()` with a million waiting jobs", "at most", 1, " ms", medianOf("backlog", "million", "counts")],
+    ["`counts()` with 30,000 dead jobs from timers", "at most", 1, " ms", medianOf("backlog", "dead", "counts")],
     ["`clear()` of 100,000 jobs", "at most", 1_000, " ms", medianOf("backlog", "group", "clear")],
     [
       "Memory with a million waiting jobs in 100,000 groups",

@@ -18,11 +18,13 @@ enqueued the jobs, after a garbage collection.`,
     none: "No waiting jobs",
     group: "100,000 jobs in one group",
     million: "1,000,000 jobs in 100,000 groups",
+    dead: "30,000 dead jobs from 300 timers",
   },
   maxRounds: 3,
   budgetSeconds: 40,
   measure(row, context) {
     if (row === "million") return measureMillion(context);
+    if (row === "dead") return measureDeadOccurrences(context);
     return measureFullGroup(context, row === "none" ? 0 : 100_000 * context.scale);
   },
 };
@@ -32,6 +34,16 @@ async function measureMillion(context: Context): Promise<Sample> {
   const kron = await startWithBacklog(context, count, (n) => ({ group: `g${n % (count / 10)}` }));
   globalThis.gc?.();
   return { memory: rssMb(), counts: await medianMs(21, () => kron.queue("work").counts()) };
+}
+
+async function measureDeadOccurrences(context: Context): Promise<Sample> {
+  const kron = await startWithBacklog(context, 0, () => ({}));
+  const work = kron.task("work", { retry: false }, () => Promise.reject(new Error("Failed")));
+  const timerCount = Math.ceil(300 * context.scale);
+  await Promise.all(Array.from({ length: timerCount }, (_, n) => work.schedule(`t${n}`, { every: 1, times: 100 })));
+
+  while ((await work.queue.counts()).dead < 100 * timerCount) await sleep(100);
+  return { counts: await medianMs(21, () => work.queue.counts()) };
 }
 
 async function measureFullGroup(context: Context, count: number): Promise<Sample> {

@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { overlapPolicies } from "../../../src/core/model/timers/definition.ts";
+import type { RunContext } from "../../../src/index.ts";
+import { createTestKron } from "../../../src/testing.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("a timer's jobs");
+
+for (const overlap of overlapPolicies) {
+  test(`several dead ones can be retried at once, with their own keys, under overlap: ${overlap}`, async () => {
+    await using kron = await createTestKron({ logger: false });
+    const calls: Pick<RunContext, "jobId" | "idempotencyKey">[] = [];
+    let isDown = true;
+    const report = kron.task("report", { retry: false }, async ({ jobId, idempotencyKey }) => {
+      calls.push({ jobId, idempotencyKey });
+      await new Promise<void>((resolve) => kron.clock.wakeAfter(1_000, resolve));
+      assert.ok(!isDown);
+    });
+    await report.schedule("nightly", { cron: "0 2 * * *", overlap });
+    await kron.clock.advance("4d");
+
+    const failed = calls.splice(0);
+    const { nextRunAtMs } = (await kron.timers.get("nightly")) ?? {};
+    assert.deepEqual([failed[0]?.jobId, (await report.queue.counts()).dead], ["nightly@20260101T020000.000Z", 4]);
+
+    isDown = false;
+    assert.equal((await report.jobs.retry({ state: "dead" })).changedCount, 4);
+    await kron.clock.advance("1m");
+    assert.deepEqual(
+      calls.toSorted((a, b) => a.jobId.localeCompare(b.jobId)),
+      failed,
+    );
+    assert.deepEqual([await report.jobs.count({ state: "completed" }), await report.jobs.count()], [4, 4]);
+    assert.deepEqual([(await report.queue.counts()).dead, (await kron.health()).status], [0, "ok"]);
+    assert.equal((await kron.timers.get("nightly"))?.nextRunAtMs, nextRunAtMs);
+  });
+}
+
+test("no change to jobs alters a schedule", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const queue = kron.queue("report");
+  await kron.schedule("hourly", { cron: "0 * * * *", task: "report" });
+
+  const { cancel, pause, promote, prioritize, dismiss, remove, retry } = kron.jobs;
+  const changes = [cancel, pause, promote, prioritize, dismiss, remove, retry].map<() => Promise<unknown>>(
+    (change) => () => (change as typeof pause)({ all: true }),
+  );
+  for (const change of [...changes, () => queue.clear()]) {
+    await kron.clock.advance("1h");
+    assert.equal(await kron.jobs.count({ timer: "hourly", state: "waiting" }), 1);
+    await change();
+  }
+
+  const ran: string[] = [];
+  kron.task("report", ({ jobId }) => void ran.push(jobId));
+  await kron.clock.advance("2h");
+  assert.deepEqual(ran, ["hourly@20260101T090000.000Z", "hourly@20260101T100000.000Z"]);
+});
+
+test("their IDs can't be enqueued, edited, or depended on, and a timer's ID isn't a job's", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.schedule("hourly", { cron: "0 * * * *", task: "report" });
+  const { id } = await kron.timers.trigger("hourly");
+
+  await assert.rejects(kron.enqueue("report", null, { id }), { code: "KRON_ID_INVALID" });
+  await assert.rejects(kron.jobs.update(id, { payload: 1 }), { code: "KRON_JOB_STATE" });
+  await assert.rejects(kron.enqueue("report", null, { dependsOn: [id] }), { code: "KRON_DEPENDENCY_INVALID" });
+  await assert.rejects(kron.jobs.cancel("hourly"), { code: "KRON_JOB_NOT_FOUND" });
+});
+
+test.run();
