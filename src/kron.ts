@@ -673,7 +673,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const current = readEnvironment({ ...this.#options, ...(dataDir !== undefined && { dataDir }) });
     const late = (["KRON_STORE", "KRON_ROLE"] as const).find((name) => current[name] && !this.#environment[name]);
     if (late !== undefined) {
-      const hint = 'Load it before Kron is imported, with node --env-file or import "dotenv/config"';
+      const hint = "Load your .env file before Kron is imported, for example with node --env-file";
       throw optionError(late, `${late} was set after this Kron instance was created`, hint);
     }
 

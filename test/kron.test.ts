@@ -40,7 +40,7 @@ test("a timer runs and survives a restart", async () => {
   const second = createKron({ dataDir });
   await second.start();
   assert.equal(await second.schedule("t", { every: "10ms", payload: { a: 1 } }, noop), {
-    timerId: "t",
+    id: "t",
     action: "unchanged",
   });
   assert.ok(Number((await second.status("t"))?.succeededCount) >= 1);

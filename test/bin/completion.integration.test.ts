@@ -122,7 +122,7 @@ const cases: readonly Case[] = [
   ["kron --tz Europe/Rig", ["Europe/Riga"]],
   ["kron timer status nig", ["nightly", "nightly-report"]],
   ["kron timer rm nightly-", ["nightly-report"]],
-  ["kron timer runs --timer nightly-", ["nightly-report"]],
+  ["kron job list --timer nightly-", ["nightly-report"]],
   ["kron timer status nightly no", []],
   ["kron job frobnicate ", []],
 ];
@@ -284,8 +284,7 @@ test("never prints errors or modifies the data directory, even for invalid input
   };
   const dataDirArgs = ["--data-dir", dataDir];
   assert.equal(completions("timer", "status", ...dataDirArgs, "nightly-"), ["timers", "nightly-report\tscheduled"]);
-  assert.equal(completions("timer", "runs", ...dataDirArgs, "--timer", "-"), ["timers", "-dash\tscheduled"]);
-  assert.equal(completions("timer", "cancel", ...dataDirArgs, "--run", ""), ["runs"]);
+  assert.equal(completions("job", "list", ...dataDirArgs, "--timer", "-"), ["timers", "-dash\tscheduled"]);
   assert.equal(completions("timer", "logs", "nightly", ...dataDirArgs, "--run", ""), ["logs"]);
   assert.equal(completions("timer", "frobnicate", ...dataDirArgs, ""), ["anything"]);
   assert.equal(completions("timer", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
@@ -295,18 +294,13 @@ test("never prints errors or modifies the data directory, even for invalid input
   assert.equal(fingerprint(dataDir), before);
 });
 
-test("completes timer and run IDs from a live runtime", async () => {
+test("completes timer IDs from a live runtime", async () => {
   const live = join(scratchDirectory(), "data");
   runtime = await startRuntime(live);
   const complete = (...args: string[]): string =>
     kron(["__complete", "fish", "--", "kron", "--data-dir", live, ...args]).stdout;
   // A lookup gives up after two seconds, which a busy machine can exceed.
   await until(() => complete("timer", "status", "fl") === "timers\nflaky\tscheduled\n", "the timer ID is completed");
-  assert.is(kron(["timer", "trigger", "endless", "--data-dir", live]).exitCode, 0);
-  await until(
-    () => /^run_\w+\trunning \(endless\)\n/m.test(complete("timer", "cancel", "--run", "run_")),
-    "the run ID is completed",
-  );
 });
 
 test.run();

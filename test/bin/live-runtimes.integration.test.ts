@@ -175,11 +175,8 @@ test("a connected client doesn't keep an idle process alive", async () => {
 
 test("commands that need a runtime exit with 4 when Kron is stopped", () => {
   for (const args of [
-    ["timer", "retry", "quick"],
-    ...[
-      ["timer", "trigger", "quick"],
-      ["timer", "cancel", "--run", "run_0000000001"],
-    ],
+    ["job", "retry", "--timer", "quick"],
+    ["timer", "trigger", "quick"],
     ...[
       ["runtime", "status"],
       ["runtime", "shutdown"],

@@ -48,7 +48,6 @@ test("validateConfig() accepts runtime and config-only options", () => {
     output: { runs: 3 },
     threads: 2,
     snapshot: "file",
-    segmentSize: 65_536,
     name: "main",
     timezone: "europe/riga",
     logLevel: "WARN",

@@ -126,12 +126,10 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   await outputs.print(["queue", "resume", "double", ...targetArgs]);
   await outputs.print(["task", "list", ...targetArgs]);
   await outputs.printLines(["task", "list", ...targetArgs]);
-  await outputs.print(["timer", "retry", "flaky", ...targetArgs]);
+  await outputs.print(["job", "retry", "--timer", "flaky", ...targetArgs]);
   await outputs.print(["timer", "status", "flaky", ...targetArgs]);
-  const { runId } = await outputs.print(["timer", "trigger", "endless", ...targetArgs]);
-  await outputs.print(["timer", "runs", ...targetArgs]);
-  await outputs.printLines(["timer", "runs", ...targetArgs]);
-  await outputs.print(["timer", "cancel", "--run", String(runId), ...targetArgs]);
+  const { jobId } = await outputs.print(["timer", "trigger", "endless", ...targetArgs]);
+  await outputs.print(["job", "cancel", String(jobId), "--abort", ...targetArgs]);
   await outputs.print(["timer", "update", "changed", "--every", "2h", ...targetArgs]);
   await outputs.print(["timer", "add", "echo", "--every", "1h", ...targetArgs, "--", "echo", "hello"]);
   await outputs.print(["timer", "trigger", "echo", "--wait", ...targetArgs]);
@@ -176,7 +174,6 @@ export async function printWithServer(outputs: JsonOutputs, directory: string): 
   await outputs.print(["timer", "add", "waits", "--every", "1h", "--task", "missing", ...targetArgs]);
   await outputs.print(["timer", "trigger", "waits", ...targetArgs]);
   await outputs.print(["search", ...targetArgs]);
-  await outputs.print(["timer", "runs", ...targetArgs]);
   await outputs.print(["events", ...targetArgs]);
   worker.child.kill();
   await worker.exited();

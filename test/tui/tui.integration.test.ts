@@ -124,8 +124,6 @@ terminalTest("cancels a run and retries a timer's last run", async () => {
   await terminal.shows(/Run endless now\?/);
   terminal.press("y");
   await terminal.shows(/› endless .* running/);
-  terminal.press("5");
-  await terminal.shows(/endless +running/);
   terminal.press("Enter");
   await terminal.shows(/\[endless\][\s\S]*run_\w+ attempt 1 of 3/);
   terminal.press("x", "y");
@@ -231,9 +229,8 @@ terminalTest("handles a resize, switches views, and compacts the journal", async
   await terminal.shows(/^─ Activity ─{100}/m);
   for (const [key, pattern] of [
     ["4", /Due in the next 1h 00m .* runs/],
-    ["5", /unfinished/],
-    ["6", /Scheduler .* embedded[\s\S]*None attached/],
-    ["7", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
+    ["5", /Scheduler .* embedded[\s\S]*None attached/],
+    ["6", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
     ["?", /Keys[\s\S]*compact journal/],
   ] as const) {
     terminal.press(key);
@@ -265,7 +262,7 @@ terminalTest("shows a supervised app's restarts and memory, and reloads it", asy
   const supervised = await Supervised.ready();
   terminal = new Terminal(["tui", "--data-dir", supervised.dataDir]);
   await terminal.shows(/supervised .*● live/);
-  terminal.press("6");
+  terminal.press("5");
   await terminal.shows(new RegExp(`app-0 +${supervised.appPid} +ready +0 .* MiB`));
   const before = supervised.appPid;
   terminal.press("L");

@@ -124,7 +124,7 @@ test("denies access when authorize throws or returns an invalid value, and only 
 test("the default role is read-only", async () => {
   const { canChange, title, source } = (await as("reader").post("session")).json as Session;
   assert.equal([canChange, title, source], [false, "shop", dataDir]);
-  for (const name of ["timer.pause", "timer.trigger", "timer.cancel", "run.cancel", "all.pause"]) {
+  for (const name of ["timer.pause", "timer.trigger", "timer.cancel", "job.change", "all.pause"]) {
     assert.is(await as("reader").rejection(`call=${name}`, { id: "report" }), "403 KRON_FORBIDDEN");
   }
   assert.is((await kron.status("report"))?.state, "scheduled");

@@ -122,7 +122,7 @@ async function applyAndPrint(
     return { ...(await schedule(client, isClustered ? withoutCwd : scheduleOptions)), via };
   });
 
-  printResult(context, { timerId: id, action, via, nextRunAtMs }, () => {
+  printResult(context, { id, action, via, nextRunAtMs }, () => {
     const due =
       nextRunAtMs === undefined ? "" : `, due ${formatTimeInline(nextRunAtMs, displayZone(context), context.nowMs())}`;
     output.line(

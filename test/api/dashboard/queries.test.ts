@@ -86,20 +86,23 @@ test("groups failures by error and reports when a timer recovered", async () => 
   await shop.mail("mailbox is full");
   const { count, groups } = await shop.query("failure.list");
   const [group] = groups as [FailureGroup];
-  assert.equal([count, groups.length, group.count, group.openIds], [4, 2, 3, ["sync@20260101T023000.000Z", "sync@20260101T020000.000Z", "import@20260101T020000.000Z"]]);
+  assert.equal(
+    [count, groups.length, group.count, group.openIds],
+    [4, 2, 3, ["sync@20260101T023000.000Z", "sync@20260101T020000.000Z", "import@20260101T020000.000Z"]],
+  );
   assert.equal(group.parts, ["connect ETIMEDOUT ", "10.0.0.2:22", " twice"]);
   assert.equal(
     group.timerGroups.map(({ id, count, recoveredAtMs }) => [id, count, recoveredAtMs]),
     [
-      ["import", 1, undefined],
       ["sync", 2, startMs + 3 * hour],
+      ["import", 1, undefined],
     ],
   );
   shop.errors.set("sync", "another error");
   await shop.rig.clock.advance("30m");
   shop.errors.clear();
   await shop.rig.clock.advance("30m");
-  assert.is((await shop.group()).timerGroups[1]?.recoveredAtMs, undefined, "it has failed again since recovering");
+  assert.is((await shop.group()).timerGroups[0]?.recoveredAtMs, undefined, "it has failed again since recovering");
 });
 
 test("a recovered job doesn't hide other jobs that are still dead", async () => {

@@ -300,7 +300,7 @@ test("an expired client's resend is rejected, but its next call starts a new ses
 
   const resend = () => leader.resultOf("timer.pause", { ...job, requestId: `${requestIdOf(1)}_${ageMs}` });
   is(await resend(), "KRON_OUTCOME_UNKNOWN");
-  ok(await leader.call("timer.promote", { ...job, requestId: `${requestIdOf(2)}_100` }));
+  ok(await leader.call("job.act", { ...job, action: "promote", requestId: `${requestIdOf(2)}_100` }));
   is(await resend(), "KRON_OUTCOME_UNKNOWN");
 });
 

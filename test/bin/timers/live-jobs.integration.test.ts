@@ -207,22 +207,16 @@ test("enqueue works while Kron is stopped, but --wait doesn't", () => {
   assert.match(waiting.stderr, /Kron isn't running in .*\nhint: Start your app/);
 });
 
-test("timer runs shows unfinished runs, and cancel --run cancels them", async () => {
-  const { runs } = json("timer", "runs", "--timer", "endless") as { runs: Record<string, unknown>[] };
+test("job list shows a timer's running job, and job cancel stops it", async () => {
+  const { jobs } = json("job", "list", "--timer", "endless") as { jobs: Record<string, unknown>[] };
   assert.equal(
-    runs.map(({ timerId, state, attempt, isManual }) => [timerId, state, attempt, isManual]),
-    [["endless", "running", 1, true]],
+    jobs.map(({ timerId, state, attempts }) => [timerId, state, attempts]),
+    [["endless", "running", 1]],
   );
-  const runId = String(runs[0]?.runId);
-  assert.match(
-    kron(["timer", "runs", ...commonArgs]).stdout,
-    new RegExp(`^RUN .*\n(.*\n)*${runId}  endless  running +1/3 +manual`),
-  );
-  const short = kron(["timer", "cancel", "--run", runId.replace(/run_0*/, ""), ...commonArgs]);
-  assert.is(short.exitCode, 3);
-  assert.match(short.stderr, new RegExp(`hint: Did you mean ${runId}\\?`));
-  const { state } = json("timer", "cancel", "--run", runId);
-  assert.is(state, "stopping");
+  const { id, runId } = jobs[0] as { id: string; runId: string };
+  assert.match(kron(["job", "list", "--timer", "endless", ...commonArgs]).stdout, new RegExp(`\n${id} .*running`));
+  assert.is(json("job", "cancel", id, "--abort").changedCount, 1);
+
   const newest = (): unknown => (json("timer", "history", "endless").entries as Record<string, unknown>[])[0];
   const {
     runId: finishedRunId,
@@ -230,9 +224,7 @@ test("timer runs shows unfinished runs, and cancel --run cancels them", async ()
     reason,
   } = (await until(newest, "the run has stopped")) as Record<string, unknown>;
   assert.equal([finishedRunId, outcome, reason], [runId, "CANCELLED", "requested"]);
-  const { exitCode, stderr } = kron(["timer", "cancel", "--run", runId, ...commonArgs]);
-  assert.is(exitCode, 3);
-  assert.match(stderr, /doesn't exist or has already finished\nhint: /);
+  assert.is(kron(["job", "cancel", "endless@run_zzzzzzzzzz", ...commonArgs]).exitCode, 3);
 });
 
 test("retry starts a failed run's next attempt immediately", async () => {

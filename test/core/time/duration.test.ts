@@ -21,7 +21,7 @@ test("parseDuration() parses the compact format", () => {
     ["0ms", 0],
     ["0s", 0],
     ["500ms", 500],
-    ["500", 500],
+    ["0", 0],
     ["30s", 30_000],
     ["90m", 5_400_000],
     ["1h30m", 5_400_000],
@@ -67,6 +67,7 @@ test("parseDuration() rejects invalid values with a reason", () => {
   const cases: readonly (readonly [unknown, RegExp])[] = [
     ["", /it's empty/],
     ["   ", /it's empty/],
+    ["500", /missing unit after "500"/],
     ["1h 500", /missing unit after "500"; units are w, d, h, m, s, ms/],
     ["10x", /unknown unit "x"/],
     ["10S", /unknown unit "S"/],

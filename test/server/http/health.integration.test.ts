@@ -88,7 +88,7 @@ test("reads wait for the node to catch up unless consistency=stale", async () =>
   const catchUp = () => Promise.reject(new KronError("KRON_DEADLINE", "No leader confirmed a read"));
   const rig = await startRig({ api: { ...inner.api, catchUp } });
   await withRig(rig, async () => {
-    for (const path of ["/v1/timers", "/v1/timers/t", "/v1/runs", "/v1/workers"]) {
+    for (const path of ["/v1/timers", "/v1/timers/t", "/v1/jobs", "/v1/workers"]) {
       const { status, json, headers } = await rig.send("GET", path, { token: "reader" });
       assert.equal(
         [status, (json as { code: string }).code, headers["retry-after"]],

@@ -86,7 +86,6 @@ const pattern = "(a+)+$";
 const filters = [
   ["/v1/timers?prefix=", [pattern]],
   ["/v1/timers?task=", [pattern]],
-  ["/v1/runs?timer_id=", []],
 ] as const;
 
 for (const [path, names] of filters) {

@@ -67,14 +67,15 @@ test("a tenant can't read or change another tenant's timers and runs", async () 
   for (const token of ["@globex", "@ACME"]) {
     for (const name of spellings) {
       const timer = `/v1/timers/${name}`;
+      const job = `/v1/jobs/${name}@${runId}`;
       const readPaths = [
         timer,
         `${timer}/history`,
         `${timer}/next`,
         `${timer}/occurrences`,
         "/v1/timers",
-        "/v1/runs",
-        `/v1/runs/${runId}`,
+        job,
+        `${job}/result`,
       ];
       for (const path of readPaths) {
         const { text, status } = await send(`reader${token}`, "GET", path);
@@ -87,8 +88,9 @@ test("a tenant can't read or change another tenant's timers and runs", async () 
         ["POST", `${timer}/pause`, {}],
         ["POST", `${timer}/resume`, {}],
         ["POST", `${timer}/trigger`, {}],
-        ["POST", `/v1/runs/${runId}/cancel`, {}],
-        ["POST", `/v1/runs/${runId}/retry`, {}],
+        ["POST", `${job}/cancel`, {}],
+        ["POST", `${job}/retry`, {}],
+        ["PATCH", job, { payload: 1 }],
       ] as const) {
         const { status, text } = await send(`operator${token}`, method, path, body);
         assert.ok(status === 404 || status === 400, `${method} ${path}: ${status} ${text}`);
