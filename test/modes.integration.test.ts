@@ -42,7 +42,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       deadIds.map((id) => [id, "nightly"]),
     );
     await kron.jobs.dismiss(deadIds[0] as string);
-    assert.equal((await kronAsync(["job", "retry", "--timer", "nightly", "--yes", ...cliFlags])).exitCode, 0);
+    assert.equal((await kronAsync(["job", "retry", "--timer", "nightly", ...cliFlags])).exitCode, 0);
 
     const results = await Promise.all(deadIds.map((id) => kron.jobs.finished(id)));
     assert.deepEqual(
@@ -63,17 +63,17 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       await saveCursor(1);
       throw new Error("Failed");
     });
-    for (const id of ["part-1", "part-2"]) {
-      await kron.enqueue("part", null, { id });
+    for (const id of ["shard-1", "shard-2"]) {
+      await kron.enqueue("shard", null, { id });
       await request("first", [id]);
     }
     const dependent = await kron.enqueue("after-resync", null, { dependsOn: ["resync"] });
 
     kron.task("after-resync", async ({ dependencies }) => (await dependencies())[0]?.result);
-    kron.task("part", () => undefined);
+    kron.task("shard", () => undefined);
     assert.equal(await dependent.result(), "first");
     assert.equal((await kron.jobs.finished("resync")).result, "last");
-    const parts = ["part-1", "part-2"];
+    const parts = ["shard-1", "shard-2"];
     assert.deepEqual(seen, [
       ["first", undefined, parts],
       ["first", 1, parts],

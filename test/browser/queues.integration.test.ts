@@ -16,6 +16,7 @@ import { jobStates } from "../../src/api/contract/job-views.ts";
 import { type JobOptions, Kron, type KronOptions, SnoozeError } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
 import { Stores } from "../postgres/stores.ts";
+import { failNightlyReports } from "../support/nightly-reports.ts";
 import { freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { PageRig } from "./page-rig.ts";
@@ -562,6 +563,20 @@ test("files", "a job has the same state in Search, in lists, and on its page", a
     assert.is(await rig.page.locator(".badge").textContent(), state);
     if (state === "running") await app.kron.timers.cancel(id, { abort: true });
   }
+});
+
+test("files", "200 failed nightly reports lead from the overview to one bulk retry", async () => {
+  const app = await new App({ dataDir: freshDirectory() }).start();
+  apps.set("reports", app);
+  const reports = await failNightlyReports(app.kron);
+
+  await app.open("overview");
+  await rig.page.getByRole("link", { name: "report", exact: true }).click();
+  await rig.link("dead 200").waitFor();
+  await selectAll("200");
+  await rig.button("Retry…").click();
+  await rig.confirm("Retry 200 jobs");
+  await reports.untilRecovered();
 });
 
 test("files", "a failed pipeline leads to its root cause and cursor, and one retry repairs it", async (app, queue) => {

@@ -10,7 +10,6 @@ import * as assert from "uvu/assert";
 import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import type { FailureList, ProcessList } from "../../src/api/dashboard/responses.ts";
-import { sleep } from "../../src/system/waiting.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
@@ -75,12 +74,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
     "3 attempts, 4 min and 8 min apart",
     "repeated hour (DST), runs once",
   ],
-  [
-    "run/stock-import",
-    "after 3 attempts. Next run: tomorrow 02:00.",
-    "same error on all 3 attempts",
-    "kron timer retry stock-import",
-  ],
+  ["run/stock-import", "3 of 3 used", "same error on all 3 attempts", "kron job retry stock-import@"],
   ["search?q=4711", "1 job mentions 4711", "order-shipped", "mailbox unavailable"],
   ["processes", "1 process, healthy.", "Kron started at 04:47"],
   ["cron", "Every day at 02:30, Berlin time", "02:30 does not exist; there is one run at 03:00 instead"],
@@ -288,19 +282,19 @@ test("holds back new rows while the pointer is over the list, and reuses existin
   await shop.kron.timers.cancel("soon");
 });
 
-test("pauses, resumes and triggers a timer, then cancels its run", async () => {
+test("pauses, resumes and triggers a timer, then cancels its job", async () => {
   await open("timer/vacuum");
   await confirm("Pause…", "Pause");
   await page.getByText("Paused.", { exact: true }).waitFor();
   await confirm("Resume…", "Resume");
   await button("Run now").click();
-  await page.getByRole("status").getByRole("link", { name: "View run" }).click();
-  await waitForHeading("vacuum is running");
+  await page.getByRole("status").getByRole("link", { name: "View job" }).click();
+  await waitForBadge("running");
   await pageRig.waitForText("manual, by ada");
-  await confirm("Cancel…", "Cancel run");
+  await confirm("Cancel job…", "Cancel job");
   await shop.clock.advance("6s");
-  await waitForHeading("vacuum was cancelled");
-  await pageRig.waitForText("requested by a user");
+  await waitForBadge("cancelled");
+  assert.is((await shop.kron.timers.get("vacuum"))?.state, "scheduled");
 });
 
 test("previews the effect of pausing and resuming everything", async () => {
@@ -330,8 +324,8 @@ test("retries a failure group", async () => {
   await open("failures");
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
   shop.isFixed = true;
-  await confirm("Retry 4 runs…", "Retry 4 runs");
-  await pageRig.waitForText("You retried 4 runs");
+  await confirm("Retry 4 jobs…", "Retry 4 jobs");
+  await pageRig.waitForText("You retried 4 jobs");
   await shop.clock.advance("5s");
   await group.getByText("Nothing left to retry.").waitFor();
 });
@@ -342,7 +336,8 @@ test("resubmitting a payload after a lost response reuses the request ID", async
     requestIds.push(route.request().postDataJSON().requestId);
     return route.abort();
   });
-  await open("run/stock-import");
+  await open("search?q=4711");
+  await page.locator("main li a").click();
   await button("Edit payload and run…").click();
   for (const [index, payload] of ["1", "1", "2"].entries()) {
     await page.getByLabel("Payload (JSON)").fill(payload);
@@ -363,7 +358,7 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await page.getByLabel("Payload (JSON)").fill('{ "to": "ada@mail.example" }');
   await pageRig.confirm("Run");
   await shop.clock.advance("1s");
-  await page.locator(".badge").getByText("completed").waitFor();
+  await waitForBadge("completed");
   assert.is((await search(shop.kron, "ada@mail.example succeeded")).items.length, 1);
   await button("Copy").click();
   await button("Copied").waitFor();
@@ -374,18 +369,6 @@ test("search counts reruns as runs, not jobs", async () => {
   await shop.clock.advance("1s");
   await open("search?q=ada@mail.example");
   await waitForHeading("2 runs mention");
-});
-
-test("an action's result stays visible on a URL without a run ID", async () => {
-  await shop.kron.schedule("recount", { every: "1d" }, () => sleep(shop.clock, 500));
-  await shop.kron.timers.trigger("recount");
-  await shop.clock.advance("1s");
-  await open("run/recount");
-  await confirm("Run again…", "Run again");
-  await pageRig.waitForText("Triggered by you");
-  await shop.clock.advance("1s");
-  await page.getByRole("status").getByText("Succeeded at").waitFor();
-  await shop.kron.timers.cancel("recount");
 });
 
 test("keeps its data and disables actions while disconnected", async () => {
@@ -405,7 +388,7 @@ test("says that the status is unknown while offline or stale, and keeps the rest
   await waitForHeading("need attention");
   await shop.unplug();
   await waitForHeading("Status unknown.");
-  assert.ok(await button("Retry").isDisabled());
+  assert.ok(await button("Retry…").first().isDisabled());
   await shop.listen();
   await waitForHeading("need attention");
   const json = { error: { code: "KRON_QUEUE_FULL", message: "Too busy" } };
@@ -414,11 +397,11 @@ test("says that the status is unknown while offline or stale, and keeps the rest
   await pageRig.waitForText("Couldn't load processes.");
   await shop.clock.advance("40s");
   await waitForHeading("Status unknown.");
-  assert.ok(await button("Retry").isDisabled());
+  assert.ok(await button("Retry…").first().isDisabled());
   await pageRig.assertAccessible();
   await page.unrouteAll();
   await waitForHeading("need attention");
-  assert.ok(await button("Retry").isEnabled());
+  assert.ok(await button("Retry…").first().isEnabled());
 });
 
 test("the activity chart switches ranges, and shows a bucket's values from the keyboard", async () => {
@@ -561,15 +544,13 @@ async function diagnoseAndRetryFailure(): Promise<void> {
   await page.getByRole("link", { name: /^Overview/ }).click();
   const item = page.getByRole("listitem").filter({ hasText: "stock-import failed" });
   await item.getByRole("link", { name: "stock-import failed" }).click();
-  await waitForHeading("stock-import failed last night");
+  await waitForHeading("stock-import@");
   for (const text of ["connect ETIMEDOUT 10.20.0.14:22", "price-sync recovered at 03:15", "connecting to the supplier"])
     await pageRig.waitForText(text);
   await page.goBack();
-  await item.getByRole("button", { name: "Retry" }).click();
-  await item.getByText(/Triggered by you at .*\. Usually takes 1\d min\./).waitFor();
-  assert.ok(await button("Running…").isDisabled());
+  await item.getByRole("button", { name: "Retry…" }).click();
+  await pageRig.confirm("Retry job");
   await shop.clock.advance("17m");
-  await item.getByText("Succeeded at").waitFor();
   assert.equal(shop.imported.slice(importCount), [{ supplier: "nord", mode: "full" }]);
   await page.getByRole("heading", { level: 1 }).click();
   await item.waitFor({ state: "detached" });
@@ -581,6 +562,10 @@ function open(route: string): Promise<void> {
 
 function waitForHeading(name: string): Promise<void> {
   return page.getByRole("heading", { name }).first().waitFor();
+}
+
+function waitForBadge(state: string): Promise<void> {
+  return page.locator(".badge").getByText(state).waitFor();
 }
 
 function waitForTitle(name: string): Promise<void> {

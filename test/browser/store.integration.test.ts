@@ -27,7 +27,7 @@ const screens = [
   ["timers?", "1 failed."],
   ["failures?", "The error is unresolved."],
   ["timer/digest?", "Failed, triggered manually: no route"],
-  ["run/digest?", "after 1 attempt."],
+  ["run/digest?", "1 of 1 used"],
   ["search?q=route&", "1 run mentions route"],
 ] as const;
 

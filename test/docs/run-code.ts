@@ -7,12 +7,10 @@
 
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import type { RunEvent, Kron as Runtime } from "../../src/index.ts";
-import { runIdOf } from "../support/inspect.ts";
+import type { Kron as Runtime } from "../../src/index.ts";
 import { Kron, kron as shared } from "./names.ts";
 
 const [file = "", ...untriggered] = process.argv.slice(2);
-const resultTypes: ReadonlySet<string> = new Set(["RUN_SUCCEEDED", "RUN_FAILED", "RUN_TIMED_OUT", "RUN_CANCELLED"]);
 const timersByInstance = new Map<Runtime, Set<string>>();
 
 const { schedule, start } = Kron.prototype;
@@ -43,26 +41,10 @@ for (const [kron, timers] of timersByInstance) {
 process.exit();
 
 async function triggerTimers(kron: Runtime, timers: ReadonlySet<string>): Promise<void> {
-  const results = new Map<string, RunEvent>();
-  let notify: () => void = () => undefined;
-  kron.on("run", (event) => {
-    if (!resultTypes.has(event.type)) return;
-    results.set(event.runId, event);
-    notify();
-  });
   for (const id of timers) {
     const timer = await kron.status(id);
     const isExternal = (timer?.options.task ?? timer?.options.command ?? timer?.options.http) !== undefined;
     const canRun = timer !== undefined && ["scheduled", "waiting", "running", "retrying"].includes(timer.state);
-    if (!canRun || isExternal || untriggered.includes(id)) continue;
-    const runId = runIdOf(await kron.timers.trigger(id));
-    while (!results.has(runId)) {
-      await new Promise<void>((wake) => {
-        notify = wake;
-      });
-    }
-    const result = results.get(runId);
-    if (result?.type !== "RUN_SUCCEEDED")
-      throw new Error(`Run of ${id} finished with ${result?.type}`, { cause: result?.error });
+    if (canRun && !isExternal && !untriggered.includes(id)) await (await kron.timers.trigger(id)).result();
   }
 }

@@ -15,7 +15,7 @@ import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("postgres: every command");
-const { OK, USAGE, NOT_FOUND, UNREACHABLE, FAILURE } = ExitCode;
+const { OK, USAGE, NOT_FOUND, UNREACHABLE } = ExitCode;
 const scratch = scratchDirectory();
 const unusedDataDir = join(scratch, ".kron");
 const env = { KRON_HOME: unusedDataDir };

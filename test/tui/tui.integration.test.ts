@@ -5,6 +5,7 @@ import { quiet } from "../../scripts/harness/quiet.ts";
 import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { type LiveProcess, startRuntime } from "../bin/live-process.ts";
 import { Supervised } from "../supervisor/supervised.ts";
+import { failNightlyReports } from "../support/nightly-reports.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "./tmux.ts";
@@ -109,12 +110,12 @@ terminalTest("triggers, pauses and resumes a timer, and shows the results", asyn
   terminal.press("n");
   await terminal.shows(/No changes made/);
   terminal.press("t", "y");
-  await terminal.shows(/quick: triggered run_/);
+  await terminal.shows(/quick@run_\w+: triggered/);
   terminal.press("Enter");
   await terminal.shows(/SUCCEEDED .*manual/);
 });
 
-terminalTest("cancels a run and retries a timer's last run", async () => {
+terminalTest("cancels one timer's job, and retries another's", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.type("3/endless");
@@ -138,12 +139,30 @@ terminalTest("cancels a run and retries a timer's last run", async () => {
   await terminal.shows(/Run flaky now\?/);
   terminal.press("y");
   await terminal.shows(/› flaky .*retrying/);
-  terminal.press("R");
-  await terminal.shows(/Retry the last run of flaky\?/);
-  terminal.press("y");
+  terminal.press("a");
+  await terminal.shows(/\[retrying 1\][\s\S]*› flaky@/);
+  terminal.press("r");
+  await terminal.shows(/retrying 0/);
+  terminal.press("3");
   await terminal.shows(/› flaky .*scheduled/);
   terminal.press("Enter");
   await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
+});
+
+terminalTest("200 failed nightly reports lead from the overview to one bulk retry", async () => {
+  const directory = scratchDirectory();
+  await using app = new Kron({ dataDir: directory, logger: quiet });
+  await app.start();
+  const reports = await failNightlyReports(app);
+
+  terminal = new Terminal(["tui", "--data-dir", directory]);
+  await terminal.shows(/Warehouse is down/);
+  terminal.press("G", "Enter");
+  await terminal.shows(/\[dead 200\]/);
+  terminal.press("R");
+  await terminal.shows(/Retry 200 jobs\?/);
+  terminal.press("y");
+  await reports.untilRecovered();
 });
 
 terminalTest("follows an issue to its jobs, and changes them individually and by filter", async () => {

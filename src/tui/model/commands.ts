@@ -385,13 +385,14 @@ function cancelJob(model: Model): UpdateResult {
   return askToConfirm(model, { prompt: title, details: [description], action });
 }
 
-/** Lists the selected timer's jobs, starting with the dead ones if its last one failed. */
+/** Lists the selected timer's jobs, in the state of its latest one. */
 function openTimerJobs(model: Model): UpdateResult {
   const timer = selectedTimer(model);
   if (timer === undefined) return withoutEffects(model);
 
   const { tenant, name } = splitScopedId(timer.id);
-  const state = timer.lastOutcome === "DEAD" ? "dead" : "completed";
+  const finishedState = timer.lastOutcome === "DEAD" ? "dead" : "completed";
+  const state = (["waiting", "running", "retrying"] as const).find((each) => each === timer.state) ?? finishedState;
   const query = /\s/.test(name) ? `id:"${name}"` : `id:${name}`;
   return withoutEffects(openQueue(model, { name: undefined, state, query, tenant: tenant ?? "" }));
 }
