@@ -71,6 +71,7 @@ export type { LogLine, ProcessName, WaitReason } from "./core/model/runs/run-det
 export type { Isolation, OverlapPolicy } from "./core/model/timers/definition.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/timers/retry.ts";
 export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
+export type { GroupOf } from "./core/options/derive-group.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-parser.ts";

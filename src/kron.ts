@@ -61,8 +61,8 @@ import { parseName, scopeToTenant, type Tenant, withoutTenant } from "./core/mod
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload-schema.ts";
 import {
   type EnqueueCall,
-  extractSchema,
   type JobOptions,
+  resolveTask,
   type TaskModuleOptions,
   type TaskOptions,
 } from "./core/options/job-options.ts";
@@ -272,7 +272,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #scheduleFor(tenant: Tenant, id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
     try {
-      const { options: named, schema } = extractSchema(options);
+      const { options: named, schema } = resolveTask(options, this.#tasks.find);
       const extracted = extractCallback(named, callback, this.#settings.middleware);
       const withZone = withDefaultZone(extracted.options, this.#settings.timezone);
       this.#parts.warnings.checkZone(id, withZone);
@@ -330,29 +330,29 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Task<Payload, Received<unknown extends Declared ? Awaited<Result> : Declared>>;
   task<Payload, Declared, Parsed, Result, Cursor = unknown>(
     definition: TaskDefinition<Payload, Declared, Parsed>,
-    options: Omit<TaskOptions, "schema">,
+    options: Omit<TaskOptions<Parsed>, "schema">,
     callback: DefinedCallback<Parsed, Declared, Result, Cursor>,
   ): Task<Payload, Received<unknown extends Declared ? Awaited<Result> : Declared>>;
   task<Schema extends StandardSchema, Result = unknown, Cursor = unknown>(
     name: string,
-    options: Omit<TaskOptions, "schema"> & { readonly schema: Schema },
+    options: Omit<TaskOptions<SchemaOutput<Schema>>, "schema"> & { readonly schema: Schema },
     callback: Callback<SchemaOutput<Schema>, Result, Cursor>,
   ): Task<SchemaInput<Schema>, Received<Awaited<Result>>>;
-  task<Payload, Declared>(
-    definition: TaskDefinition<Payload, Declared>,
-    options: Omit<TaskOptions, "schema"> & TaskModuleOptions,
+  task<Payload, Declared, Parsed>(
+    definition: TaskDefinition<Payload, Declared, Parsed>,
+    options: Omit<TaskOptions<Parsed>, "schema"> & TaskModuleOptions,
   ): Task<Payload, Received<Declared>>;
   task<Schema extends StandardSchema, Result = unknown>(
     name: string,
-    options: Omit<TaskOptions, "schema"> & TaskModuleOptions & { readonly schema: Schema },
+    options: Omit<TaskOptions<SchemaOutput<Schema>>, "schema"> & TaskModuleOptions & { readonly schema: Schema },
   ): Task<SchemaInput<Schema>, Received<Result>>;
   task<Payload = unknown, Result = unknown>(
     name: string,
-    options: TaskOptions & TaskModuleOptions,
+    options: TaskOptions<Payload> & TaskModuleOptions,
   ): Task<Payload, Received<Result>>;
   task<Payload = unknown, Result = unknown, Cursor = unknown>(
     name: string,
-    options: TaskOptions,
+    options: TaskOptions<Payload>,
     callback: Callback<Received<Payload>, Result, Cursor>,
   ): Task<Payload, Received<Awaited<Result>>>;
   task<Payload = unknown, Result = unknown, Cursor = unknown>(
@@ -360,11 +360,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     callback: Callback<Received<Payload>, Result, Cursor>,
   ): Task<Payload, Received<Awaited<Result>>>;
   task(name: unknown, ...args: readonly unknown[]): Task {
-    const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.taskRuntime);
+    const { task, schema, group, queue } = this.#tasks.add(name, args, this.#lifecycle.taskRuntime);
     const handle: Task = withCallerStacks<Task>({
       name: task,
       jobs: createJobsHandle(this.#callsFor(null), task),
       schema,
+      group,
       queue: this.#queueFor(undefined, queue),
       ...bindToTask(this, task),
       stop: async (options = {}) => this.#lifecycle.stopHandlers(handle, parseDrainOptions(options)),

@@ -122,7 +122,7 @@ function Limits({ details: { queue, processes, maxGroupRunningCount } }: Details
     >
       <ul class="lines">
         {limitNames.map((name) => {
-          const limit = limits[name];
+          const limit = name === "groupConcurrency" && limits.ordered ? "1, in order" : limits[name];
           return (
             <li key={name}>
               <span class="truncate">

@@ -30,11 +30,11 @@ import { copyPayload } from "../core/model/payload.ts";
 import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
 import { ClientSession, clientIdBytes } from "../core/model/request-id.ts";
 import {
+  definitionOfJob,
   type EnqueueCall,
-  extractSchema,
   type JobOptions,
   parseEnqueueCall,
-  schemaOfJob,
+  resolveTask,
 } from "../core/options/job-options.ts";
 import {
   optionError,
@@ -190,7 +190,7 @@ export class Client implements Disposable {
     const { ifAbsent: ifAbsentOption = false } = validateOptions(flags, label, "", scheduleFlagNames);
     const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
 
-    const { options: named, schema } = extractSchema(options);
+    const { options: named, schema } = resolveTask(options);
     const body = toPlainOptions(named);
     // The request has fields besides the options, so the server can't catch these.
     const stray = ["id", "ifAbsent", "requestId"].find((name) => body[name] !== undefined);
@@ -236,7 +236,7 @@ export class Client implements Disposable {
     }));
 
     const scope = { keys: sent.flatMap((job) => [job.id, ...dependencyKeysOf(job)]) };
-    const schemas = sent.map((_, index) => schemaOfJob(call, index));
+    const schemas = sent.map((_, index) => definitionOfJob(call, index)?.schema);
     const validation = validatePayloads(sent, schemas);
 
     const request = withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] });

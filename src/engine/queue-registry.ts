@@ -58,6 +58,7 @@ export class QueueRegistry {
   #declared: ReadonlyMap<Tenant, DeclaredQueues> | undefined;
   /** Keyed by tenant and task. */
   readonly #resolved = new Map<string, Queue>();
+  #hasOrdered: boolean | undefined;
   #isLogStale = true;
   /** The earliest end of a pause, or undefined if it needs recomputing. */
   #nextResumeAtMs: number | undefined;
@@ -121,6 +122,12 @@ export class QueueRegistry {
     return this.#declared;
   }
 
+  /** Whether any queue is ordered. */
+  get hasOrdered(): boolean {
+    this.#hasOrdered ??= [...this.declared.values()].some((queues) => queues.hasOrdered);
+    return this.#hasOrdered;
+  }
+
   /**
    * Yields the declared queues and their tasks, possibly more than once. Unless `includesRetired` is set, it omits
    * what's only left in the log and isn't paused or overridden. If no live process has a task, the app may just be
@@ -164,6 +171,7 @@ export class QueueRegistry {
   /** Call when a process connects, disconnects, or changes its tasks. */
   invalidate(): void {
     this.#declared = undefined;
+    this.#hasOrdered = undefined;
     this.#resolved.clear();
     this.#isLogStale = true;
     this.#nextResumeAtMs = undefined;

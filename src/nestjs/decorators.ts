@@ -36,7 +36,7 @@ export interface KronEventFilter {
 
 /** What one decorator declares. */
 export type Declaration =
-  | { readonly kind: "task"; readonly task: string | TaskDefinition; readonly options: TaskOptions }
+  | { readonly kind: "task"; readonly task: string | TaskDefinition; readonly options: TaskOptions<never> }
   | { readonly kind: "timer"; readonly options: DecoratedTimerOptions & Pick<TimerOptions, "cron" | "every"> }
   | { readonly kind: "listener"; readonly event: keyof KronEvents; readonly filter: KronEventFilter };
 
@@ -49,15 +49,15 @@ const declarations = new WeakMap<object, Map<string, readonly Declaration[]>>();
  */
 export function Task<Payload, Result, Parsed>(
   definition: TaskDefinition<Payload, Result, Parsed>,
-  options?: Omit<TaskOptions, "schema">,
+  options?: Omit<TaskOptions<Parsed>, "schema">,
 ): <Cursor>(
   prototype: object,
   method: string,
   descriptor: { readonly value?: DefinedCallback<Parsed, Result, unknown, Cursor> },
 ) => void;
 /** With a name, the method declares its own types. */
-export function Task(name: string, options?: TaskOptions): HandlerDecorator<(context: never) => unknown>;
-export function Task(task: string | TaskDefinition, options: TaskOptions = {}): HandlerDecorator<unknown> {
+export function Task(name: string, options?: TaskOptions<never>): HandlerDecorator<(context: never) => unknown>;
+export function Task(task: string | TaskDefinition, options: TaskOptions<never> = {}): HandlerDecorator<unknown> {
   return createDecorator({ kind: "task", task, options });
 }
 

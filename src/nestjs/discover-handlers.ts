@@ -17,7 +17,7 @@ export interface Method {
 
 /** Everything that an app's decorators declare. */
 export interface DiscoveredHandlers {
-  readonly tasks: (Method & { readonly task: string | TaskDefinition; readonly options: TaskOptions })[];
+  readonly tasks: (Method & { readonly task: string | TaskDefinition; readonly options: TaskOptions<never> })[];
   /** By ID. */
   readonly timers: Map<string, Method & { readonly options: TimerOptions }>;
   readonly listeners: (Method & Extract<Declaration, { kind: "listener" }>)[];

@@ -844,7 +844,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     outbox,
     settings,
     recurrences: new Recurrences(systemZones()),
-    tasks: { check: () => undefined },
+    tasks: { check: () => undefined, find: () => undefined },
     jobsOf: () => ({}) as never,
     starting: () => undefined,
     earlierChanges: () => undefined,

@@ -7,12 +7,7 @@ import type {
   QueueView,
 } from "../../../src/api/contract/schemas/queue-schemas.ts";
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
-import {
-  parseQueueChanges,
-  type QueueChanges,
-  type QueueLimitOptions,
-  queueLimitNames,
-} from "../../../src/core/options/queue-options.ts";
+import { parseQueueChanges, type QueueChanges, queueLimitNames } from "../../../src/core/options/queue-options.ts";
 import { formatQueuePause } from "../../../src/core/policy/queue.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
@@ -90,7 +85,7 @@ export async function queueResume(
 export async function queueUpdate(
   context: CommandContext,
   queue: string,
-  options: TenantOption & Options<keyof QueueLimitOptions>,
+  options: TenantOption & Options<keyof QueueChanges>,
 ): Promise<void> {
   const given = queueLimitNames.filter((name) => options[name] !== undefined);
   const limits: QueueChanges = Object.fromEntries(given.map((name) => [name, parseLimitFlag(options[name] as string)]));

@@ -333,6 +333,7 @@ function describeBlocker({ kind }: StartCondition, { group }: JobRow): string {
     groupConcurrency: `${itsGroup} is at its concurrency limit.`,
     groupPause: `${itsGroup} is paused.`,
     groupRate: `${itsGroup} is at its rate limit.`,
+    order: `${itsGroup} runs in order, and an earlier job hasn't finished.`,
     sharedSlots: "Every slot is busy.",
     rate: "Its queue is at its rate limit.",
     position: "",
@@ -396,6 +397,8 @@ export function describeCondition(
       return ["Global concurrency", formatUsage(condition, "running")];
     case "groupConcurrency":
       return ["Group concurrency", formatUsage(condition, `running${inGroup}`)];
+    case "order":
+      return ["Order", `Behind ${bidiIsolate(condition.aheadId)}`];
     case "sharedSlots":
       return ["Shared slots", "All busy"];
     case "rate":

@@ -118,10 +118,10 @@ export const limitNames = Object.keys(limitText) as readonly (keyof typeof limit
  * `overrides`.
  */
 export function formatLimits(limits: QueueLimitOptions, overrides: QueueLimitOptions = {}): string {
-  return limitNames
+  const parts = limitNames
     .filter((name) => limits[name])
-    .map((name) => `${limits[name]}${limitText[name].unit}${overrides[name] === undefined ? "" : " (override)"}`)
-    .join(", ");
+    .map((name) => `${limits[name]}${limitText[name].unit}${overrides[name] === undefined ? "" : " (override)"}`);
+  return [...parts, ...(limits.ordered ? ["ordered"] : [])].join(", ");
 }
 
 /** Describes what pausing a queue does. */

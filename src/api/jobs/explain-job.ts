@@ -12,6 +12,7 @@ import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";
 import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
 import { isEvicted, jobNotFoundError } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { idAheadOf } from "../../engine/scheduling/delay-reasons.ts";
 import { liveStatusOf, viewRow } from "../../engine/views.ts";
 import type { JobDetails, StartCondition } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -205,6 +206,9 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
     conditions.push({ kind: "process", isBlocking: true, processes: [] });
 
   if (state !== "waiting") return conditions;
+  const lane = scheduler.dueLaneOf(timerIndex);
+  const aheadId = lane && idAheadOf(scheduler.lanes, engineState, lane, timerIndex);
+  if (aheadId !== undefined) conditions.push({ kind: "order", isBlocking: true, aheadId });
   if (scheduler.isAwaitingSharedSlot(timerIndex)) conditions.push({ kind: "sharedSlots", isBlocking: true });
   const { aheadCount } = peers;
   if (task !== undefined) conditions.push({ kind: "position", isBlocking: aheadCount > 0, aheadCount });

@@ -22,11 +22,11 @@ import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/id
 import type { StandardSchema } from "../../core/model/payload-schema.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import {
+  definitionOfJob,
   type EnqueueCall,
-  extractSchema,
   type JobOptions,
   parseEnqueueCall,
-  schemaOfJob,
+  resolveTask,
 } from "../../core/options/job-options.ts";
 import { optionError, rejectOptions } from "../../core/options/option-parser.ts";
 import type { Storable } from "../../core/options/storable.ts";
@@ -53,6 +53,7 @@ import { codeOf, KronError } from "../../primitives/errors.ts";
 import type { Received } from "../../runners/received.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
+import type { Tasks } from "../tasks.ts";
 
 /** Calls that take effect when your transaction commits. Their results have `action: "queued"`. */
 export interface WithinTransaction {
@@ -88,7 +89,7 @@ export interface PreparedJobs {
 export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect"> {
   readonly outbox: OutboxSettings;
   /** Validates a payload against its task's schema. */
-  readonly tasks: { check(timer: Registration, definedSchema?: StandardSchema): Promise<unknown> | undefined };
+  readonly tasks: Pick<Tasks, "check" | "find">;
   readonly jobsOf: (tenant: Tenant) => Jobs;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
@@ -152,7 +153,7 @@ export class Outbox {
       const existing = await this.#lookUp(withIds);
       rejectTakenIds(withIds, ({ id }) => existing.get(id)?.definition);
 
-      const schemas = timers.map((_, index) => schemaOfJob(call, index));
+      const schemas = timers.map((_, index) => definitionOfJob(call, index)?.schema);
       await write(prepared, schemas);
       const jobs = this.#deps.jobsOf(tenant);
       return timers.map(({ id }) => toEnqueuedJob(id, "queued", jobs));
@@ -166,7 +167,7 @@ export class Outbox {
         return enqueue({ jobs });
       }) as WithinTransaction["enqueueMany"],
       schedule: async (id: string, options: object): Promise<ScheduleResult> => {
-        const { options: named, schema } = extractSchema(options);
+        const { options: named, schema } = resolveTask(options, tasks.find);
         const rawJob = { ...named, id: parseNewTimerId(id) };
         const timer = parseRowOptions(this.#deps, rawJob, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
@@ -192,11 +193,13 @@ export class Outbox {
 
   /** Validates `enqueue`'s arguments, and throws the same errors. */
   prepare(call: EnqueueCall, tenant: Tenant): PreparedJobs {
-    const rawJobs = parseEnqueueCall(call, this.#deps.settings.random).map(({ id, options }) => ({
-      id,
-      ...options,
-      ...(isScheduleRow({ id, ...options }) && { unique: "ever" }),
-    }));
+    const rawJobs = parseEnqueueCall(call, this.#deps.settings.random, this.#deps.tasks.find).map(
+      ({ id, options }) => ({
+        id,
+        ...options,
+        ...(isScheduleRow({ id, ...options }) && { unique: "ever" }),
+      }),
+    );
     const jobs = rawJobs.map((job) => withActiveTrace(parseRowOptions(this.#deps, job, tenant)));
     return { jobs, rows: rawJobs.map((job, index) => toRowJson(job, tenant, jobs[index]?.payload)) };
   }

@@ -7,14 +7,25 @@ import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.
 import type { ModuleTarget } from "../model/timers/definition.ts";
 import type { DurationInput } from "../time/duration.ts";
 import { type DependsOn, parseDependsOn } from "./depends-on.ts";
+import { type FindTask, type GroupOf, type KnownTask, parseGroupOption, withDerivedGroup } from "./derive-group.ts";
 import { optionError, parseChoice, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
-import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
+import {
+  declaredLimitNames,
+  orderedError,
+  parseQueueLimits,
+  parseQueueName,
+  type QueueLimitOptions,
+  type TaskPlacement,
+} from "./queue-options.ts";
 import { parseTarget, parseTaskName, type TargetOptions } from "./target-options.ts";
 import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./timer-options.ts";
 
-/** A task's options. They apply to all of its runs, unless a timer or job overrides them. */
-export interface TaskOptions extends AttemptOptions {
+/**
+ * A task's options. They apply to all of its runs, unless a timer or job overrides them. The limits are those of the
+ * task's own queue, so they can't be combined with `queue`.
+ */
+export interface TaskOptions<Payload = unknown> extends AttemptOptions, QueueLimitOptions {
   /** Tags added to each of the task's timers and jobs. Existing ones pick them up when their next attempt starts. */
   readonly tags?: readonly string[] | undefined;
   /**
@@ -23,15 +34,11 @@ export interface TaskOptions extends AttemptOptions {
    */
   readonly queue?: string | undefined;
   /**
-   * Shorthand for the `concurrency` of the task's own queue: how many of its runs this process executes concurrently,
-   * from 1 to 10,000.
+   * Derives each job's `group` from its payload, as in `(payload) => payload.customerId`. It runs in the process that
+   * enqueues, on the payload as `schema` parses it. A job's own `group` wins. A caller that only has the task's name,
+   * such as the CLI, has to pass `group`.
    */
-  readonly concurrency?: number | undefined;
-  /**
-   * Shorthand for the `rate` of the task's own queue. `"10/1m"` allows at most 10 starts in any one-minute window,
-   * across all processes and workers. The count can be up to 10,000, and includes retries.
-   */
-  readonly rate?: string | undefined;
+  readonly group?: GroupOf<Payload> | undefined;
   /**
    * A schema from zod, valibot, arktype, or similar. Payloads are validated when this process creates a job or timer,
    * and again before they run.
@@ -43,7 +50,7 @@ export interface TaskOptions extends AttemptOptions {
  * A task's options on a worker. The server controls timeouts and retries, though `retry.when` can override its retry
  * decisions.
  */
-export type WorkerTaskOptions = Pick<TaskOptions, "schema" | "tags" | "queue" | "concurrency" | "rate"> & {
+export type WorkerTaskOptions = Pick<TaskOptions, "schema" | "tags" | "queue" | keyof QueueLimitOptions> & {
   readonly retry?: Pick<RetryOptions, "when"> | undefined;
 };
 
@@ -121,12 +128,15 @@ const workerTaskNames: ReadonlySet<string> = new Set([
   "schema",
   "tags",
   "queue",
-  "concurrency",
-  "rate",
   "retry",
+  ...declaredLimitNames,
   ...moduleNames,
 ]);
-const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
+const taskNames: ReadonlySet<string> = new Set([
+  ...workerTaskNames,
+  "group",
+  ...inheritedPolicies.map(({ name }) => name),
+]);
 const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
 const optionNames: ReadonlySet<string> = new Set([...jobNames].filter((name) => name !== "task" && name !== "payload"));
@@ -151,6 +161,7 @@ const idCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 /** A task's parsed options. `attempts` holds the options for its runs, whose values haven't been validated yet. */
 export interface TaskSettings {
   readonly schema: StandardSchema | undefined;
+  readonly group: GroupOf<never> | undefined;
   readonly module: ModuleTarget | undefined;
   readonly placement: TaskPlacement;
   readonly attempts: RawOptions;
@@ -163,16 +174,19 @@ export interface TaskSettings {
 export function parseTaskOptions(options: unknown, isForWorker = false): TaskSettings {
   const names = isForWorker ? workerTaskNames : taskNames;
   const raw = validateOptions(options, "the task options", "", names);
-  const { schema, queue, concurrency, rate, ...rest } = raw;
-  const attempts = Object.fromEntries(Object.entries(rest).filter(([name]) => !moduleNames.includes(name)));
+  const { schema, queue, group, ...rest } = raw;
+  const isAttemptOption = (name: string): boolean => !moduleNames.includes(name) && !declaredLimitNames.has(name);
+  const attempts = Object.fromEntries(Object.entries(rest).filter(([name]) => isAttemptOption(name)));
+  const hasLimits = [...declaredLimitNames].some((name) => raw[name] !== undefined);
   const target = parseTarget(raw);
 
   return {
     module: target.kind === "module" ? target : undefined,
     schema: schema === undefined ? undefined : parseSchemaOption(schema),
+    group: parseGroupOption(group),
     placement: {
       queue: queue === undefined ? undefined : parseQueueName(queue, "queue"),
-      limits: concurrency === undefined && rate === undefined ? undefined : parseQueueLimits(raw),
+      limits: hasLimits ? parseQueueLimits(raw) : undefined,
     },
     attempts,
   };
@@ -212,47 +226,63 @@ export function parseTaskArguments(
   }
   if (registered.has(task)) throw optionError("task", `Task "${task}" already has a handler`);
 
-  const schema = schemaOf(name);
+  const schema = definitionOf(name)?.schema;
   if (schema === undefined || !isPlainObject(options)) return { task, options, callback };
   if (options.schema !== undefined)
     throw optionError("schema", `Task "${task}" already has a schema in its definition`, "Remove the schema option");
   return { task, options: { ...options, schema }, callback };
 }
 
-/** Whether `task` came from `defineTask` or `kron.task`, possibly in another copy of this package. */
-function isDefinition(task: unknown): task is { readonly name: unknown; readonly schema: StandardSchema | undefined } {
-  return typeof task === "object" && task !== null && "name" in task && "schema" in task;
+/** Returns `task` if it came from `defineTask` or `kron.task`, possibly in another copy of this package. */
+export function definitionOf(task: unknown): (KnownTask & { readonly name: unknown }) | undefined {
+  const isDefinition = typeof task === "object" && task !== null && "name" in task && "schema" in task;
+  return isDefinition ? (task as KnownTask & { readonly name: unknown }) : undefined;
 }
 
 /** Returns a task definition's name, or any other value unchanged. */
 export function nameOf(task: unknown): unknown {
-  return isDefinition(task) ? task.name : task;
+  return definitionOf(task)?.name ?? task;
 }
 
-function schemaOf(task: unknown): StandardSchema | undefined {
-  return isDefinition(task) ? task.schema : undefined;
+/** Returns the definition of a call's job, if its task was given as one. */
+export function definitionOfJob(call: EnqueueCall, index: number): KnownTask | undefined {
+  return definitionOf("jobs" in call ? call.jobs[index]?.task : call.task);
 }
 
-/** Returns the schema for a call's job, if its task was given as a definition that has one. */
-export function schemaOfJob(call: EnqueueCall, index: number): StandardSchema | undefined {
-  return schemaOf("jobs" in call ? call.jobs[index]?.task : call.task);
+/**
+ * Applies what the caller knows about the `task` in `schedule`'s options. If that's a definition, it's replaced with its
+ * name, and its schema is returned too. Throws like `parseEnqueueCall`.
+ */
+export function resolveTask(
+  options: object,
+  findTask?: FindTask,
+): { readonly options: object; readonly schema?: StandardSchema | undefined } {
+  if (!isPlainObject(options) || options.task === undefined) return { options };
+
+  const definition = definitionOf(options.task);
+  const named = definition === undefined ? options : { ...options, task: definition.name };
+  return { options: withKnownTask(named, findTask?.(named.task as string) ?? definition), schema: definition?.schema };
 }
 
-/** If the `task` in `schedule`'s options is a definition, replaces it with its name, and returns its schema too. */
-export function extractSchema(options: object): {
-  readonly options: object;
-  readonly schema?: StandardSchema | undefined;
-} {
-  if (!isPlainObject(options) || !isDefinition(options.task)) return { options };
-  return { options: { ...options, task: options.task.name }, schema: options.task.schema };
+/**
+ * Parses the arguments of `enqueue` or `enqueueMany`. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` if a
+ * task can't derive a job's group.
+ */
+export function parseEnqueueCall(call: EnqueueCall, random: RandomBytes, findTask?: FindTask): JobRequest[] {
+  if (!("jobs" in call) && Array.isArray(call.task))
+    throw optionError("task", "Expected a task, got an array", "Use enqueueMany(jobs)");
+
+  const jobs =
+    "jobs" in call ? parseJobs(call.jobs, random) : [parseJob(call.task, call.payload, call.options, random)];
+  return jobs.map(({ id, options }, index) => ({
+    id,
+    options: withKnownTask(options, findTask?.(options.task) ?? definitionOfJob(call, index)),
+  }));
 }
 
-/** Parses the arguments of `enqueue` or `enqueueMany`. Throws `KRON_OPTION_INVALID`. */
-export function parseEnqueueCall(call: EnqueueCall, random: RandomBytes): JobRequest[] {
-  if ("jobs" in call) return parseJobs(call.jobs, random);
-
-  if (Array.isArray(call.task)) throw optionError("task", "Expected a task, got an array", "Use enqueueMany(jobs)");
-  return [parseJob(call.task, call.payload, call.options, random)];
+function withKnownTask<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
+  if (task?.isOrdered && options.priority !== undefined) throw orderedError("priority");
+  return withDerivedGroup(options, task);
 }
 
 /** Whether every job's ID is generated, and therefore new. The call must already have passed `parseEnqueueCall`. */

@@ -1,9 +1,12 @@
 /** The public options of a queue, and the declarations that a process builds from its `queue()` and `task()` calls. */
 
 import { describe, quote } from "../../primitives/describe.ts";
+import type { KronError } from "../../primitives/errors.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import {
+  isOrdered,
+  type LimitChanges,
   mapLimits,
   maxQueueLimit,
   maxQueues,
@@ -12,7 +15,7 @@ import {
   type QueueLimits,
 } from "../policy/queue.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
-import { optionError, parseInteger, validateOptions } from "./option-parser.ts";
+import { optionError, parseBoolean, parseInteger, validateOptions } from "./option-parser.ts";
 import { parseTaskName } from "./target-options.ts";
 import type { AttemptOptions } from "./timer-options.ts";
 
@@ -34,22 +37,32 @@ export interface QueueLimitOptions {
   readonly rate?: string | undefined;
   /** Like `rate`, but for each `group`. A group that has reached it doesn't delay the others. */
   readonly groupRate?: string | undefined;
+  /**
+   * Runs each `group`'s jobs one at a time, in the order that they came due. A job that has started holds up its group
+   * until it finishes, through retries, snoozes, and crashes. A dead job lets the next one go. It can't be combined with
+   * `groupConcurrency` or `priority`. See [Limit each customer](docs/guide/groups.md).
+   */
+  readonly ordered?: boolean | undefined;
 }
 
 /** The options for `kron.queue`: its limits, and defaults for its tasks. */
 export interface QueueOptions extends QueueLimitOptions, Pick<AttemptOptions, "retry" | "timeout" | "onDead"> {}
 
 /** The limits to override. Omitted ones are left as they are, and null goes back to the value in your code. */
-export type QueueChanges = { readonly [Name in keyof QueueLimitOptions]?: QueueLimitOptions[Name] | null };
+export type QueueChanges = {
+  readonly [Name in Exclude<keyof QueueLimitOptions, "ordered">]?: QueueLimitOptions[Name] | null;
+};
 
-/** The names of a queue's limits, in the order of `QueueLimits`. */
+/** The names of the limits that an operator can override, in the order of `QueueLimits`. */
 export const queueLimitNames = ["concurrency", "globalConcurrency", "groupConcurrency", "rate", "groupRate"] as const;
 
 /** The option that each field of `QueueLimits` comes from. */
 const fieldOptions = [...queueLimitNames.slice(0, 3), "rate", "rate", "groupRate", "groupRate"];
 
-const limitNames: ReadonlySet<string> = new Set(queueLimitNames);
-const optionNames: ReadonlySet<string> = new Set([...queueLimitNames, "retry", "timeout", "onDead"]);
+/** The names of all `QueueLimitOptions`. */
+export const declaredLimitNames: ReadonlySet<string> = new Set([...queueLimitNames, "ordered"]);
+
+const optionNames: ReadonlySet<string> = new Set([...declaredLimitNames, "retry", "timeout", "onDead"]);
 
 /** Validates a queue's name, which follows the same rules as a task's. Throws `KRON_OPTION_INVALID`. */
 export function parseQueueName(value: unknown, label = "the queue name"): string {
@@ -58,23 +71,39 @@ export function parseQueueName(value: unknown, label = "the queue name"): string
 
 /** Parses the limits among `options`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function parseQueueLimits(options: RawOptions): QueueLimits {
+  const keyed = queueLimitNames.find((name) => isPlainObject(options[name]));
+  if (keyed !== undefined) {
+    const hint =
+      'To limit each customer, use { group: (payload) => payload.customerId, groupConcurrency: 1, groupRate: "10/1s" }';
+    throw optionError(keyed, `Expected ${keyed} to be a number or a rate, got an object`, hint);
+  }
+
+  const ordered = parseBoolean(options.ordered ?? false, "ordered");
+  if (ordered && options.groupConcurrency !== undefined) throw orderedError("groupConcurrency");
+
   const countOf = (name: string): number =>
     options[name] === undefined ? 0 : parseInteger(options[name], name, 1, maxQueueLimit);
   const rateOf = (name: string) => (options[name] === undefined ? [0, 0] : parseRate(options[name], name));
 
   const counts = ["concurrency", "globalConcurrency", "groupConcurrency"].map(countOf);
-  const fields = [...counts, ...rateOf("rate"), ...rateOf("groupRate")];
+  const fields = [...counts, ...rateOf("rate"), ...rateOf("groupRate"), Number(ordered)];
   return mapLimits((at) => fields[at]);
 }
 
+/** The error for an option that would break the order of an `ordered` queue. */
+export function orderedError(option: "groupConcurrency" | "priority"): KronError {
+  const message = `An ordered queue runs each group's jobs one at a time, oldest first, so it can't have ${option}`;
+  return optionError(option, message, `Remove ${option} or ordered`);
+}
+
 /** Parses `QueueChanges` into the fields of a `QUEUE_UPDATED` record. Throws as `parseQueueLimits` does. */
-export function parseQueueChanges(changes: unknown): QueueLimits {
-  const raw = validateOptions(changes, "the queue limits", "", limitNames);
+export function parseQueueChanges(changes: unknown): LimitChanges {
+  const raw = validateOptions(changes, "the queue limits", "", new Set(queueLimitNames));
   if (queueLimitNames.every((name) => raw[name] === undefined)) {
     throw optionError("limits", `Nothing to update: set at least one of ${queueLimitNames.join(", ")}`);
   }
   const limits = parseQueueLimits(Object.fromEntries(queueLimitNames.map((name) => [name, raw[name] ?? undefined])));
-  return mapLimits((at) => (raw[fieldOptions[at] as string] === undefined ? -1 : limits[at]));
+  return mapLimits((at) => (raw[fieldOptions[at] as string] === undefined ? -1 : limits[at])) as LimitChanges;
 }
 
 /** The inverse of `parseQueueLimits`. */
@@ -86,6 +115,7 @@ export function formatQueueLimits(limits: QueueLimits): QueueLimitOptions {
     ...(groupConcurrency > 0 && { groupConcurrency }),
     ...(count > 0 && { rate: formatRate(count, withinMs) }),
     ...(groupCount > 0 && { groupRate: formatRate(groupCount, groupWithinMs) }),
+    ...(isOrdered(limits) && { ordered: true }),
   };
 }
 
@@ -119,8 +149,8 @@ export interface QueueSettings {
  * `KRON_DURATION_INVALID`.
  */
 export function parseQueueOptions(options: unknown, isForWorker = false): QueueSettings {
-  const raw = validateOptions(options, "the queue options", "", isForWorker ? limitNames : optionNames);
-  const defaults = Object.fromEntries(Object.entries(raw).filter(([name]) => !limitNames.has(name)));
+  const raw = validateOptions(options, "the queue options", "", isForWorker ? declaredLimitNames : optionNames);
+  const defaults = Object.fromEntries(Object.entries(raw).filter(([name]) => !declaredLimitNames.has(name)));
   return { limits: parseQueueLimits(raw), defaults };
 }
 
@@ -162,6 +192,13 @@ export class QueueDefinitions {
     return [name, [], ...settings.limits];
   }
 
+  /** Whether a task with this placement is in an ordered queue. */
+  isOrdered(task: string, { queue = task, limits }: TaskPlacement): boolean {
+    return isOrdered(
+      limits ?? (queue === task ? this.#ownSettings.get(queue) : this.#byName.get(queue)?.settings)?.limits,
+    );
+  }
+
   /** Returns a task's options on top of its queue's defaults. `retry` is merged property by property. */
   withDefaults(task: string, { queue = task }: TaskPlacement, options: RawOptions): RawOptions {
     const { retry, ...defaults } = this.#byName.get(queue)?.settings?.defaults ?? {};
@@ -191,7 +228,7 @@ export class QueueDefinitions {
     if (limits !== undefined) {
       const existing = this.#byName.get(name);
       if (name !== task || existing?.settings !== undefined || (existing?.tasks.length ?? 0) > 0) {
-        const message = `Task ${quote(task)} is in queue ${quote(name)}, so it can't have its own concurrency or rate`;
+        const message = `Task ${quote(task)} is in queue ${quote(name)}, so it can't have limits of its own`;
         throw optionError("queue", message, "Set the limits on the queue");
       }
       this.define(name, { limits, defaults: {} });

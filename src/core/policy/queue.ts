@@ -33,8 +33,7 @@ export interface Rate {
 }
 
 /**
- * A queue's limits, where 0 means none. Each `Rate` takes two fields. Those of `groupRate` are left out if there's
- * none.
+ * A queue's limits, where 0 means none. Each `Rate` takes two fields. The optional ones are left out if they're all 0.
  */
 export type QueueLimits = readonly [
   concurrency: number,
@@ -44,14 +43,19 @@ export type QueueLimits = readonly [
   rateWithinMs: number,
   groupRateCount?: number,
   groupRateWithinMs?: number,
+  /** 1 for `ordered`, which an operator can't override. */
+  isOrdered?: number,
 ];
+
+/** The fields of `QueueLimits` that an operator can change. See `QUEUE_UPDATED`. */
+export type LimitChanges = readonly [number, number, number, number, number, number?, number?];
 
 /**
  * Returns the position in `QueueLimits` of the count of the rate that a field is part of, or undefined if it isn't part
  * of one.
  */
 export function ratePositionOf(at: number): 3 | 5 | undefined {
-  if (at < 3) return undefined;
+  if (at < 3 || at > 6) return undefined;
   return at < 5 ? 3 : 5;
 }
 
@@ -102,6 +106,8 @@ export interface Queue {
   readonly globalConcurrency: number;
   /** The concurrency limit per group across all processes, or 0 for no limit. */
   readonly groupConcurrency: number;
+  /** Whether each group's jobs run in order. If so, `groupConcurrency` is 1. */
+  readonly isOrdered: boolean;
   readonly rate: Rate | undefined;
   readonly groupRate: Rate | undefined;
   readonly pause: QueuePause | undefined;
@@ -156,6 +162,10 @@ export class DeclaredQueues {
   /** Every task that a queue lists. */
   get tasks(): Iterable<string> {
     return this.#queuesByTask.keys();
+  }
+
+  get hasOrdered(): boolean {
+    return [...this.#limits.values()].some(isOrdered);
   }
 
   /** Returns the names of the queues that list `task`, if any. The last one is its main queue. */
@@ -216,8 +226,22 @@ export function resolveQueue(controls: QueueControls, declaredBy: DeclaredBy, ta
   const limits = linkedLimits(controls, declaredBy, owner, name, (each) => declaredBy(owner)?.limitsOf(each));
 
   const [, globalConcurrency, groupConcurrency] = limits;
-  const rates = { rate: rateAt(limits, 3), groupRate: rateAt(limits, 5) };
-  return { name, names, key, globalConcurrency, groupConcurrency, ...rates, pause: pauseFor(controls, name, tenant) };
+  return {
+    name,
+    names,
+    key,
+    globalConcurrency,
+    groupConcurrency: isOrdered(limits) ? 1 : groupConcurrency,
+    isOrdered: isOrdered(limits),
+    rate: rateAt(limits, 3),
+    groupRate: rateAt(limits, 5),
+    pause: pauseFor(controls, name, tenant),
+  };
+}
+
+/** Whether these limits include `ordered`. */
+export function isOrdered(limits: QueueLimits | undefined): boolean {
+  return limits?.[7] === 1;
 }
 
 function rateAt(limits: QueueLimits, at: 3 | 5): Rate | undefined {
@@ -303,6 +327,7 @@ export function withOverride(declared: QueueLimits, override: QueueOverride | un
 export function mapLimits(limitAt: (at: number) => number | undefined): QueueLimits {
   const get = (at: number): number => limitAt(at) ?? 0;
   const limits = [get(0), get(1), get(2), get(3), get(4)] as const;
+  if (get(7) === 1) return [...limits, get(5), get(6), 1];
   return get(5) === 0 ? limits : [...limits, get(5), get(6)];
 }
 
@@ -333,7 +358,7 @@ function allowanceAt(limits: QueueLimits, at: number): number {
 export function isQueueDeclaration(value: unknown): value is QueueDeclaration {
   if (!Array.isArray(value)) return false;
   const [name, tasks, ...limits] = value as unknown[];
-  if (limits.length !== noLimits.length && limits.length !== noLimits.length + 2) return false;
+  if (![5, 7, 8].includes(limits.length)) return false;
 
   const isName = (text: unknown): boolean => typeof text === "string" && text.isWellFormed();
   return isName(name) && Array.isArray(tasks) && tasks.every(isName) && limits.every(isNonNegativeInteger);

@@ -1,9 +1,10 @@
 /** Explains why due work is waiting, by checking the same limits as the scheduler (see `Gate`). */
 
+import { splitScopedId } from "../../core/model/ids.ts";
 import { parseRunId } from "../../core/model/runs/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import type { QueuePause } from "../../core/policy/queue.ts";
-import { formatPause, type Pause } from "../../core/state/queues/pauses.ts";
+import { formatPause } from "../../core/state/queues/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { quote } from "../../primitives/describe.ts";
@@ -18,17 +19,32 @@ interface Gates {
   readonly slots: Slots;
 }
 
-/** Returns every reason why a lane's jobs can't start, separated by semicolons, or undefined if there's none. */
-export function describeDelay(gates: Gates, pauseAll: Pause | undefined, lane: Lane | undefined): string | undefined {
+/** Returns every reason why a timer's job in `lane` can't start, separated by semicolons, or undefined if there's none. */
+export function describeDelay(
+  gates: Gates,
+  state: State,
+  timerIndex: number,
+  lane: Lane | undefined,
+): string | undefined {
+  const pauseAll = state.pauseOf(timerIndex);
   const reasons = pauseAll === undefined ? [] : [formatPause(pauseAll)];
   if (lane !== undefined) {
     reasons.push(...queueDelays(gates, lane.groupState.queue, lane), ...groupDelays(gates, lane));
+
+    const aheadId = idAheadOf(gates.lanes, state, lane, timerIndex);
+    if (aheadId !== undefined) reasons.push(`ordered: behind ${quote(aheadId)}`);
 
     const workers = gates.router.workersFor(lane);
     if (workers.length > 0 && workers.every((worker) => gates.slots.suspects.blocks(lane, worker)))
       reasons.push("jobs interrupted by repeated crashes are running one at a time");
   }
   return reasons.length === 0 ? undefined : reasons.join("; ");
+}
+
+/** In an ordered queue, returns the ID of the job or timer that's holding up a timer's job in `lane`. */
+export function idAheadOf(lanes: Lanes, { timers }: State, lane: Lane, timerIndex: number): string | undefined {
+  const ahead = lanes.jobAheadOf(lane, timerIndex);
+  return ahead === undefined ? undefined : splitScopedId(timers.ids.read(ahead)).name;
 }
 
 /** Like `describeDelay`, for the limits that hold up all of a task's jobs without a tenant. */
@@ -59,12 +75,12 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
 
 function groupDelays({ router, lanes }: Gates, lane: Lane): string[] {
   const { groupState: group } = lane;
-  const { groupConcurrency, groupRate } = group.queue.config;
+  const { groupConcurrency, groupRate, isOrdered } = group.queue.config;
   const subject = `group ${lane.group ?? lane.tenant ?? "(default)"}`;
   const pause = router.groupPauseOf(lane);
 
   const reasons = pause === undefined ? [] : [describePause(subject, pause)];
-  if (isGroupFull(group)) reasons.push(`${subject}: ${group.runningCount} of ${groupConcurrency}`);
+  if (isGroupFull(group) && !isOrdered) reasons.push(`${subject}: ${group.runningCount} of ${groupConcurrency}`);
   if (groupRate !== undefined && lanes.isThrottled(group))
     reasons.push(`groupRate ${formatRate(groupRate.count, groupRate.withinMs)}`);
   return reasons;

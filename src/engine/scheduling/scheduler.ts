@@ -269,7 +269,7 @@ export class Scheduler implements SchedulerParts {
       return `dependencies: ${formatDependencyProgress(dependencyProgressOf(dependent))}`;
 
     if (this.#isDue(timerIndex) && this.timeline.isHeldForMemory(timerIndex)) return memoryDelay;
-    return describeDelay(this, this.#state.pauseOf(timerIndex), this.dueLaneOf(timerIndex));
+    return describeDelay(this, this.#state, timerIndex, this.dueLaneOf(timerIndex));
   }
 
   /** Whether the timer's due work is waiting because the shared slots of the processes that could run it are busy. */

@@ -29,6 +29,7 @@ const unnamedQueue: Queue = {
   names: [],
   globalConcurrency: 0,
   groupConcurrency: 0,
+  isOrdered: false,
   rate: undefined,
   groupRate: undefined,
   pause: undefined,
@@ -134,6 +135,10 @@ export class TaskRouter {
   /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
   isPaused(queue: Queue, tenant: Tenant): boolean {
     return isHeld(queue) || this.#state.pauses.of(tenant) !== undefined;
+  }
+
+  get hasOrderedQueues(): boolean {
+    return this.#deps.queues.hasOrdered;
   }
 
   /** Whether any queue has a paused group. */

@@ -6,6 +6,7 @@ import {
   type SchemaOutput,
   type StandardSchema,
 } from "../../../core/model/payload-schema.ts";
+import { type GroupOf, parseGroupOption } from "../../../core/options/derive-group.ts";
 import type { JobOptions } from "../../../core/options/job-options.ts";
 import { validateOptions } from "../../../core/options/option-parser.ts";
 import type { Storable } from "../../../core/options/storable.ts";
@@ -22,16 +23,18 @@ export interface TaskDefinition<Payload = unknown, Result = unknown, Parsed = un
   readonly name: string;
   /** The payload's schema, if the task has one. */
   readonly schema: StandardSchema | undefined;
+  /** Derives a job's group from its payload. See `TaskOptions.group`. */
+  readonly group?: GroupOf<never> | undefined;
   /** Only for type inference. It's never set. */
   readonly "~types"?: { readonly payload: Payload; readonly result: Result; readonly parsed: Parsed };
 }
 
-const optionNames: ReadonlySet<string> = new Set(["schema"]);
+const optionNames: ReadonlySet<string> = new Set(["schema", "group"]);
 
 /**
  * Describes a task without its handler, so that producers get its types without importing the code that runs it. Pass
  * the definition to `task`, `enqueue`, `enqueueMany`, or `schedule` in place of a name. With a `schema`, both sides
- * validate the payload. The second type argument is the result's type.
+ * validate the payload. With `group`, the caller derives each job's group. The second type argument is the result's type.
  *
  * @throws `KRON_OPTION_INVALID`
  * @example
@@ -43,19 +46,21 @@ const optionNames: ReadonlySet<string> = new Set(["schema"]);
  */
 export function defineTask<Schema extends StandardSchema, Result = unknown>(
   name: string,
-  options: { readonly schema: Schema },
+  options: { readonly schema: Schema; readonly group?: GroupOf<SchemaOutput<Schema>> | undefined },
 ): TaskDefinition<SchemaInput<Schema>, Result, SchemaOutput<Schema>>;
 /** Describes a task that has no schema. Pass the types of its payload and result. */
 export function defineTask<Payload = unknown, Result = unknown>(
   name: string,
+  options?: { readonly group?: GroupOf<Payload> | undefined },
 ): TaskDefinition<Payload, Result, Received<Payload>>;
 /** Implements both signatures. */
 export function defineTask(name: string, options: object = {}): TaskDefinition {
   try {
-    const { schema } = validateOptions(options, "the defineTask() options", "", optionNames);
+    const { schema, group } = validateOptions(options, "the defineTask() options", "", optionNames);
     return Object.freeze({
       name: parseTaskName(name, "the task name"),
       schema: schema === undefined ? undefined : parseSchemaOption(schema),
+      group: parseGroupOption(group),
     });
   } catch (error) {
     throw withCallerStack(error, defineTask);

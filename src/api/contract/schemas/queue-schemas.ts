@@ -88,6 +88,7 @@ export const queueLimits = object({
   groupConcurrency: limit("The most concurrent attempts for each group, across all processes"),
   rate: optional(string("The most starts in any window, across all processes, such as `10/1m`", { max: 100 })),
   groupRate: optional(string("Like `rate`, but for each group", { max: 100 })),
+  ordered: optional(boolean("Whether each group's jobs run one at a time, in order")),
 });
 
 const { concurrency, globalConcurrency, groupConcurrency, rate, groupRate } = queueLimits.fields;

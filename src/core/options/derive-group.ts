@@ -1,0 +1,58 @@
+/** A task's `group` function runs in the caller, so the engine only ever sees a string. */
+
+import { describe } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { RawOptions } from "../../primitives/guards.ts";
+import { parseGroup } from "../model/group.ts";
+import { parsePayload, type StandardSchema } from "../model/payload-schema.ts";
+import { optionError } from "./option-parser.ts";
+
+/** Returns the group of a job with this payload, such as its customer's ID. A number is converted to a string. */
+export type GroupOf<Payload = unknown> = (payload: Payload) => string | number;
+
+/** What a caller knows about a task, from its definition or from `kron.task`. */
+export interface KnownTask {
+  readonly schema: StandardSchema | undefined;
+  readonly group?: GroupOf<never> | undefined;
+  readonly isOrdered?: boolean | undefined;
+}
+
+/** Finds a task that this process defines. */
+export type FindTask = (name: string) => KnownTask | undefined;
+
+/** Validates a task's `group` option. Throws `KRON_OPTION_INVALID`. */
+export function parseGroupOption(option: unknown): GroupOf | undefined {
+  if (option === undefined) return undefined;
+  if (typeof option === "function" && option.constructor.name !== "AsyncFunction") return option as GroupOf;
+
+  const got = typeof option === "function" ? "an async function" : describe(option);
+  const hint = "For example, group: (payload) => payload.customerId";
+  throw optionError("group", `Expected group to be a synchronous function, got ${got}`, hint);
+}
+
+/**
+ * Returns the options of a job or timer, with the group that its task derives unless it has its own. Throws
+ * `KRON_PAYLOAD_INVALID` or `KRON_OPTION_INVALID`.
+ */
+export function withDerivedGroup<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
+  if (task?.group === undefined || options.group !== undefined) return options;
+
+  const name = String(options.task);
+  const payload = task.schema === undefined ? options.payload : parsePayload(task.schema, options.payload, name);
+  if (payload instanceof Promise) {
+    payload.catch(() => undefined);
+    const message = `Task "${name}" has an async schema, so its group function can't see the parsed payload`;
+    throw optionError("group", message, "Pass group when you enqueue, or use a synchronous schema");
+  }
+
+  try {
+    const group = task.group(payload as never);
+    return { ...options, group: parseGroup(Number.isFinite(group) ? String(group) : group, "its result") };
+  } catch (cause) {
+    const reason = cause instanceof Error ? cause.message : describe(cause);
+    throw new KronError("KRON_PAYLOAD_INVALID", `The group function of task "${name}" failed: ${reason}`, {
+      hint: "Make sure that the payload has what the function reads, or pass group",
+      cause,
+    });
+  }
+}
