@@ -212,6 +212,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const { dataDir, store, allow, cluster, outbox, role, metrics, notify, ipc, keepAlive, ...own } = this.#options;
     const settings = parseKronOptions({ ...own, ...options });
     this.#beforeTests ??= beforeStart;
+    this.#tasks.restoreStopped();
     this.#reassemble(settings, this.#beforeTests);
   }
 

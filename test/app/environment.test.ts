@@ -16,9 +16,9 @@ test.afterEach(() => {
 async function importApp(options: KronOptions = {}) {
   const kron = new Kron({ logger: false, ...options });
   const sent: unknown[] = [];
-  const email = kron.task("email", ({ payload }) => void sent.push(payload));
+  const email = kron.task("email", ({ payload }) => void sent.push(payload ?? "welcome"));
   await kron.schedule("digest", { every: "1d" }, () => email.enqueue("digest"));
-  await email.schedule("welcome", { after: "1h", payload: "welcome" });
+  await email.schedule("welcome", { every: "20h" });
   return { kron, email, sent };
 }
 
@@ -36,6 +36,29 @@ test("each test gets the app's tasks and timers with fresh data, whatever the en
 
   await using fresh = await createTestKron({ logger: false });
   assert.equal(await (await fresh.task("one", () => 1).enqueue()).result(), 1);
+});
+
+test("a producer refuses a timer that only it may know about, rather than leave it to the workers", async () => {
+  Object.assign(process.env, { KRON_STORE: unreachableStore, KRON_ROLE: "producer" });
+  const { kron, email } = await importApp();
+
+  for (const schedule of [
+    () => email.schedule("remind:bob", { after: "2d" }),
+    () => email.schedule("report:bob", { every: "1d", payload: "bob" }),
+    () => kron.tenant("acme").schedule("report", { task: "email", every: "1d" }),
+  ])
+    await assert.rejects(schedule, { code: "KRON_NOT_STARTED" });
+});
+
+test("a test that drains doesn't take the handlers away from the next one", async () => {
+  const { kron, email, sent } = await importApp();
+  for (const payload of ["first", "second"]) {
+    await using testKron = await createTestKron(kron);
+    await email.enqueue(payload);
+    await testKron.runJobs();
+    await kron.drain();
+  }
+  assert.deepEqual(sent, ["first", "second"]);
 });
 
 test("an instance that has run for real can't be used for a test", async () => {
