@@ -28,6 +28,26 @@ test("waiters are answered by the request that they wait for, however many follo
   assert.deepEqual(await Promise.all(results), [0, [0], 1, [1], 2, [2]]);
 });
 
+test("a waiter still gets its own run's result if the job becomes a timer", async () => {
+  await using kron = await start();
+  await kron.enqueue("slow", "old", waiting);
+  await kron.clock.advance("2m");
+
+  const result = (await kron.enqueue("slow", "new", waiting)).result();
+  await kron.clock.advance("1s");
+  await kron.schedule("job", { task: "slow", every: "1d" });
+  await kron.clock.advance("2m");
+  assert.equal(await result, "new");
+});
+
+test("two tasks can't both take a completed job's ID at once", async () => {
+  await using kron = await start();
+  await (await kron.enqueue("collect", null, waiting)).finished();
+
+  const [first, second] = [kron.enqueue("collect", null, waiting), kron.enqueue("slow", null, waiting)];
+  await Promise.all([first, assert.rejects(second, { code: "KRON_ID_TAKEN" })]);
+});
+
 test("merged requests wait for all of their dependencies, within a batch or across calls", async () => {
   await using kron = await start();
   const step = (id: string, after: string) => [

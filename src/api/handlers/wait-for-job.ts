@@ -2,6 +2,7 @@
 
 import { timerIdOfJob } from "../../core/model/ids.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import type { State } from "../../core/state/state.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";
 import { jobNotFoundError } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
@@ -77,7 +78,7 @@ async function waitForOneTimeJob(
   // The first success answers the caller, even if there has been another request since. An earlier run's doesn't count.
   const earlierRun = state.earlierRunOf(timerIndex)?.id ?? 0;
   let seenRow = timers.lastRow.get(timerIndex);
-  while (exists() && state.isJob(timerIndex) && !state.evictable.has(timerIndex)) {
+  while (exists() && isUnfinished(state, timerIndex)) {
     const above = seenRow;
     seenRow = timers.lastRow.get(timerIndex);
     if (seenRow === above) await nextTimerEvent(events, id, signal);
@@ -91,6 +92,12 @@ async function waitForOneTimeJob(
   if (!exists()) return newestRun(history, { timerId: id });
   const seq = timers.lastRow.get(timerIndex);
   return newestRun(history, { timerId: id, above: Math.max(0, seq - 1), below: seq + 1 });
+}
+
+/** A job that has become a recurring timer is unfinished while a run from before then is. */
+function isUnfinished(state: State, timerIndex: number): boolean {
+  if (state.isJob(timerIndex)) return !state.evictable.has(timerIndex);
+  return state.runs.ofTimer(timerIndex).some(({ id }) => id < state.timers.rank.get(timerIndex));
 }
 
 async function waitForTimerJob(

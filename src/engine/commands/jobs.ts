@@ -196,6 +196,9 @@ export class Jobs {
   #planBatch(jobs: readonly Registration[], areIdsNew: boolean): { batch: PlannedJob[]; results: ScheduleResult[] } {
     const { timers } = this.#engine.state;
     rejectTakenIds(jobs, (job) => {
+      const merging = this.#engine.mergesInFlight.settingsOf(job.id);
+      if (merging !== undefined) return merging.definition;
+
       const existing = this.#definitionOf(job.id);
       return existing && !isRerun(job, timers.status.get(timers.indexOf(job.id) as number)) ? existing : undefined;
     });
