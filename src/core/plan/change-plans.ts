@@ -4,6 +4,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
+import { hasStaleDueTime } from "../apply/apply-clock.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
 import { canReopen } from "../apply/apply-run.ts";
 import { splitScopedId } from "../model/ids.ts";
@@ -16,6 +17,7 @@ import { encodeDefinition } from "../model/timers/definition-codec.ts";
 import { withOwnPriority } from "../model/timers/timer-definition.ts";
 import { isInherited, policyOptions } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
+import { missedOrSkippedRecord } from "./misfire.ts";
 import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./schedule-plan.ts";
 
 /**
@@ -195,6 +197,22 @@ export function planJobTrigger(context: PlanContext, timerIndex: number, record:
 export function missedRecords(context: PlanContext, timerIndex: number, reason: MissReason): readonly LogRecord[] {
   const correction = planStaleDueTime(context.state, context.recurrences, timerIndex);
   return [correction, planMissedOccurrences(context, timerIndex, reason)].filter((record) => record !== undefined);
+}
+
+/** Cancels a recurring timer's due occurrence at `atMs`. Any earlier ones were too late to run, and later ones stay due. */
+export function planCancelledOccurrence(context: PlanContext, timerIndex: number, atMs: number): readonly LogRecord[] {
+  const { state, recurrences, nowMs } = context;
+  if (hasStaleDueTime(state, timerIndex)) return missedRecords(context, timerIndex, "cancelled");
+
+  const miss = (firstMs: number, untilMs: number, reason: MissReason): LogRecord =>
+    missedOrSkippedRecord(
+      state.timers.reference(timerIndex),
+      recurrences.of(state, timerIndex),
+      { firstMs, untilMs, nowMs },
+      reason,
+    );
+  const firstMs = state.timers.nextAtMs.get(timerIndex);
+  return [...(firstMs < atMs ? [miss(firstMs, atMs - 1, "late")] : []), miss(atMs, atMs, "cancelled")];
 }
 
 /** Returns the timer's status. Throws `KRON_TIMER_STATE` if it has finished. */

@@ -2,7 +2,7 @@
 
 import type { LogRecord } from "../../core/model/record.ts";
 import { type DueRun, runCancelRequested, runMissed } from "../../core/model/record-builders.ts";
-import type { Run } from "../../core/model/runs/run.ts";
+import { isReopened, type Run } from "../../core/model/runs/run.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";
 import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../../core/plan/recurrence.ts";
@@ -119,6 +119,8 @@ export function isDelayedByRun(state: State, timerIndex: number, definition: Tim
   const { timers } = state;
   if (timers.liveRuns.get(timerIndex) === 0) return false;
   if (definition.overlap === "delay") return true;
+  // Replacing a dead job's retry would leave nothing to retry.
+  if (definition.overlap === "replace" && state.runs.ofTimer(timerIndex).some(isReopened)) return true;
   if (definition.overlap !== "allow") return dueMs < timers.lastDueAtMs.get(timerIndex);
   return !hasTimerCapacity(state, timerIndex, definition);
 }

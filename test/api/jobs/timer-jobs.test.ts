@@ -57,6 +57,60 @@ test("no change to jobs alters a schedule", async () => {
   assert.deepEqual(ran, ["hourly@20260101T090000.000Z", "hourly@20260101T100000.000Z"]);
 });
 
+for (const [misfire, cancelledHour, ranHours] of [
+  ["all", "01", ["02", "03", "04"]],
+  ["once", "04", []],
+] as const) {
+  test(`cancelling the waiting one of a timer that's behind cancels no other, under misfire: ${misfire}`, async () => {
+    await using kron = await createTestKron({ logger: false });
+    await kron.schedule("hourly", { cron: "0 * * * *", task: "report", misfire });
+    await kron.clock.advance("4h10m");
+
+    const idAt = (hour: string): string => `hourly@20260101T${hour}0000.000Z`;
+    await kron.jobs.cancel(idAt(cancelledHour));
+    const ran: string[] = [];
+    kron.task("report", ({ jobId }) => void ran.push(jobId));
+    await kron.clock.advance("1m");
+    assert.deepEqual([(await kron.jobs.get(idAt(cancelledHour)))?.state, ran], ["cancelled", ranHours.map(idAt)]);
+  });
+}
+
+test("the next occurrence doesn't replace their retries", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const report = kron.task("report", { retry: false }, async ({ isManual }) => {
+    assert.ok(isManual);
+    await new Promise<void>((resolve) => kron.clock.wakeAfter(1_800_000, resolve));
+  });
+  await report.schedule("hourly", { cron: "0 * * * *", overlap: "replace" });
+  await kron.clock.advance("3h10m");
+
+  await report.jobs.retry({ state: "dead" });
+  await kron.clock.advance("100m");
+  assert.equal(await report.jobs.count({ state: "completed" }), 3);
+});
+
+test("a dead one can't be retried once its timer has another task", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.task("report", { retry: false }, () => assert.fail()).schedule("nightly", { every: "1d" });
+  const job = await kron.timers.trigger("nightly");
+  await job.finished();
+
+  await kron.schedule("nightly", { task: "purge", every: "1d" });
+  await assert.rejects(kron.jobs.retry(job.id), { code: "KRON_JOB_STATE" });
+});
+
+test("one without a payload is still listed after its timer has been scheduled again", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const report = kron.task("report", () => new Promise<void>((resolve) => kron.clock.wakeAfter(1_000, resolve)));
+  await report.schedule("nightly", { every: "1d" });
+  await kron.clock.advance("1d");
+
+  await kron.timers.cancel("nightly");
+  await report.schedule("nightly", { every: "2d" });
+  assert.deepEqual([(await kron.jobs.list()).items.length, await kron.jobs.count({ text: "x" })], [1, 0]);
+  await kron.clock.advance("1m");
+});
+
 test("their IDs can't be enqueued, edited, or depended on, and a timer's ID isn't a job's", async () => {
   await using kron = await createTestKron({ logger: false });
   await kron.schedule("hourly", { cron: "0 * * * *", task: "report" });

@@ -84,8 +84,13 @@ export function isBackingOff({ state, attempt, isSnoozed }: Run): boolean {
 }
 
 /** Whether a handler may have seen the run's idempotency key. */
-export function hasStarted({ attempt, isManual, metadata }: Run): boolean {
-  return attempt > 0 || metadata?.snoozeCount !== undefined || (isManual && metadata?.keyRun !== undefined);
+export function hasStarted(run: Run): boolean {
+  return run.attempt > 0 || run.metadata?.snoozeCount !== undefined || isReopened(run);
+}
+
+/** Whether the run is a manual retry, which has an earlier run's idempotency key. */
+export function isReopened({ isManual, metadata }: Run): boolean {
+  return isManual && metadata?.keyRun !== undefined;
 }
 
 /** Returns the timeout and grace period that the running attempt started with, given its timer's current definition. */
@@ -165,7 +170,7 @@ export interface RunIdentity {
   readonly scheduledAtMs: number;
 }
 
-/** With the suffix, this fits in the 255 characters that services such as Stripe allow. */
+/** With the suffix and a tenant of ordinary length, this fits in the 255 characters that services such as Stripe allow. */
 const maxKeyIdLength = 200;
 
 /** Returns a key that's unique to a unit of work, and the same for all of its attempts and retries. */
