@@ -471,6 +471,11 @@ export const ERROR_CODES = {
    */
   KRON_TIMER_NOT_FOUND: "no timer has this ID",
   /**
+   * - **When**: A job that had already started reached its `expireAfter` before its next attempt, and is now dead.
+   * - **What to do**: The message has its last error. If the work is still wanted, `jobs.retry()` restarts the clock.
+   */
+  KRON_JOB_EXPIRED: "the job reached its deadline",
+  /**
    * - **When**: You change or wait for a job that was never enqueued, was removed, or has expired, or the ID is a
    *   recurring timer's.
    * - **What to do**: Check the ID and the tenant with `jobs.list()` or `kron job list`.

@@ -65,7 +65,7 @@ test("the socket and the files return the same results", () => {
     ["timer", "status", "flaky"],
     ["timer", "history", "quick"],
     ["timer", "next", "quick"],
-    ["timer", "runs"],
+    ["job", "list", "--timer", "quick"],
   ]) {
     const { runtime: _live, ...fromRuntime } = json(...command);
     const { runtime: _files, ...fromFiles } = json(...command, "--offline");
@@ -128,7 +128,7 @@ test("handles concurrent commands", async () => {
     ["timer", "list"],
     ["timer", "trigger", "quick", "--wait"],
     ["runtime", "status"],
-    ["timer", "runs"],
+    ["job", "list", "--timer", "quick"],
   ];
   const results = await Promise.all(
     [...commands, ...commands].map((args) => spawnKronAndWait([...args, ...dataDirArgs])),

@@ -43,8 +43,6 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["timer", "status", "nightly", ...targetArgs]);
   await outputs.print(["timer", "history", "flaky", ...targetArgs]);
   await outputs.printLines(["timer", "history", "fixed", ...targetArgs]);
-  await outputs.print(["history", ...targetArgs]);
-  await outputs.printLines(["history", ...targetArgs]);
   await outputs.print(["search", "-n", "5", ...targetArgs]);
   await outputs.printLines(["search", "dead", ...targetArgs]);
   await outputs.print(["timer", "next", "nightly", ...targetArgs]);

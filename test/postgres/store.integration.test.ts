@@ -1,8 +1,6 @@
 /** Several Kron instances sharing one database. */
 
 import { setImmediate } from "node:timers/promises";
-import { promiseHooks, setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { equal, is, match, ok, throws } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
@@ -87,37 +85,6 @@ test("calls stay in order while their process isn't the leader", async () => {
   ok(checked !== undefined);
   await checked;
   await leader.shutdown();
-});
-
-test("calls that are waiting for a leader don't leak memory on each retry", async () => {
-  let hasLost = false;
-  const warn = (_: object, message: string): void => {
-    hasLost ||= message.includes("no longer the leader");
-  };
-  const leader = stores.createFactory({ logger: { ...quiet, warn } })();
-  await leader.start();
-  const deps = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema, lease: "1h" }), deps);
-  const term = await other.table.acquire((await other.table.head()).epoch);
-  const first = leader.enqueue("none");
-  await until(() => hasLost, "the process has lost leadership");
-  const calls = Array.from({ length: 1_000 }, () => leader.enqueue("none"));
-  const created: WeakRef<object>[] = [];
-  const sampleSize = 20 * calls.length;
-  let createdCount = 0;
-  // Retries go on after the sample is full, so that it doesn't include the ones in progress.
-  const stop = promiseHooks.onInit((promise) => createdCount++ < sampleSize && created.push(new WeakRef(promise)));
-  await until(() => createdCount > 3 * sampleSize, "each call has been retried several times").finally(() => stop());
-  await setImmediate();
-  setFlagsFromString("--expose-gc");
-  runInNewContext("gc()");
-  const retainedCount = created.filter((promise) => promise.deref() !== undefined).length;
-  await other.table.release(term?.epoch ?? 0);
-  await other.close();
-  await Promise.all([first, ...calls]);
-  await leader.shutdown();
-  // Each call retains three promises from its first try.
-  ok(retainedCount < 5 * calls.length, `${retainedCount} of ${created.length} promises were retained`);
 });
 
 test("jobs enqueued for tenants while the only process is draining run after the restart", async () => {

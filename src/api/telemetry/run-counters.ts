@@ -79,6 +79,7 @@ export class RunCounters {
   #countEnd(record: LogRecord, run: Run): void {
     const outcome = outcomeFrom(record, run);
     if (outcome === "DEAD") this.totals.dead += 1;
+    if (outcome === "MISSED") this.totals.missed += 1;
     if (outcome === "CANCELLED") this.totals.cancelled += 1;
   }
 

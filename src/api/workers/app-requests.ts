@@ -63,7 +63,7 @@ const maxCachedDefinitionLength = 1_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, tags,
- * traceparent, group, isCoalesced, omitsMisfire, dependsOn]`. It sends `ageMs`, the time since the call, because the
+ * traceparent, group, isCoalesced, dependsOn]`. It sends `ageMs`, the time since the call, because the
  * runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
@@ -81,7 +81,6 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     registration.traceparent ?? null,
     registration.group ?? null,
     registration.intent === "coalesce",
-    registration.omitsMisfire === true,
     registration.dependsOn ?? null,
   ];
 }
@@ -108,8 +107,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     requestedAtMs: Math.max(0, nowMs - ageMs),
     isOutboxRow: isOutboxRow === true,
     intent: params[10] === true ? "coalesce" : undefined,
-    omitsMisfire: params[11] === true,
-    dependsOn: params[12] ? parseDependsOn(params[12]) : undefined,
+    dependsOn: params[11] ? parseDependsOn(params[11]) : undefined,
     isDeclared: isDeclared === true,
   };
 }

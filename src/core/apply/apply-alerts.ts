@@ -18,6 +18,8 @@ import {
   type AllResumed,
   type DeadlinesPassed,
   durationUsOf,
+  type FieldsOf,
+  fieldsOf,
   isMissedByChange,
   Kind,
   keepDueTime,
@@ -29,7 +31,7 @@ import {
 import { fingerprintOf, summarizeMessage } from "../model/runs/error-fingerprint.ts";
 import type { LoggedError } from "../model/runs/logged-error.ts";
 import { Status } from "../model/runs/outcome.ts";
-import { formatRunId, type Run } from "../model/runs/run.ts";
+import { formatRunId, outcomeFrom, type Run } from "../model/runs/run.ts";
 import { oneShotMisfire } from "../model/timers/definition.ts";
 import { encodeDefinition } from "../model/timers/definition-codec.ts";
 import { defaultRetry } from "../model/timers/retry.ts";
@@ -78,7 +80,7 @@ export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: 
   else if (outcome.kind === "run" && (record[0] === Kind.RUN_FAILED || record[0] === Kind.RUN_TIMED_OUT))
     onRetry(context, outcome);
   else if (record[0] === Kind.RUN_DUE) onDue(context.state, timerIndex, record);
-  else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onMissed(context, record, timerIndex);
+  else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onMissed(context, timerIndex, fieldsOf(record));
   else if (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)
     waiveExpectation(context.state, timerIndex, record);
   else if (record[0] === Kind.TIMER_RESUMED) restartExpectWindow(context.state, timerIndex, context.atMs);
@@ -97,9 +99,9 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   const { state } = context;
   state.alerts.slowRuns.delete(run.id);
   if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, durationUsOf(record));
-  else if (run.cancellation === undefined) {
-    onRunDead(context, run, run.failures?.latest().error as LoggedError);
-  }
+  else if (outcomeFrom(record, run) === "MISSED")
+    onMissed(context, run.timerIndex, { firstAtMs: run.scheduledAtMs, count: 1, reason: "late" });
+  else if (run.cancellation === undefined) onRunDead(context, run, run.failures?.latest().error as LoggedError);
 }
 
 function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
@@ -174,7 +176,12 @@ function withPayload(job: DeadJob, payload: unknown): DeadJob {
   }
 }
 
-function onMissed(context: ApplyContext, [, , firstAtMs, , count, , reason]: RunMissed, timerIndex: number): void {
+function onMissed(
+  context: ApplyContext,
+  timerIndex: number,
+  missed: Pick<FieldsOf<RunMissed>, "firstAtMs" | "count" | "reason">,
+): void {
+  const { firstAtMs, count, reason } = missed;
   const { state } = context;
   expectSuccess(state, timerIndex, firstAtMs);
   report(context, { event: "missed", ...alertSubjectOf(state, timerIndex, firstAtMs), reason, count });

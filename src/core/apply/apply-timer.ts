@@ -220,6 +220,7 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
     timers.lastScheduledAtMs.set(timerIndex, 0);
   }
 
+  timers.requestedAtMs.set(timerIndex, 0);
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
   timers.aheadFromMs.set(timerIndex, 0);

@@ -19,7 +19,7 @@ import {
   type TaskPlacement,
 } from "./queue-options.ts";
 import { parseTarget, parseTaskName, type TargetOptions } from "./target-options.ts";
-import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./timer-options.ts";
+import type { AttemptOptions, InstantInput, RetryOptions } from "./timer-options.ts";
 
 /**
  * A task's options. They apply to all of its runs, unless a timer or job overrides them. The limits are those of the
@@ -85,11 +85,6 @@ export interface JobOptions extends AttemptOptions {
   readonly after?: DurationInput | undefined;
   /** Delays the job until this time. An alternative to `after`. */
   readonly at?: InstantInput | undefined;
-  /**
-   * With `within`, the job is recorded as missed if it can't start within that long of being due. By default, it waits
-   * indefinitely.
-   */
-  readonly misfire?: TimerOptions["misfire"];
   /** Labels for finding the job with `search`. The same rules apply as for a timer's `tags`. */
   readonly tags?: readonly string[] | undefined;
   /**
@@ -146,6 +141,7 @@ const repeatHint = 'To repeat a job, use schedule(id, { task: "remind", every: "
 const unsupportedOptionHints: ReadonlyMap<string, string> = new Map([
   ...["delay", "startafter", "runat", "run_at"].map((name) => [name, delayHint] as const),
   ...["cron", "every", "repeat"].map((name) => [name, repeatHint] as const),
+  ...["misfire", "ttl", "deadline"].map((name) => [name, 'To set a deadline, pass expireAfter: "2m"'] as const),
 ]);
 /**
  * The most jobs per `enqueueMany` call. A batch is a single log entry, and nothing else happens while an entry is

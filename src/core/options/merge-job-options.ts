@@ -11,16 +11,14 @@ export interface JobSettings {
   readonly definition: TimerDefinition;
   readonly tags?: readonly string[] | undefined;
   readonly group?: string | undefined;
-  readonly omitsMisfire?: boolean | undefined;
 }
 
 /**
  * Returns `later`, with the options that it omits taken from `earlier`. Options that both omit still follow the task.
  */
 export function mergeJobOptions(earlier: JobSettings, later: JobSettings): JobSettings {
-  const { misfire } = (later.omitsMisfire === true ? earlier : later).definition;
   return {
-    definition: { ...mergeDefinitions(earlier.definition, later.definition), misfire },
+    definition: mergeDefinitions(earlier.definition, later.definition),
     tags: later.tags ?? earlier.tags,
     group: later.group ?? earlier.group,
   };
@@ -35,6 +33,9 @@ function mergeDefinitions(earlier: TimerDefinition, later: TimerDefinition): Tim
     ...later,
     ...Object.fromEntries(keptFields),
     retry: inheritRetry(later.retry, earlier.retry, later.inheritedOptions),
+    // Only `schedule` can have set this.
+    misfire: earlier.misfire,
+    expireAfterMs: later.expireAfterMs ?? ownDefinition(earlier).expireAfterMs,
     history: later.history ?? ownDefinition(earlier).history,
     severity: later.severity ?? ownDefinition(earlier).severity,
     inheritedOptions: (earlier.inheritedOptions ?? 0) & (later.inheritedOptions ?? 0) || undefined,

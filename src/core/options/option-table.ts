@@ -21,6 +21,7 @@ import {
   type OptionSpecs,
   oneOf,
   type PolicySpec,
+  positiveDuration,
   string,
 } from "./option-types.ts";
 import {
@@ -89,7 +90,7 @@ export const policyOptions = {
     flag: false,
     inheritBit: retryInheritBits.maxAttempts,
   },
-  misfire: { ...misfire, help: "what to do about missed occurrences", isJobOption: true },
+  misfire: { ...misfire, help: "what to do about missed occurrences" },
   timeout: {
     type: duration,
     help: "how long an attempt may take (default: no limit)",
@@ -103,6 +104,14 @@ export const policyOptions = {
     field: "graceMs",
     default: 5_000,
     inheritBit: 4,
+  },
+  expireAfter: {
+    type: positiveDuration,
+    help: "start no attempt later than this after it came due (default: no limit)",
+    field: "expireAfterMs",
+    logIndex: 9,
+    sinceFormat: 2,
+    inheritBit: 8_192,
   },
   jitter: { ...jitter, help: "delay due times, so that timers don't all start together" },
   concurrency: { ...concurrency, help: "maximum concurrent runs, if overlap is allow" },
@@ -197,7 +206,7 @@ export const inheritedPolicies = policies.filter(
  * Unlike other options' bits, these are only set while there's a value to inherit, so that a definition doesn't change
  * when tasks gain an option.
  */
-export const lazilyInheritedNames = ["history", "severity"] as const;
+export const lazilyInheritedNames = ["history", "severity", "expireAfter"] as const;
 
 /** The bits of `lazilyInheritedNames`. */
 export const lazyInheritBits = lazilyInheritedNames.reduce((bits, name) => bits | policyOptions[name].inheritBit, 0);

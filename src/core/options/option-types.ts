@@ -121,6 +121,12 @@ export const duration: OptionType & Codec<number> = {
   decode: asInteger,
 };
 
+/** A duration of at least a millisecond. */
+export const positiveDuration: typeof duration = {
+  ...duration,
+  parse: (value, name, labelFor) => parseDuration(value, labelFor(name), { minMs: 1 }),
+};
+
 /** A point in time, stored in epoch milliseconds. */
 export const instant: OptionType & Codec<number> = {
   kind: "string",

@@ -86,6 +86,11 @@ export function parseScheduleOptions(
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
   const raw = validateOptions(options, "the options", "", timerOptionNames);
 
+  if (raw.expireAfter !== undefined && isPlainObject(raw.misfire) && raw.misfire.within !== undefined) {
+    const message = `Pass either ${labelFor("expireAfter")} or ${labelFor("misfire.within")}, not both`;
+    throw optionError("expireAfter", message, `${labelFor("expireAfter")} also covers retries`);
+  }
+
   const atMs = raw.at === undefined ? undefined : instant.parse(raw.at, "at", labelFor);
   const schedule = parseSchedule(raw, labelFor);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
@@ -168,8 +173,9 @@ export function withTaskOptions(
 
 /** Marks each of `lazilyInheritedNames` as inherited if the task sets it and the timer doesn't. */
 function withLazyInheritBits(own: TimerDefinition, options: RawOptions): TimerDefinition {
+  const values = { ...own, expireAfter: own.expireAfterMs };
   const bits = lazilyInheritedNames
-    .filter((name) => own[name] === undefined && options[name] !== undefined)
+    .filter((name) => values[name] === undefined && options[name] !== undefined)
     .reduce((all, name) => all | policyOptions[name].inheritBit, 0);
   return bits === 0 ? own : { ...own, inheritedOptions: (own.inheritedOptions ?? 0) | bits };
 }

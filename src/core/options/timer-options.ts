@@ -125,6 +125,12 @@ export interface AttemptOptions {
   readonly maxAttempts?: number | undefined;
   /** The time limit for each attempt. Defaults to 0, which means no limit. */
   readonly timeout?: DurationInput | undefined;
+  /**
+   * A deadline: no attempt starts later than this after the job first came due, whether it was waiting or retrying. The
+   * job is then `missed` if it never started, and otherwise `dead`, with `KRON_JOB_EXPIRED`. A running attempt is left to
+   * `timeout`. By default, there's no deadline. See [Deadlines](docs/guide/deadlines.md).
+   */
+  readonly expireAfter?: DurationInput | undefined;
   /** How long an attempt has to stop after its signal is aborted. Defaults to 5 seconds. */
   readonly grace?: DurationInput | undefined;
   /**

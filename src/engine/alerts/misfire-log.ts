@@ -35,7 +35,8 @@ export class MisfireLog {
 
     const first = formatInstant(firstAtMs);
     const what = count === 1 ? `missed the run due at ${first}` : `missed ${count} runs starting at ${first}`;
-    const cause = reason === "late" ? "too late to run (see the misfire option)" : "no callback is registered";
+    const cause =
+      reason === "late" ? "too late to run (see the misfire and expireAfter options)" : "no callback is registered";
     this.#logger.warn({ timerId, count, reason }, `${timerId}: ${what}; ${cause}`);
   }
 }

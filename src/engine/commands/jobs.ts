@@ -49,10 +49,9 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags, group, at, unique, misfire, dependsOn: dependencies } = options as RawOptions;
+  const { task, payload, tags, group, at, unique, dependsOn: dependencies } = options as RawOptions;
   const dependsOn = dependencies === undefined ? undefined : parseDependsOn(dependencies);
   const intent = unique === "waiting" ? "coalesce" : undefined;
-  const omitsMisfire = misfire === undefined;
 
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
@@ -63,7 +62,7 @@ export function parseJobRegistration(
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return { ...registration, intent, omitsMisfire, dependsOn };
+    return { ...registration, intent, dependsOn };
   }
 
   const { definition, key } = cached;
@@ -80,7 +79,6 @@ export function parseJobRegistration(
     requestedMonotonicMs: undefined,
     isDeclared: false,
     intent,
-    omitsMisfire,
     dependsOn,
   };
 }

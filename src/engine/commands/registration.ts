@@ -30,10 +30,6 @@ export interface Registration extends TimerRequest {
   readonly isOutboxRow?: boolean | undefined;
   /** Whether this came from a client or an import, rather than from an app's code or config. */
   readonly isFromClient?: boolean | undefined;
-  /**
-   * Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide.
-   */
-  readonly omitsMisfire?: boolean | undefined;
   /** Only `enqueue` and `kron import` set this. */
   readonly dependsOn?: ParsedDependsOn | undefined;
   /** `requestedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */

@@ -1,6 +1,7 @@
 import type { Logger } from "../../ports.ts";
 import type { Apps } from "../apps/apps.ts";
 import type { PayloadRejections } from "../execution/payload-rejections.ts";
+import type { Expiry } from "./expiry.ts";
 import type { Lanes } from "./lanes.ts";
 import type { OccurrenceDeps, Occurrences } from "./occurrences.ts";
 import type { OrphanDeadlines } from "./orphan-deadlines.ts";
@@ -21,6 +22,8 @@ export interface SchedulerDeps
   readonly isClockInSync: () => boolean;
   /** See `HistorySource.catchingUp`. */
   readonly isHistoryBehind: () => boolean;
+  /** Whether a request is being merged into the job. See `MergesInFlight`. */
+  readonly isMerging: (timerIndex: number) => boolean;
   readonly logger: Logger;
 }
 
@@ -30,5 +33,6 @@ export interface SchedulerParts {
   readonly lanes: Lanes;
   readonly slots: Slots;
   readonly occurrences: Occurrences;
+  readonly expiry: Expiry;
   readonly waitReasons: WaitReasons;
 }

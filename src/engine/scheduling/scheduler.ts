@@ -19,6 +19,7 @@ import type { Run } from "../../core/model/runs/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { dependencyProgressOf, formatDependencyProgress } from "../../core/views/dependency-progress.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
+import { Expiry } from "./expiry.ts";
 import { GroupRates } from "./group-rates.ts";
 import { type Lane, Lanes } from "./lanes.ts";
 import { Occurrences } from "./occurrences.ts";
@@ -44,6 +45,7 @@ export class Scheduler implements SchedulerParts {
   readonly lanes: Lanes;
   readonly slots: Slots;
   readonly occurrences: Occurrences;
+  readonly expiry: Expiry;
   readonly waitReasons: WaitReasons;
   readonly timeline: Timeline;
   readonly starter: Starter;
@@ -70,6 +72,7 @@ export class Scheduler implements SchedulerParts {
     this.waitReasons = new WaitReasons(this.#state, this.router);
 
     this.occurrences = new Occurrences(deps);
+    this.expiry = new Expiry(deps);
     this.timeline = new Timeline(deps, this);
     this.starter = new Starter(deps, this, this.timeline, () => this.#canStart());
   }
@@ -152,6 +155,11 @@ export class Scheduler implements SchedulerParts {
       case Kind.RUN_CLAIMED: {
         this.starter.onStartSettled(record, outcome);
         const run = outcome?.kind === "run" ? undefined : this.#state.runs.get(runOf(record));
+        if (run !== undefined) this.timeline.onRunChanged(run);
+        break;
+      }
+      case Kind.RUN_EXPIRED: {
+        const run = this.#state.runs.get(runOf(record));
         if (run !== undefined) this.timeline.onRunChanged(run);
         break;
       }

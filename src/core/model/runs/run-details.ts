@@ -127,6 +127,8 @@ export interface RunMetadata {
    * See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used.
    */
   readonly keyRun?: number;
+  /** The job's `requestedAtMs`. A run only has a copy once it's superseded, and only with `expireAfter`. */
+  readonly requestedAtMs?: number;
   /** The job's dependencies. A run only has a copy once it's superseded or in the history. */
   readonly dependencies?: StoredDependent;
   /** The limits that the running attempt started with. Only stored if the timer's have changed since. */

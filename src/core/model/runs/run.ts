@@ -102,6 +102,7 @@ export function limitsOf({ metadata }: Run, definition: AttemptLimits): AttemptL
 export function outcomeFrom(record: LogRecord, run: Run): RunOutcome | undefined {
   if (run.finishedBy !== record) return undefined;
   if (record[0] === Kind.RUN_SUCCEEDED) return "SUCCEEDED";
+  if (record[0] === Kind.RUN_EXPIRED && run.failures === null) return "MISSED";
   return run.cancellation === undefined ? "DEAD" : "CANCELLED";
 }
 

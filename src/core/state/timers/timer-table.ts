@@ -107,6 +107,11 @@ export class TimerTable {
    * outcome resets it.
    */
   readonly dismissedAtMs = floatColumn();
+  /**
+   * When a job's pending run was requested or, once it's due, when `expireAfter` last started over. 0 if that hasn't
+   * happened since the job was created.
+   */
+  readonly requestedAtMs = floatColumn();
 
   readonly ids = new IdTable();
   #indexCount = 0;

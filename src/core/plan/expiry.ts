@@ -1,0 +1,19 @@
+/**
+ * When `expireAfter` starts counting: once the work first comes due. A job's clock restarts when it's retried manually,
+ * moved, released by its dependencies, or merged with a later request.
+ */
+
+import type { Run } from "../model/runs/run.ts";
+import type { State } from "../state/state.ts";
+import { jitterOf } from "./recurrence.ts";
+
+/** Returns the time from which `expireAfter` counts for a run or, without one, for the timer's next occurrence. */
+export function expiryStartMsOf(state: State, timerIndex: number, run: Run | undefined): number {
+  const { timers } = state;
+  // An earlier run has its own copy, because the job's belongs to the request that follows it.
+  const requestedAtMs = run?.payload ? (run.metadata?.requestedAtMs ?? 0) : timers.requestedAtMs.get(timerIndex);
+  if (run?.isManual) return Math.max(run.dueAtMs, requestedAtMs);
+
+  const scheduledAtMs = run?.scheduledAtMs ?? timers.nextAtMs.get(timerIndex);
+  return Math.max(scheduledAtMs + jitterOf(state, timerIndex, scheduledAtMs), requestedAtMs);
+}
