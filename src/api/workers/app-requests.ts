@@ -1,5 +1,7 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
+import { maxDurationMs } from "../../core/time/duration.ts";
+import type { Pacing } from "../../core/options/pacing.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import {
   isStorableId,
@@ -63,7 +65,7 @@ const maxCachedDefinitionLength = 1_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, tags,
- * traceparent, group, isCoalesced, dependsOn]`. It sends `ageMs`, the time since the call, because the
+ * traceparent, group, isCoalesced, dependsOn, pacing]`. It sends `ageMs`, the time since the call, because the
  * runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
@@ -82,6 +84,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     registration.group ?? null,
     registration.intent === "coalesce",
     registration.dependsOn ?? null,
+    registration.pacing ?? null,
   ];
 }
 
@@ -108,8 +111,15 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     isOutboxRow: isOutboxRow === true,
     intent: params[10] === true ? "coalesce" : undefined,
     dependsOn: params[11] ? parseDependsOn(params[11]) : undefined,
+    pacing: params[12] ? unpackPacing(params[12]) : undefined,
     isDeclared: isDeclared === true,
   };
+}
+
+function unpackPacing(packed: unknown): Pacing {
+  const isSpan = (ms: unknown): boolean => isNonNegativeInteger(ms) && ms <= maxDurationMs;
+  if (!Array.isArray(packed) || packed.length !== 2 || !packed.every(isSpan)) throw malformedRequest();
+  return packed as unknown as Pacing;
 }
 
 /** Parses a batch of jobs, each packed as a registration. Throws the same errors as `unpackRegistration`. */

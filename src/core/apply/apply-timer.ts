@@ -46,6 +46,7 @@ import {
   addPendingRun,
   cancelJob,
   cancelUnstartedRun,
+  debounceRun,
   hasAnythingToCancel,
   hasPendingRun,
   movePendingRun,
@@ -53,6 +54,7 @@ import {
   reactivate,
   requestRun,
   retireDueTimes,
+  throttleRun,
   unstartedDueMs,
 } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
@@ -315,7 +317,7 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
     timers.groups.set(timerIndex, group || undefined);
   }
 
-  if (!isEdit || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
+  if (!isEdit || traceparent) timers.setTraceparent(timerIndex, traceparent || undefined);
   if (!isEdit || anchorMs !== 0) timers.anchorMs.set(timerIndex, anchorMs);
   if (!isEdit && !isOneShot(definition)) startSchedule(state, atMs, timerIndex, nextAtMs);
   return cancelledRuns.length === 0 ? { kind: "timer", timerIndex } : { kind: "timer", timerIndex, cancelledRuns };
@@ -323,7 +325,7 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
 
 /** Handles a job's pending run when the timer is or becomes a job. Returns the runs that are superseded. */
 function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: TimerDefinition): readonly Run[] {
-  const { nextAtMs } = fieldsOf(record);
+  const { nextAtMs, debounceMaxMs = 0, throttleMs = 0 } = fieldsOf(record);
   const wasJob = change.state.isJob(change.timerIndex);
   const intent = intentOf(record);
 
@@ -336,6 +338,8 @@ function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: T
   }
 
   if (!wasJob) return addPendingRun(change, nextAtMs);
+  if (debounceMaxMs > 0) return debounceRun(change, nextAtMs, debounceMaxMs);
+  if (throttleMs > 0) return throttleRun(change, nextAtMs, throttleMs);
   if (intent !== JobIntent.MOVE) return requestRun(change, nextAtMs, intent === JobIntent.COALESCE);
   movePendingRun(change, nextAtMs);
   return [];

@@ -81,6 +81,16 @@ export interface JobOptions extends AttemptOptions {
    * finish.
    */
   readonly unique?: "ever" | "waiting" | undefined;
+  /**
+   * Runs the job once the calls with its `id` have stopped for this long, with the latest payload. With `max`, it runs no
+   * later than that after the first of them. See [Debounce and throttle](docs/guide/debounce.md).
+   */
+  readonly debounce?: DurationInput | { readonly wait: DurationInput; readonly max?: DurationInput | undefined } | undefined;
+  /**
+   * Runs the job at most this often. The first call with its `id` runs at once, and the calls in the window after that
+   * are merged into one run at its end, with the latest payload.
+   */
+  readonly throttle?: DurationInput | undefined;
   /** Delays the job by this long, counting from the call. By default, a job is due immediately. */
   readonly after?: DurationInput | undefined;
   /** Delays the job until this time. An alternative to `after`. */
@@ -307,11 +317,13 @@ function validateJobOptions(options: unknown, label: string, names: ReadonlySet<
   return raw;
 }
 
-/** Throws `KRON_OPTION_INVALID` if a job sets `unique` without an ID, since a generated ID is never a duplicate. */
-export function requireIdIfUnique({ id = null, unique }: RawOptions): void {
-  if (unique === undefined || id !== null) return;
-  const hint = 'Jobs are deduplicated by ID, not by payload. For example, { id: "index:7", unique: "waiting" }';
-  throw optionError("unique", "The unique option requires an ID", hint);
+/** Throws `KRON_OPTION_INVALID` if a job asks to be merged without an ID, since a generated ID is never a duplicate. */
+export function requireIdIfUnique(job: RawOptions): void {
+  const name = (job.id ?? null) === null && ["unique", "debounce", "throttle"].find((each) => job[each] !== undefined);
+  if (!name) return;
+
+  const example = `{ id: "index:7", ${name}: ${name === "unique" ? '"waiting"' : '"10s"'} }`;
+  throw optionError(name, `The ${name} option requires an ID`, `Jobs are deduplicated by ID, not by payload. For example, ${example}`);
 }
 
 function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
@@ -320,10 +332,11 @@ function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobR
   return { id: id ?? generateId(task, random), options: { ...options, task } };
 }
 
-/** Returns the `schedule` options for a job, which is due immediately unless it has `after` or `at`. */
-export function toTimerOptions({ unique = "ever", dependsOn, ...job }: RawOptions): RawOptions {
+/** Returns the `schedule` options for a job, which is due after `waitMs` unless it has `after` or `at`. */
+export function toTimerOptions(options: RawOptions, waitMs = 0): RawOptions {
+  const { unique = "ever", debounce, throttle, dependsOn, ...job } = options;
   parseChoice(unique, "unique", uniqueModes);
-  return job.after === undefined && job.at === undefined ? { ...job, after: 0 } : job;
+  return job.after === undefined && job.at === undefined ? { ...job, after: waitMs } : job;
 }
 
 /**

@@ -222,6 +222,21 @@ export const jobOptions: OptionSpecs = {
     type: oneOf("mode", uniqueModes),
     help: 'if the ID is taken, "ever" does nothing, and "waiting" makes sure a run starts after this call (default: ever)',
   },
+  debounce: {
+    type: {
+      kind: "either",
+      short: duration,
+      full: {
+        kind: "object",
+        properties: {
+          wait: { type: duration, flag: "--debounce", help: "run once the calls with this ID have stopped for this long" },
+          max: { type: duration, help: "but no later than this after the first call (default: no limit)" },
+        },
+      },
+    },
+    help: "run once the calls with this ID have stopped for this long",
+  },
+  throttle: { type: duration, help: "run at most this often, merging the calls with this ID in between" },
   after: scheduleOptions.after,
   at: scheduleOptions.at,
   dependsOn: {

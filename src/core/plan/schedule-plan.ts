@@ -6,6 +6,7 @@
  * unchanged `after` doesn't count as a new time. A call that doesn't request a run is an edit.
  */
 
+import type { Pacing } from "../options/pacing.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { hasStaleDueTime } from "../apply/apply-clock.ts";
@@ -66,6 +67,8 @@ export interface TimerRequest {
    * Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`.
    */
   readonly intent?: "edit" | "move" | "coalesce" | undefined;
+  /** Set by `enqueue` with `debounce` or `throttle`, which also coalesces. */
+  readonly pacing?: Pacing | undefined;
   /**
    * Set for an imported timer. Its schedule counts from `fromMs`, and the one-day cutoff for a declared `at` doesn't
    * apply.
@@ -108,13 +111,14 @@ export function planSchedule(
   definitionField: unknown,
 ): SchedulePlan | undefined {
   const plan = planChange(context, request, definitionField);
-  const { traceparent, definition, tags = noTags, group = "" } = request;
-  if (plan === undefined || traceparent === undefined || !isOneShot(definition)) return plan;
+  const { traceparent = "", definition, tags = noTags, group = "" } = request;
+  const pacing = plan?.change[0] === Kind.TIMER_UPDATED ? request.pacing : undefined;
+  if (plan === undefined || (traceparent === "" && pacing === undefined) || !isOneShot(definition)) return plan;
 
-  // `traceparent` is positional, so the optional fields before it must be present.
+  // These fields are positional, so the optional ones before them must be present.
   const { change } = plan;
   const before = change.slice(0, change[0] === Kind.TIMER_CREATED ? 6 : 7);
-  return { ...plan, change: [...before, tags, group, traceparent] as unknown as SchedulePlan["change"] };
+  return { ...plan, change: [...before, tags, group, traceparent, ...(pacing ?? [])] as unknown as SchedulePlan["change"] };
 }
 
 function planChange(context: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {

@@ -1,5 +1,6 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
+import { parsePacing } from "../../core/options/pacing.ts";
 import type { Outcome } from "../../core/apply/applied.ts";
 import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
@@ -51,18 +52,19 @@ export function parseJobRegistration(
 ): Registration {
   const { task, payload, tags, group, at, unique, dependsOn: dependencies } = options as RawOptions;
   const dependsOn = dependencies === undefined ? undefined : parseDependsOn(dependencies);
-  const intent = unique === "waiting" ? "coalesce" : undefined;
+  const { waitMs, pacing } = parsePacing(options as RawOptions) ?? {};
+  const intent = unique === "waiting" || pacing !== undefined ? "coalesce" : undefined;
 
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
   const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
 
   if (cached === undefined) {
-    const registration = parseRegistration(id, toTimerOptions(options as RawOptions), recurrences, nowMs);
+    const registration = parseRegistration(id, toTimerOptions(options as RawOptions, waitMs), recurrences, nowMs);
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return { ...registration, intent, dependsOn };
+    return { ...registration, intent, pacing, dependsOn };
   }
 
   const { definition, key } = cached;
@@ -79,6 +81,7 @@ export function parseJobRegistration(
     requestedMonotonicMs: undefined,
     isDeclared: false,
     intent,
+    pacing,
     dependsOn,
   };
 }
@@ -269,8 +272,7 @@ export class Jobs {
 
   /**
    * Whether an evicted job is about to get another run, and its previous run matters: a run at a fixed time needs a key
-   * that differs from the last one, a dead job must stop counting as dead, and a declared job must keep its
-   * declaration.
+   * that differs from the last one, a dead job must stop counting as dead, and a throttle counts from the last run.
    */
   #needsRestore(job: Registration): boolean {
     const { state, finishedTimers } = this.#engine;
@@ -282,7 +284,8 @@ export class Jobs {
     if (previous === undefined || this.#restoreTried.has(job)) return false;
 
     const { status } = previous;
-    if (this.#canExpireEarly(job)) return true;
+    const [, throttleMs = 0] = job.pacing ?? [];
+    if (this.#canExpireEarly(job) || throttleMs > 0) return true;
 
     const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
     return getsRun && (job.atMs !== undefined || status === Status.DEAD || status === Status.DISMISSED);

@@ -11,7 +11,7 @@ interface MergesInFlightHost {
 }
 
 /**
- * Tracks the `unique: "waiting"` requests that are being written, so that the next one can build on them and share
+ * Tracks the coalescing requests that are being written, so that the next one can build on them and share
  * their log entry.
  */
 export class MergesInFlight {
