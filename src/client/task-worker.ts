@@ -19,7 +19,7 @@ import type {
 } from "../api/contract/handles/work-api.ts";
 import { lookupId } from "../core/model/ids.ts";
 import type { StoredResult } from "../core/model/payload.ts";
-import { type AbortReason, isCancellation } from "../core/model/runs/abort-reasons.ts";
+import { isDeliberateStop,  type AbortReason, isCancellation } from "../core/model/runs/abort-reasons.ts";
 import { cursorRejectionCodes, staleCursorError } from "../core/model/runs/cursor.ts";
 import type { LoggedError } from "../core/model/runs/logged-error.ts";
 import { parseRunId } from "../core/model/runs/run.ts";
@@ -306,7 +306,8 @@ export class TaskWorker {
   }
 
   /**
-   * Saves a run's cursor, retrying for as long as its attempt lasts. During a shutdown, it then interrupts the attempt.
+   * Saves a run's cursor, retrying for as long as its attempt lasts. It then stops the attempt if the job has been
+   * paused or cancelled, or during a shutdown.
    */
   async saveCursor(fencingToken: number, cursor: unknown): Promise<void> {
     const { id: workerId, transport } = this.#deps;
@@ -316,9 +317,10 @@ export class TaskWorker {
     const request = { workerId, runId: run.claim.runId, fencingToken, cursor, sequence: ++this.#cursorSequence };
     const send = async (): Promise<void> => {
       if (!this.#runs.has(fencingToken) || run.attempt.abortReason === "lost") throw staleCursorError();
-      const { canResume } = await transport.saveCursor(request);
+      const { canResume, stop } = await transport.saveCursor(request);
       const isDraining = this.#stopping.signal.aborted || this.#stoppedTasks.has(run.claim.task);
-      if (canResume && isDraining) this.#abort(run, "shutdown");
+      if (stop !== undefined) this.#abort(run, stop);
+      else if (canResume && isDraining) this.#abort(run, "shutdown");
     };
 
     try {
@@ -752,6 +754,6 @@ function failureReport(
 
   const retryOverride = isCancellation(abortReason) && { noRetry: true };
   const bytes = reportOverheadBytes + message.length + (stack?.length ?? 0);
-  const outcome = abortReason === "shutdown" || abortReason === "lost" ? "interrupted" : "failed";
+  const outcome = isDeliberateStop(abortReason) || abortReason === "lost" ? "interrupted" : "failed";
   return [{ runId, fencingToken, outcome, error, ...retryOverride }, bytes];
 }

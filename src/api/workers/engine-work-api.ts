@@ -115,7 +115,7 @@ export class EngineWorkApi {
    * `KRON_PAYLOAD_INVALID`.
    */
   async saveCursor(tenant: Tenant, request: CursorRequest): Promise<CursorResponse | undefined> {
-    const { workerRegistry, output, state } = this.#engine;
+    const { workerRegistry, output, state, stopper } = this.#engine;
     const { workerId, runId, fencingToken, cursor, sequence } = request;
     const worker = this.#workers.find(workerId, tenant);
     const lease = workerRegistry.leases.verify(worker?.number ?? 0, parseRunId(runId) ?? 0, fencingToken);
@@ -124,8 +124,12 @@ export class EngineWorkApi {
     const { run } = lease.spec;
     const canResume = maxInterruptionsOf(state.definitionOf(run.timerIndex).retry) > 0;
     try {
+      // See `RunContext.saveCursor`.
+      if (cursor === null) return { canResume: false };
       await output.saveCursor(run, fencingToken, encodeCursor(cursor), sequence);
-      return { canResume };
+
+      const stop = stopper.stopReasonAtCursor(run);
+      return { canResume, ...(stop && { stop }) };
     } catch (error) {
       if (isKronError(error, "KRON_LEASE_LOST")) return undefined;
       throw error;

@@ -3,6 +3,9 @@
  * because a drain would wait for them in vain.
  */
 
+import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
+import type { CursorStopReason } from "../../core/model/runs/cursor.ts";
+import type { AbortReason } from "../../core/model/runs/abort-reasons.ts";
 import type { Cancellation, Run } from "../../core/model/runs/run.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { Runner } from "../../ports.ts";
@@ -104,15 +107,28 @@ export class AttemptStopper {
   }
 
   /**
-   * Saves the cursor of an attempt in this process or an app, then interrupts it if its process is draining. Rejects
-   * like `RunOutput.saveCursor`.
+   * Saves the cursor of an attempt in this process or an app, then stops it there if it has been cancelled or paused, or
+   * its process is draining. Rejects like `RunOutput.saveCursor`.
    */
   async saveCursor(run: Run, token: number, cursor: EncodedValue): Promise<void> {
     await this.#engine.output.saveCursor(run, token, cursor);
-    if (run.state !== "running" || run.token !== token || !this.#stranded.canStopEarly(run)) return;
+    if (run.state !== "running" || run.token !== token) return;
 
-    this.#interrupt(run);
+    const reason = this.stopReasonAtCursor(run) ?? (this.#stranded.canStopEarly(run) ? "shutdown" : undefined);
+    if (reason === undefined) return;
+    this.#abort(run, reason);
     this.#engine.rearm();
+  }
+
+  /** Returns why an attempt that has just saved its cursor should stop, if someone has cancelled or paused its job. */
+  stopReasonAtCursor({ timerIndex, cancellation }: Run): CursorStopReason | undefined {
+    if (cancellation !== undefined) return cancellation.reason;
+
+    const { state, scheduler } = this.#engine;
+    const { route, tenant } = scheduler.router.addressOf(timerIndex);
+    const pause = state.pauseOf(timerIndex) ?? scheduler.router.queueOf(route, tenant).pause;
+    const isPaused = pause !== undefined || state.isJobPaused(timerIndex) || scheduler.router.isInPausedGroup(timerIndex);
+    return isPaused && maxInterruptionsOf(state.definitionOf(timerIndex).retry) > 0 ? "paused" : undefined;
   }
 
   /** Call when a process may have stopped taking some of its work. */
@@ -121,11 +137,11 @@ export class AttemptStopper {
   }
 
   interruptStranded(nowMs: number): void {
-    for (const run of this.#stranded.take(nowMs)) this.#interrupt(run);
+    for (const run of this.#stranded.take(nowMs)) this.#abort(run, "shutdown");
   }
 
-  #interrupt(run: Run): void {
-    if (this.#engine.apps.leases.has(run)) this.#engine.apps.leases.abort(run, "shutdown");
-    else this.#engine.dispatcher.abort(run, "shutdown");
+  #abort(run: Run, reason: AbortReason): void {
+    if (this.#engine.apps.leases.has(run)) this.#engine.apps.leases.abort(run, reason);
+    else this.#engine.dispatcher.abort(run, reason);
   }
 }

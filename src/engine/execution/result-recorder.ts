@@ -13,11 +13,11 @@ import {
   type RunSucceeded,
 } from "../../core/model/record.ts";
 import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-builders.ts";
-import { type AbortReason, isCancellation } from "../../core/model/runs/abort-reasons.ts";
+import { type AbortReason, isCancellation, isDeliberateStop } from "../../core/model/runs/abort-reasons.ts";
 import { maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type LoggedError, maxDetailsBytes } from "../../core/model/runs/logged-error.ts";
 import type { Termination } from "../../core/model/runs/outcome.ts";
-import { attemptLimitOf, chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/runs/run.ts";
+import { attemptLimitOf, chargedAttemptsOf, chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/runs/run.ts";
 import {
   delayMs,
   interruptionDelayMs,
@@ -59,7 +59,7 @@ export interface Failure {
   readonly termination?: Termination | undefined;
   /** True if retrying can't help. */
   readonly isFinal?: boolean | undefined;
-  /** True if a shutdown stopped it, in which case it can't have crashed its process and needs no backoff. */
+  /** True if a shutdown or a pause stopped it, in which case it can't have crashed its process and needs no backoff. */
   readonly wasStopped?: boolean | undefined;
 }
 
@@ -122,7 +122,7 @@ export class ResultRecorder {
       error,
       termination,
       isFinal,
-      wasStopped: abortReason === "shutdown",
+      wasStopped: isDeliberateStop(abortReason),
     });
     return { record, estimatedBytes: estimateFailureBytes(record) };
   }
@@ -186,7 +186,7 @@ export class ResultRecorder {
     const { retry } = this.#state.definitionOf(run.timerIndex);
     if (run.attempt >= attemptLimitOf(run, retry) || isNonRetriable(error)) return undefined;
 
-    return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id), this.#clock.nowMs());
+    return retryDelayMs(error, delayMs(retry, chargedAttemptsOf(run) + 1, run.id), this.#clock.nowMs());
   }
 
   /** Like `#backoffMs`, after an interruption. */

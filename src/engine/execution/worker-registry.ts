@@ -25,7 +25,7 @@ import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { ResultRecorder } from "./result-recorder.ts";
 
 /** Why a worker must stop an attempt. */
-export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
+export type StopReason = Exclude<AbortReason, "shutdown" | "paused" | "lost">;
 
 /** The holder is the worker's number. */
 export type WorkerLease = Lease<number, StopReason>;

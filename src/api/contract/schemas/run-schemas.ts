@@ -3,6 +3,7 @@
  * equivalent.
  */
 
+import { cursorStopReasons } from "../../../core/model/runs/cursor.ts";
 import { finishedStates, runOutcomes } from "../../../core/model/runs/outcome.ts";
 import { maxQueues } from "../../../core/policy/queue.ts";
 import { maxDurationMs } from "../../../core/time/duration.ts";
@@ -308,7 +309,9 @@ export const runRouteSchemas = {
       cursor: anything("At most 64 KiB"),
       sequence: optional(integer("Numbers the attempt's saves, so that a delayed request can't undo a later one", 1)),
     }),
-    response: object({ canResume: boolean("False if the run is at-most-once, so that interrupting it would end it") }),
+    response: object({ canResume: boolean("False if the run is at-most-once, so that interrupting it would end it"),
+      stop: optional(oneOf(cursorStopReasons, "Set if the job has been paused or cancelled. Stop, and report the attempt as interrupted")),
+ }),
   },
   "run.progress": {
     id: "runProgress",

@@ -8,7 +8,7 @@ import type { AttemptOutcome } from "./outcome.ts";
  * Why an attempt was aborted. `lost` means that its process was cut off from the engine, or that the engine gave up on
  * it.
  */
-export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
+export type AbortReason = "timeout" | CancelReason | "shutdown" | "paused" | "lost";
 
 interface AbortRule {
   /** The code of the handler's `signal.reason`. */
@@ -26,6 +26,7 @@ export const abortRules: Readonly<Record<AbortReason, AbortRule>> = {
   "timer-cancelled": { code: "KRON_CANCELLED", outcome: "CANCELLED", text: "was cancelled with its job or timer" },
   replaced: { code: "KRON_CANCELLED", outcome: "CANCELLED", text: "was replaced by a newer run" },
   shutdown: { code: "KRON_STOPPED", outcome: "LOST", text: "was interrupted by a shutdown" },
+  paused: { code: "KRON_STOPPED", outcome: "LOST", text: "was interrupted by a pause" },
   lost: { code: "KRON_LEASE_LOST", outcome: "LOST", text: "lost its lease, so another process may repeat it" },
 };
 
@@ -35,6 +36,11 @@ const minReportedWaitMs = 1_000;
 /** Whether the reason ends the whole run, rather than one attempt. */
 export function isCancellation(reason: AbortReason | undefined): reason is CancelReason {
   return reason !== undefined && abortRules[reason].outcome === "CANCELLED";
+}
+
+/** Whether the attempt was interrupted on purpose, so that it can't have crashed its process. */
+export function isDeliberateStop(reason: AbortReason | undefined): boolean {
+  return reason === "shutdown" || reason === "paused";
 }
 
 /** Whether a `signal.reason` means that the attempt is to be repeated through no fault of its own. */

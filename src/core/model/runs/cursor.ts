@@ -19,6 +19,12 @@ export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_BACKLOG_FULL",
 ];
 
+/** Why an attempt has to stop at the cursor that it has just saved. */
+export const cursorStopReasons = ["paused", "requested", "replaced", "timer-cancelled"] as const;
+
+/** One of `cursorStopReasons`. */
+export type CursorStopReason = (typeof cursorStopReasons)[number];
+
 /**
  * Encodes a cursor. Throws `KRON_PAYLOAD_INVALID`, even for undefined, which would silently make the run start over.
  */

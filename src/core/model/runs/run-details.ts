@@ -123,6 +123,8 @@ export interface RunMetadata {
   readonly snoozeCount?: number;
   /** How many of its interruptions don't count: graceful shutdowns, and any from before its cursor last changed. */
   readonly excusedCount?: number;
+  /** How many of its failures don't count, because they came before its cursor last changed. */
+  readonly excusedFailureCount?: number;
   /**
    * See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used.
    */

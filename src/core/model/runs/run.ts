@@ -111,9 +111,14 @@ export function chargedInterruptionsOf({ interruptions, metadata }: Run): number
   return interruptions - (metadata?.excusedCount ?? 0);
 }
 
-/** Returns the highest attempt number the run may reach, barring further interruptions. */
-export function attemptLimitOf({ interruptions }: Run, { maxAttempts }: RetryPolicy): number {
-  return maxAttempts + interruptions;
+/** Returns how many of the run's attempts count toward `maxAttempts`. */
+export function chargedAttemptsOf({ attempt, interruptions, metadata }: Run): number {
+  return attempt - interruptions - (metadata?.excusedFailureCount ?? 0);
+}
+
+/** Returns the highest attempt number the run may reach, barring further interruptions or progress. */
+export function attemptLimitOf(run: Run, { maxAttempts }: RetryPolicy): number {
+  return run.attempt - chargedAttemptsOf(run) + maxAttempts;
 }
 
 const digits = "0123456789abcdefghijklmnopqrstuvwxyz";
