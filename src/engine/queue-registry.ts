@@ -91,9 +91,14 @@ export class QueueRegistry {
     const { queues } = this.#state;
     const queue = resolveQueue(queues, this.#declaredBy, task, tenant);
 
-    const from = placeTask(queues, queues.declaredBy, task, tenant);
-    const to = placeTask(queues, this.#declaredBy, task, tenant);
-    return hasAnythingToCarry(this.#state, { tenant, from, to }) ? { ...queue, isMoving: true } : queue;
+    // What one task brings along applies to every other task in its new queue.
+    const neighbors = [...(this.#declaredBy(tenantOf(queue.key))?.tasksIn(queue.names) ?? [])];
+    const isMoving = [task, ...neighbors].some((each) => {
+      const from = placeTask(queues, queues.declaredBy, each, tenant);
+      const to = placeTask(queues, this.#declaredBy, each, tenant);
+      return hasAnythingToCarry(this.#state, { tenant, from, to });
+    });
+    return isMoving ? { ...queue, isMoving } : queue;
   }
 
   readonly #declaredBy: DeclaredBy = (owner) => this.declared.get(owner);

@@ -85,7 +85,10 @@ export interface JobOptions extends AttemptOptions {
    * Runs the job once the calls with its `id` have stopped for this long, with the latest payload. With `max`, it runs no
    * later than that after the first of them. See [Debounce and throttle](docs/guide/debounce.md).
    */
-  readonly debounce?: DurationInput | { readonly wait: DurationInput; readonly max?: DurationInput | undefined } | undefined;
+  readonly debounce?:
+    | DurationInput
+    | { readonly wait: DurationInput; readonly max?: DurationInput | undefined }
+    | undefined;
   /**
    * Runs the job at most this often. The first call with its `id` runs at once, and the calls in the window after that
    * are merged into one run at its end, with the latest payload.
@@ -280,10 +283,12 @@ export function parseEnqueueCall(call: EnqueueCall, random: RandomBytes, findTas
 
   const jobs =
     "jobs" in call ? parseJobs(call.jobs, random) : [parseJob(call.task, call.payload, call.options, random)];
-  return jobs.map(({ id, options }, index) => ({
-    id,
-    options: withKnownTask(options, findTask?.(options.task) ?? definitionOfJob(call, index)),
-  }));
+  return jobs.map(({ id, options }, index) => {
+    const task = findTask?.(options.task) ?? definitionOfJob(call, index);
+    // The caller is about to validate it.
+    if (task?.schema !== undefined) Object.assign(options, { isValidated: true });
+    return { id, options: withKnownTask(options, task) };
+  });
 }
 
 function withKnownTask<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
@@ -323,7 +328,11 @@ export function requireIdIfUnique(job: RawOptions): void {
   if (!name) return;
 
   const example = `{ id: "index:7", ${name}: ${name === "unique" ? '"waiting"' : '"10s"'} }`;
-  throw optionError(name, `The ${name} option requires an ID`, `Jobs are deduplicated by ID, not by payload. For example, ${example}`);
+  throw optionError(
+    name,
+    `The ${name} option requires an ID`,
+    `Jobs are deduplicated by ID, not by payload. For example, ${example}`,
+  );
 }
 
 function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
@@ -334,7 +343,7 @@ function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobR
 
 /** Returns the `schedule` options for a job, which is due after `waitMs` unless it has `after` or `at`. */
 export function toTimerOptions(options: RawOptions, waitMs = 0): RawOptions {
-  const { unique = "ever", debounce, throttle, dependsOn, ...job } = options;
+  const { unique = "ever", debounce, throttle, isValidated, dependsOn, ...job } = options;
   parseChoice(unique, "unique", uniqueModes);
   return job.after === undefined && job.at === undefined ? { ...job, after: waitMs } : job;
 }

@@ -12,6 +12,7 @@ import { maxTagChars, maxTags } from "../model/tags.ts";
 import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/timers/definition.ts";
 import { allRetryInheritBits, retryInheritBits } from "../model/timers/retry.ts";
 import {
+  boolean,
   duration,
   instant,
   integer,
@@ -139,7 +140,7 @@ export const policyOptions = {
     sinceFormat: 2,
     inheritBit: 16,
   },
-  // logIndex 3 and 7 are taken by `notification` and `isScheduled`, which aren't options.
+  // logIndex 3, 7, and 10 are taken by `notification`, `isScheduled`, and `isValidated`, which aren't options.
   priority: {
     type: integer(-(2 ** 31), 2 ** 31 - 1),
     help: "the order within the queue; lower runs first (default: 0)",
@@ -229,7 +230,11 @@ export const jobOptions: OptionSpecs = {
       full: {
         kind: "object",
         properties: {
-          wait: { type: duration, flag: "--debounce", help: "run once the calls with this ID have stopped for this long" },
+          wait: {
+            type: duration,
+            flag: "--debounce",
+            help: "run once the calls with this ID have stopped for this long",
+          },
           max: { type: duration, help: "but no later than this after the first call (default: no limit)" },
         },
       },
@@ -237,6 +242,11 @@ export const jobOptions: OptionSpecs = {
     help: "run once the calls with this ID have stopped for this long",
   },
   throttle: { type: duration, help: "run at most this often, merging the calls with this ID in between" },
+  isValidated: {
+    type: boolean,
+    flag: false,
+    help: "whether you've checked the payload against the task's schema, so that it waits for a release that accepts it",
+  },
   after: scheduleOptions.after,
   at: scheduleOptions.at,
   dependsOn: {

@@ -112,8 +112,7 @@ export interface Queue {
   readonly groupRate: Rate | undefined;
   readonly pause: QueuePause | undefined;
   /**
-   * True while the task's jobs wait for the log to bring a pause, override, or rate window over from its previous
-   * queue.
+   * True while the task's jobs wait for the log to bring a pause, override, or rate window into its queue.
    */
   readonly isMoving?: boolean;
 }
@@ -162,6 +161,11 @@ export class DeclaredQueues {
   /** Every task that a queue lists. */
   get tasks(): Iterable<string> {
     return this.#queuesByTask.keys();
+  }
+
+  /** Yields the tasks that any of these queues lists. */
+  *tasksIn(names: readonly string[]): Generator<string> {
+    for (const [task, queues] of this.#queuesByTask) if (queues.some((name) => names.includes(name))) yield task;
   }
 
   get hasOrdered(): boolean {

@@ -1,6 +1,5 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
-import { parsePacing } from "../../core/options/pacing.ts";
 import type { Outcome } from "../../core/apply/applied.ts";
 import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
@@ -16,6 +15,7 @@ import { type TimerDefinition, withOwnPriority } from "../../core/model/timers/t
 import { type ParsedDependsOn, parseDependsOn } from "../../core/options/depends-on.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";
+import { parsePacing } from "../../core/options/pacing.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -50,7 +50,7 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags, group, at, unique, dependsOn: dependencies } = options as RawOptions;
+  const { task, payload, tags, group, at, unique, isValidated, dependsOn: dependencies } = options as RawOptions;
   const dependsOn = dependencies === undefined ? undefined : parseDependsOn(dependencies);
   const { waitMs, pacing } = parsePacing(options as RawOptions) ?? {};
   const intent = unique === "waiting" || pacing !== undefined ? "coalesce" : undefined;
@@ -61,10 +61,13 @@ export function parseJobRegistration(
 
   if (cached === undefined) {
     const registration = parseRegistration(id, toTimerOptions(options as RawOptions, waitMs), recurrences, nowMs);
+    const definition =
+      isValidated === true ? ({ ...registration.definition, isValidated } as const) : registration.definition;
+    const key = definition === registration.definition ? registration.key : definitionKey(definition);
+
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
-    const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return { ...registration, intent, pacing, dependsOn };
+    return { ...registration, definition, key, intent, pacing, dependsOn };
   }
 
   const { definition, key } = cached;

@@ -1,7 +1,7 @@
 /**
  * During a deploy, a payload that one release's schema rejects may be valid in the other. So a run only dies of a
- * schema mismatch once every process with its task has rejected it. Until then it's snoozed, which uses up no attempt,
- * and is safe even for a job that must run at most once, because its handler wasn't called. None of this is stored, so
+ * schema mismatch once every process with its task has rejected it. If it was valid when it was enqueued, it also waits
+ * for that release to come back. Until then it's snoozed, which uses up no attempt, and is safe even for a job that must run at most once, because its handler wasn't called. None of this is stored, so
  * a new leader asks every process again.
  */
 
@@ -10,11 +10,11 @@ import type { Run } from "../../core/model/runs/run.ts";
 import { doubledMs, isSchemaMismatch } from "../../core/model/timers/retry.ts";
 
 const baseDelayMs = 100;
-const maxDelayMs = 60_000;
-/** How long a run waits in all for a process that's always busy, or never asks for it. */
+const maxDelayMs = 600_000;
+/** How long a run waits in all for a process that's always busy, never asks for it, or doesn't come back. */
 const maxWaitMs = 86_400_000;
 
-/** Whether any process besides these workers has a run's task, or may be about to. */
+/** Whether any process besides these workers may yet accept a run's payload. */
 type HasOtherProcess = (run: Run, workers: ReadonlySet<number>) => boolean;
 
 interface Rejections {

@@ -32,6 +32,7 @@ import { Timeline } from "./timeline.ts";
 import { WaitReasons } from "./wait-reasons.ts";
 
 const memoryDelay = "retrying jobs are using all of the available memory";
+const schemaDelay = "its payload doesn't match this release's schema";
 
 /**
  * Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or
@@ -276,6 +277,8 @@ export class Scheduler implements SchedulerParts {
     if (dependent?.phase === "blocked")
       return `dependencies: ${formatDependencyProgress(dependencyProgressOf(dependent))}`;
 
+    const [run] = this.#state.runs.ofTimer(timerIndex);
+    if (run?.isSnoozed && this.#deps.rejections.of(run) !== undefined) return schemaDelay;
     if (this.#isDue(timerIndex) && this.timeline.isHeldForMemory(timerIndex)) return memoryDelay;
     return describeDelay(this, this.#state, timerIndex, this.dueLaneOf(timerIndex));
   }

@@ -33,8 +33,13 @@ const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after"
 const fieldCount = 16;
 /** The position of `notification` among the optional fields. The list always extends at least this far. */
 const notificationIndex = 3;
-const isScheduledIndex = 7;
-const maxOptionalFields = 1 + Math.max(isScheduledIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
+/** The positions of the flags that aren't options. */
+const flagIndexes = [
+  ["isScheduled", 7],
+  ["isValidated", 10],
+] as const;
+const maxOptionalFields =
+  1 + Math.max(...flagIndexes.map(([, index]) => index), ...optionalPolicies.map(({ logIndex }) => logIndex));
 
 /**
  * Returns a string that's equal for two definitions if and only if they're equal. Used for interning, and never
@@ -160,7 +165,7 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
   const { notification } = definition;
   const values: unknown[] = [];
   if (notification !== undefined) values[notificationIndex] = notificationFormats.indexOf(notification);
-  if (definition.isScheduled) values[isScheduledIndex] = 1;
+  for (const [flag, index] of flagIndexes) if (definition[flag]) values[index] = 1;
   for (const { field, logIndex } of optionalPolicies) {
     if (definition[field] !== undefined) values[logIndex] = definition[field];
   }
@@ -182,8 +187,7 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
     fields[field] = type.decode(values[logIndex], field);
   }
 
-  const isScheduled = values[isScheduledIndex] ?? null;
-  if (isScheduled !== null && asOneOf(isScheduled, [false, true], "isScheduled")) fields.isScheduled = true;
+  for (const [flag, index] of flagIndexes) if (asOneOf(values[index] ?? 0, [false, true], flag)) fields[flag] = true;
 
   const notification = values[notificationIndex];
   if (notification !== null) fields.notification = asOneOf(notification, notificationFormats, "notification");

@@ -11,6 +11,8 @@ export interface TimerDefinition extends FixedFields, OptionalFields {
   readonly notification?: NotificationFormat;
   /** Set on a task's job if `schedule` created it, rather than `enqueue`. It's then listed as a timer too. */
   readonly isScheduled?: true;
+  /** Set on a job whose payload passed its task's schema when it was enqueued. See `PayloadRejections`. */
+  readonly isValidated?: true;
 }
 
 /** Whether this is an enqueued job, which lists and filters of timers leave out. */
