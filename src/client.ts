@@ -84,3 +84,4 @@ export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts
 export type { Middleware } from "./runners/middleware.ts";
 export type { Received } from "./runners/received.ts";
 export type { TlsOptions } from "./system/net/http-connections.ts";
+export { type BatchHandler, type BatchOptions, type BatchResults, batch } from "./runners/batch.ts";

@@ -7,6 +7,8 @@
  * `KronModule` itself only supplies options, which is how `forTest` can override a `forRoot` anywhere in the app.
  */
 
+import { nameOf, type TaskOptions } from "./core/options/job-options.ts";
+import { type BatchHandler, batch } from "./runners/batch.ts";
 import type { EventEmitter } from "node:events";
 import { type DynamicModule, type FactoryProvider, Global, Inject, Module, type ModuleMetadata } from "@nestjs/common";
 import { ModulesContainer } from "@nestjs/core";
@@ -29,6 +31,7 @@ import { createTestKron, type TestKronOptions } from "./testing.ts";
 
 export {
   Cron,
+  type DecoratedTaskOptions,
   type DecoratedTimerOptions,
   type HandlerDecorator,
   Interval,
@@ -251,8 +254,7 @@ class KronHandlersModule {
 
       // Timers go first, so that none runs on the previous release's schedule.
       if (this.#settings.kronOptions.role !== "producer") await this.#schedule(timers);
-      for (const { label, task, options, call } of tasks)
-        await withLabel(label, () => this.#kron.task(task as string, options, call));
+      for (const task of tasks) await withLabel(task.label, () => this.#define(task));
 
       await internalsOf(this.#kron).ready();
     } catch (error) {
@@ -261,6 +263,11 @@ class KronHandlersModule {
       await this.#core.onApplicationShutdown();
       throw error;
     }
+  }
+
+  #define({ task, options: { batch: batchOptions, ...options }, call }: DiscoveredHandlers["tasks"][number]): void {
+    const handler = batchOptions === undefined ? call : batch(batchOptions, call as BatchHandler);
+    this.#kron.task(task as string, options as TaskOptions, handler);
   }
 
   async onModuleDestroy(): Promise<void> {

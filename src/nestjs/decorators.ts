@@ -1,5 +1,6 @@
 /** The method decorators. They only record their arguments, which are validated when the app bootstraps. */
 
+import type { BatchHandler, BatchOptions } from "../runners/batch.ts";
 import type { DefinedCallback, TaskDefinition } from "../api/contract/handles/define-task.ts";
 import type { TaskOptions } from "../core/options/job-options.ts";
 import { optionError, parseBoolean, validateOptions } from "../core/options/option-parser.ts";
@@ -28,6 +29,12 @@ export interface DecoratedTimerOptions
   readonly disabled?: boolean | undefined;
 }
 
+/** The options for `@Task`. */
+export interface DecoratedTaskOptions<Payload = never> extends TaskOptions<Payload> {
+  /** Makes the method a `BatchHandler`, which receives several jobs at once. See `batch`. */
+  readonly batch?: BatchOptions | undefined;
+}
+
 /** Limits `@OnKronEvent` to the events that have these properties. */
 export interface KronEventFilter {
   readonly task?: string | undefined;
@@ -36,7 +43,7 @@ export interface KronEventFilter {
 
 /** What one decorator declares. */
 export type Declaration =
-  | { readonly kind: "task"; readonly task: string | TaskDefinition; readonly options: TaskOptions<never> }
+  | { readonly kind: "task"; readonly task: string | TaskDefinition; readonly options: DecoratedTaskOptions }
   | { readonly kind: "timer"; readonly options: DecoratedTimerOptions & Pick<TimerOptions, "cron" | "every"> }
   | { readonly kind: "listener"; readonly event: keyof KronEvents; readonly filter: KronEventFilter };
 
@@ -55,9 +62,14 @@ export function Task<Payload, Result, Parsed>(
   method: string,
   descriptor: { readonly value?: DefinedCallback<Parsed, Result, unknown, Cursor> },
 ) => void;
+/** With `batch`, the method receives several jobs. */
+export function Task<Payload, Result, Parsed>(
+  definition: TaskDefinition<Payload, Result, Parsed>,
+  options: Omit<DecoratedTaskOptions<Parsed>, "schema"> & { readonly batch: BatchOptions },
+): HandlerDecorator<BatchHandler<Parsed, Result>>;
 /** With a name, the method declares its own types. */
-export function Task(name: string, options?: TaskOptions<never>): HandlerDecorator<(context: never) => unknown>;
-export function Task(task: string | TaskDefinition, options: TaskOptions<never> = {}): HandlerDecorator<unknown> {
+export function Task(name: string, options?: DecoratedTaskOptions): HandlerDecorator<(context: never, call: never) => unknown>;
+export function Task(task: string | TaskDefinition, options: DecoratedTaskOptions = {}): HandlerDecorator<unknown> {
   return createDecorator({ kind: "task", task, options });
 }
 

@@ -6,18 +6,18 @@ import type { TaskOptions } from "../core/options/job-options.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { TimerOptions } from "../core/options/timer-options.ts";
 import { quote } from "../primitives/describe.ts";
-import { type Declaration, declarationsOf } from "./decorators.ts";
+import { type Declaration, type DecoratedTaskOptions, declarationsOf } from "./decorators.ts";
 
 /** A decorated method. */
 export interface Method {
   /** `Class.method`. */
   readonly label: string;
-  readonly call: (argument: unknown) => Promise<unknown>;
+  readonly call: (...args: readonly unknown[]) => Promise<unknown>;
 }
 
 /** Everything that an app's decorators declare. */
 export interface DiscoveredHandlers {
-  readonly tasks: (Method & { readonly task: string | TaskDefinition; readonly options: TaskOptions<never> })[];
+  readonly tasks: (Method & { readonly task: string | TaskDefinition; readonly options: DecoratedTaskOptions })[];
   /** By ID. */
   readonly timers: Map<string, Method & { readonly options: TimerOptions }>;
   readonly listeners: (Method & Extract<Declaration, { kind: "listener" }>)[];
@@ -45,9 +45,9 @@ export function discoverHandlers(modules: ModulesContainer): DiscoveredHandlers 
       };
 
       for (const [name, declarations] of declarationsOf(instance)) {
-        const call = async (argument: unknown): Promise<unknown> => {
-          const target = isSingleton ? instance : await instantiate(argument);
-          return Reflect.get(target, name).call(target, argument);
+        const call = async (...args: readonly unknown[]): Promise<unknown> => {
+          const target = isSingleton ? instance : await instantiate(args[0] as object);
+          return Reflect.get(target, name).apply(target, args);
         };
         addMethod(handlers, { label: `${instance.constructor.name}.${name}`, call }, declarations);
       }

@@ -192,11 +192,9 @@ export class QueueDefinitions {
     return [name, [], ...settings.limits];
   }
 
-  /** Whether a task with this placement is in an ordered queue. */
-  isOrdered(task: string, { queue = task, limits }: TaskPlacement): boolean {
-    return isOrdered(
-      limits ?? (queue === task ? this.#ownSettings.get(queue) : this.#byName.get(queue)?.settings)?.limits,
-    );
+  /** Returns the limits that a task with this placement would have, if any. */
+  limitsOf(task: string, { queue = task, limits }: TaskPlacement): QueueLimits | undefined {
+    return limits ?? (queue === task ? this.#ownSettings.get(queue) : this.#byName.get(queue)?.settings)?.limits;
   }
 
   /** Returns a task's options on top of its queue's defaults. `retry` is merged property by property. */

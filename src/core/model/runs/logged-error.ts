@@ -124,7 +124,7 @@ export function fromLoggedError([name, message, stack, code, details]: LoggedErr
 }
 
 /** Also recognizes errors from other realms, such as `vm` contexts, where `instanceof` fails. */
-function isError(thrown: unknown): thrown is Error {
+export function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || Object.prototype.toString.call(thrown) === "[object Error]";
 }
 

@@ -1,0 +1,199 @@
+/**
+ * `batch` is a collector in front of a handler. Each job is an ordinary attempt, with its own slot, timeout, and result,
+ * so the engine doesn't know about batches, and a crash can't lose one.
+ */
+
+import { isError } from "../core/model/runs/logged-error.ts";
+import { AsyncResource } from "node:async_hooks";
+import { NonRetriableError } from "../core/model/timers/retry.ts";
+import { optionError, parseInteger, validateOptions } from "../core/options/option-parser.ts";
+import type { TaskPlacement } from "../core/options/queue-options.ts";
+import { maxQueueLimit, type QueueLimits } from "../core/policy/queue.ts";
+import { type DurationInput, formatDuration, parseDuration } from "../core/time/duration.ts";
+import type { CancelWait, Clock } from "../ports.ts";
+import { describe } from "../primitives/describe.ts";
+import { withCallerStack } from "../system/caller-stack.ts";
+import type { Callback, RunContext } from "./callback-context.ts";
+
+/** The options for `batch`. */
+export interface BatchOptions {
+  /** The most jobs in one call, up to 10,000. It's also the default for the task's `concurrency`. */
+  readonly size: number;
+  /** How long the first job waits for the batch to fill. Defaults to 1 second, and counts toward `timeout`. */
+  readonly wait?: DurationInput | undefined;
+}
+
+/** Nothing, or one result per job, in the same order. An `Error` fails only its own job. */
+// biome-ignore lint/suspicious/noConfusingVoidType: a handler may return nothing
+export type BatchResults<Result = unknown> = void | readonly (Result | Error)[];
+
+/**
+ * Handles several jobs at once. Each has the context that an ordinary handler would get. `signal` is aborted once all of
+ * theirs have been.
+ */
+export type BatchHandler<Payload = unknown, Result = unknown> = (
+  jobs: readonly RunContext<Payload>[],
+  call: { readonly signal: AbortSignal },
+) => BatchResults<Result> | PromiseLike<BatchResults<Result>>;
+
+interface Batch {
+  readonly size: number;
+  readonly waitMs: number;
+  readonly handler: BatchHandler;
+}
+
+/** A global symbol, so that it works across copies of this package. */
+const batchKey = Symbol.for("kron.batch");
+
+/**
+ * Returns a task handler that passes up to `size` jobs to one call of `handler`. A call mixes groups, but never tenants.
+ * If it throws, all of its jobs fail, so a job's last retry runs alone. See [Batches](docs/guide/batches.md).
+ *
+ * @throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. `task` also throws if it's given `queue`, `rate`, a
+ *   `concurrency` below `size`, or a `timeout` that isn't above `wait`.
+ * @example
+ * ```ts
+ * kron.task("track", batch({ size: 100 }, async (jobs) => {
+ *   await insertRows(jobs.map(({ payload }) => payload));
+ * }));
+ * ```
+ */
+export function batch<Payload = unknown, Result = unknown>(
+  options: BatchOptions,
+  handler: BatchHandler<Payload, Result>,
+): Callback<Payload, Result> {
+  try {
+    const { size, wait = "1s" } = validateOptions(options, "the batch() options", "", new Set(["size", "wait"]));
+    if (typeof handler !== "function")
+      throw optionError("handler", `Expected the handler for batch() to be a function, got ${describe(handler)}`);
+
+    const settings: Batch = {
+      size: parseInteger(size, "size", 1, maxQueueLimit),
+      waitMs: parseDuration(wait, "wait"),
+      handler: handler as BatchHandler,
+    };
+    // Outside of a task, such as in `runTask`, there are no other jobs to wait for.
+    const runAlone: Callback = (job) => new Promise((resolve, reject) => void call(settings, [{ job, resolve, reject }]));
+    return Object.assign(runAlone, { [batchKey]: settings }) as Callback<Payload, Result>;
+  } catch (error) {
+    throw withCallerStack(error, batch);
+  }
+}
+
+interface Member {
+  readonly job: RunContext;
+  readonly resolve: (result: unknown) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** A batch that's filling. Each member has the function that stops it from leaving on an abort. */
+interface Collection {
+  readonly members: Map<Member, () => void>;
+  readonly cancelWait: CancelWait;
+  readonly call: typeof call;
+}
+
+/** Collects one task's jobs in one process. */
+export class BatchCollector {
+  readonly size: number;
+  readonly #batch: Batch;
+  readonly #clockOf: () => Clock;
+  readonly #byTenant = new Map<string | null, Collection>();
+
+  /** Returns undefined unless `callback` came from `batch`. */
+  static of(callback: unknown, clockOf: () => Clock): BatchCollector | undefined {
+    const settings: Batch | undefined = Object(callback)[batchKey];
+    return settings && new BatchCollector(settings, clockOf);
+  }
+
+  private constructor(settings: Batch, clockOf: () => Clock) {
+    this.size = settings.size;
+    this.#batch = settings;
+    this.#clockOf = clockOf;
+  }
+
+  /** Throws `KRON_OPTION_INVALID` if the task's options would keep a batch from filling or finishing. */
+  validate({ queue }: TaskPlacement, limits: QueueLimits | undefined, timeoutMs: number): void {
+    const { size, waitMs } = this.#batch;
+    const [concurrency = 0, , , rateCount = 0] = limits ?? [];
+
+    if (queue !== undefined) throw optionError("queue", "A batch needs slots of its own, so it can't share a queue", "Remove queue");
+    if (rateCount > 0) throw optionError("rate", "A rate counts jobs rather than calls, so a batch can't have one", "Remove rate");
+    if (concurrency > 0 && concurrency < size) {
+      const message = `A concurrency of ${concurrency} would never fill a batch of ${size}`;
+      throw optionError("concurrency", message, `Each job takes a slot. For two calls at a time, use ${2 * size}`);
+    }
+    if (timeoutMs > 0 && timeoutMs <= waitMs)
+      throw optionError("timeout", `The timeout includes the batch's wait of ${formatDuration(waitMs)}`, "Raise timeout, or lower wait");
+  }
+
+  /** The task's handler. */
+  readonly handle: Callback = (job) =>
+    new Promise((resolve, reject) => {
+      const { signal, tenant, attempt, maxAttempts } = job;
+      const member = { job, resolve, reject };
+      signal.throwIfAborted();
+      // No job dies because of another one's payload.
+      if (attempt > 1 && attempt >= maxAttempts) return void call(this.#batch, [member]);
+
+      const { members } = this.#byTenant.get(tenant) ?? this.#open(tenant);
+      const leave = (): void => {
+        members.delete(member);
+        reject(signal.reason);
+        if (members.size === 0) this.#flush(tenant);
+      };
+      signal.addEventListener("abort", leave);
+      members.set(member, leave);
+      if (members.size === this.size) this.#flush(tenant);
+    });
+
+  /** Calls the handler with the jobs that it has so far. Call it when a drain starts. */
+  flushAll(): void {
+    for (const tenant of [...this.#byTenant.keys()]) this.#flush(tenant);
+  }
+
+  #open(tenant: string | null): Collection {
+    const collection = {
+      members: new Map(),
+      cancelWait: this.#clockOf().wakeAfter(this.#batch.waitMs, () => this.#flush(tenant)),
+      // The call runs in its first job's async context, where tracing and the virtual clock can see it.
+      call: AsyncResource.bind(call),
+    };
+    this.#byTenant.set(tenant, collection);
+    return collection;
+  }
+
+  #flush(tenant: string | null): void {
+    const collection = this.#byTenant.get(tenant) as Collection;
+    this.#byTenant.delete(tenant);
+    collection.cancelWait();
+
+    // From here on, an aborted job stays running until the call ends, so that its retry doesn't overlap the call.
+    for (const [{ job }, leave] of collection.members) job.signal.removeEventListener("abort", leave);
+    if (collection.members.size > 0) void collection.call(this.#batch, [...collection.members.keys()]);
+  }
+}
+
+/** Calls the handler, and settles each member. Never rejects. */
+async function call({ handler }: Batch, members: readonly Member[]): Promise<void> {
+  const jobs = members.map(({ job }) => job);
+  const controller = new AbortController();
+  let liveCount = jobs.length;
+  for (const { signal } of jobs) signal.addEventListener("abort", () => --liveCount === 0 && controller.abort(signal.reason));
+
+  try {
+    const results: unknown = await handler(jobs, { signal: controller.signal });
+    if (results !== undefined && (!Array.isArray(results) || results.length !== members.length)) {
+      const got = Array.isArray(results) ? `${results.length}` : describe(results);
+      throw new NonRetriableError(`Expected the batch handler to return nothing or ${members.length} results, got ${got}`);
+    }
+
+    for (const [index, { resolve, reject }] of members.entries()) {
+      const result: unknown = results?.[index];
+      if (isError(result)) reject(result);
+      else resolve(result);
+    }
+  } catch (error) {
+    for (const { reject } of members) reject(error);
+  }
+}
