@@ -176,6 +176,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       this.#recurrences,
       ({ runId, fencingToken }, offset) =>
         this.#calls.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }, null), null),
+      (jobs) => this.#calls.enqueueForModule(jobs),
     );
     this.#parts = this.#assemble(settings);
 

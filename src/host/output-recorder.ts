@@ -1,5 +1,6 @@
 /** Passes attempts' log lines, progress, and cursors to the engine, which stores them with their runs. */
 
+import { Jobs } from "../engine/commands/jobs.ts";
 import type { AppAttempts } from "../attach/app-attempts.ts";
 import { staleCursorError } from "../core/model/runs/cursor.ts";
 import { parseRunId, type Run } from "../core/model/runs/run.ts";
@@ -27,6 +28,10 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
         getEngine().output.addLines(run, { lines: [line], droppedCount: 0 });
       }
       next.line(spec, level, message, fields, atMs);
+    },
+    async enqueue(jobs) {
+      const { unpackJobs } = await import("../api/workers/app-requests.ts");
+      return new Jobs(getEngine()).enqueue(unpackJobs({ jobs }, getEngine().clock.nowMs()));
     },
     async saveCursor(spec, cursor) {
       try {

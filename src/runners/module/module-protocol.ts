@@ -65,6 +65,7 @@ export interface Abort {
 /** Something that a handler needs from the engine. */
 export type EngineRequest =
   | { readonly method: "saveCursor"; readonly cursor: EncodedValue }
+  | { readonly method: "enqueue"; readonly jobs: readonly unknown[] }
   | { readonly method: "readDependencies"; readonly offset: number };
 
 /** Asks the runner to make a request for an attempt. `callId` is unique within the execution. */
@@ -94,7 +95,8 @@ export type PoolMessage =
 /** How an execution finished. */
 export type ExecutionResult =
   | ({ readonly kind: "succeeded" } & StoredResult)
-  | { readonly kind: "failed"; readonly error: LoggedError }
+  /** `properties` are the error's other simple values, such as `status`, for `retry.when` and middleware. */
+  | { readonly kind: "failed"; readonly error: LoggedError; readonly properties?: object }
   /** The thread died. */
   | { readonly kind: "lost"; readonly error: LoggedError }
   /** The module couldn't be loaded. */

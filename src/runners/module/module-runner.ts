@@ -182,6 +182,10 @@ export class ModuleRunner implements TargetRunner {
 
   async #serve(spec: ModuleSpec, request: EngineRequest): Promise<EncodedValue | undefined> {
     const { output, readDependencies } = this.#deps;
+    if (request.method === "enqueue") {
+      if (output.enqueue !== undefined) return encodeTrusted(await output.enqueue(request.jobs));
+      throw new KronError("KRON_NOT_STARTED", "A worker's module can't enqueue through Kron", { hint: "Use a Client" });
+    }
     if (request.method === "readDependencies")
       return encodeTrusted((await readDependencies?.(spec, request.offset)) ?? { items: [] });
 
@@ -285,7 +289,7 @@ export class ModuleRunner implements TargetRunner {
     attempt.execution = undefined;
 
     if (result.kind === "succeeded") this.#finish(attempt, result);
-    else if (result.kind === "failed") this.#finish(attempt, { kind: "failed", error: fromLoggedError(result.error) });
+    else if (result.kind === "failed") this.#finish(attempt, { kind: "failed", error: Object.assign(fromLoggedError(result.error), result.properties) });
     else if (result.kind === "unusable") this.#rejectModule(attempt, execution.version, fromLoggedError(result.error));
     else if (result.kind === "declined") this.#requeue(attempt);
     else this.#onThreadLost(execution, fromLoggedError(result.error));

@@ -6,6 +6,7 @@
  * is replaced.
  */
 
+import { setModuleEnqueue } from "./module-enqueue.ts";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
@@ -15,7 +16,7 @@ import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_
 import { encodeResult } from "../../core/model/payload.ts";
 import { staleCursorError } from "../../core/model/runs/cursor.ts";
 import type { DependencyPage } from "../../core/model/runs/dependency-result.ts";
-import { fromLoggedError, toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { fromLoggedError, isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { RunLogWriter } from "../../logs/run-log-writer.ts";
 import type { ContextSpec } from "../../ports.ts";
@@ -52,6 +53,8 @@ interface Assignment {
 }
 
 const maxStrayOutputChars = 4_096;
+const maxProperties = 32;
+const maxPropertyChars = 1_000;
 /** Output is dropped while this many messages are unread, so that it can't exhaust the parent's memory. */
 const maxUnreadMessages = 10_000;
 
@@ -71,6 +74,12 @@ let droppedCount = 0;
 let isHealthy = true;
 
 captureOutput(routeOutput);
+setModuleEnqueue(async (jobs) => {
+  if (current !== undefined && (storage.getStore() ?? current) === current) return current.enqueueJobs(jobs);
+  throw new KronError("KRON_NOT_STARTED", "A module can only enqueue jobs while its handler is running", {
+    hint: "Await enqueue() inside the exported function",
+  });
+});
 process
   .on("uncaughtException", (thrown) => onUncaughtError(thrown, current?.result))
   .on("unhandledRejection", (thrown) => onUncaughtError(thrown, undefined))
@@ -145,13 +154,28 @@ async function execute(execution: Execution, handler: Callback): Promise<Executi
     const interruption = CallbackContext.interruptionOf(attempt.context);
     if (interruption !== undefined) throw interruption;
   } catch (error) {
-    attempt.result = { kind: "failed", error: toLoggedError(error) };
+    attempt.result = { kind: "failed", error: toLoggedError(error), properties: simplePropertiesOf(error) };
   }
 
   // Node.js reports an unhandled rejection at the end of this event loop iteration, and that still fails the attempt.
   await yieldToEventLoop();
   attempt.writer?.close();
   return attempt.result;
+}
+
+/** Returns an error's own short strings, numbers, and booleans, besides those that `toLoggedError` covers. Never throws. */
+function simplePropertiesOf(error: unknown): object {
+  const isSimple = (value: unknown): boolean =>
+    typeof value === "string" ? value.length <= maxPropertyChars : typeof value === "number" || typeof value === "boolean";
+
+  try {
+    // Some classes have getters for the common ones.
+    const names = isError(error) ? ["code", "status", "statusCode", ...Object.keys(error).slice(0, maxProperties)] : [];
+    const entries = names.map((name) => [name, Reflect.get(error as Error, name)] as const);
+    return Object.fromEntries(entries.filter(([name, value]) => isSimple(value) && !["name", "message", "stack"].includes(name)));
+  } catch {
+    return {};
+  }
 }
 
 function onAbort({ id, reason }: Abort): void {
@@ -194,6 +218,10 @@ class ThreadAttempt implements OutputSink {
     if (this !== current) throw staleCursorError();
 
     await this.#call({ method: "saveCursor", cursor });
+  }
+
+  async enqueueJobs(jobs: readonly unknown[]): Promise<unknown> {
+    return decodeValue(await this.#call({ method: "enqueue", jobs }));
   }
 
   async #readDependencies(offset: number): Promise<DependencyPage> {

@@ -9,6 +9,7 @@
  * and another process can take them.
  */
 
+import type { PackedEnqueue } from "./module-enqueue.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { fromLoggedError, toLoggedError, withInstruction } from "../../core/model/runs/logged-error.ts";
@@ -40,11 +41,13 @@ const unusableSnoozeMs = 5_000;
 /** The threads and processes for one app's or worker's tasks. They start on first use. */
 export class TaskModules {
   readonly #deps: () => TaskModulesDeps;
+  readonly #enqueue: PackedEnqueue | undefined;
   readonly #contexts = new WeakMap<ContextSpec, RunContext>();
   #runner: TargetRunner | undefined;
   #reaper: Reaper | undefined;
 
-  constructor(deps: () => TaskModulesDeps) {
+  constructor(deps: () => TaskModulesDeps, enqueue?: PackedEnqueue) {
+    this.#enqueue = enqueue;
     this.#deps = deps;
   }
 
@@ -100,6 +103,7 @@ export class TaskModules {
         CallbackContext.readDependencyPage(this.#contexts.get(spec) as RunContext, offset),
       output: {
         toDate,
+        enqueue: this.#enqueue,
         line: (spec, level, message, fields) => this.#contexts.get(spec)?.log[level](message, fields),
         progress: (spec, progress) => this.#contexts.get(spec)?.progress(progress),
         saveCursor: async (spec, cursor) => this.#contexts.get(spec)?.saveCursor(decodeValue(cursor)),
