@@ -25,7 +25,7 @@ import { watchStaleTimers } from "./nestjs/stale-timers.ts";
 import { describe } from "./primitives/describe.ts";
 import { isKronError, KronError } from "./primitives/errors.ts";
 import { isPlainObject } from "./primitives/guards.ts";
-import { systemClock } from "./system/system.ts";
+import { holdProcess, systemClock } from "./system/system.ts";
 import { resolvesWithin } from "./system/waiting.ts";
 import { createTestKron, type TestKronOptions } from "./testing.ts";
 
@@ -178,19 +178,47 @@ function parseSettings(
   };
 }
 
-async function startKron({ kronOptions, queues, canAttach, isTest }: ModuleSettings): Promise<Kron> {
-  const kron = isTest ? await createTestKron(kronOptions as TestKronOptions) : new Kron(kronOptions);
+/**
+ * The latest instance whose app hasn't finished starting. Nest doesn't close an app that fails to start, or tell its
+ * modules, so such an instance doesn't keep the process alive, and gives way to the next attempt.
+ */
+let booting: Kron | undefined;
+
+async function startKron({ kronOptions, queues, canAttach, isTest }: ModuleSettings, modules: ModulesContainer): Promise<Kron> {
+  const kron = isTest ? await createTestKron(kronOptions as TestKronOptions) : new Kron({ ...kronOptions, keepAlive: false });
   for (const [name, options] of Object.entries(queues)) kron.queue(name, options);
 
   // Every app starts here, so a microservice next to an HTTP app would look like a reload of it.
   if (canAttach) internalsOf(kron).disableHotReload();
   if (!isTest) internalsOf(kron).deferSupervisedReady();
 
-  await kron.start().catch((error: unknown) => {
-    if (!canAttach || !isKronError(error, "KRON_DIR_LOCKED")) throw error;
-    return kron.start({ attach: true });
-  });
+  if (kronOptions.role !== "producer") internalsOf(kron).setWaitCheck((task) => rejectEarlyWait(task, modules));
+
+  const release = holdProcess();
+  await startOrAttach(kron, canAttach).finally(release);
+  if (!isTest) booting = kron;
   return kron;
+}
+
+async function startOrAttach(kron: Kron, canAttach: boolean): Promise<void> {
+  try {
+    await kron.start();
+  } catch (error) {
+    if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
+    if (!canAttach && (booting === undefined || booting.state === "stopped")) throw error;
+
+    if (!canAttach) await booting?.shutdown();
+    await kron.start({ attach: canAttach });
+  }
+}
+
+function rejectEarlyWait(task: string, modules: ModulesContainer): void {
+  const method = discoverHandlers(modules).tasks.find((each) => nameOf(each.task) === task);
+  if (method === undefined) return;
+
+  throw new KronError("KRON_NOT_STARTED", `Cannot wait for ${method.label}, which only runs once the app has started`, {
+    hint: "In a startup hook, call the method directly, or enqueue the job without waiting for its result",
+  });
 }
 
 /** Owns the `Kron`. Nest shuts down global modules, like this one, last. */
@@ -256,6 +284,10 @@ class KronHandlersModule {
       if (this.#settings.kronOptions.role !== "producer") await this.#schedule(timers);
       for (const task of tasks) await withLabel(task.label, () => this.#define(task));
 
+      const { keepAlive = true } = this.#settings.kronOptions;
+      if (parseBoolean(keepAlive, "keepAlive") && !this.#settings.isTest) internalsOf(this.#kron).keepAlive();
+      if (booting === this.#kron) booting = undefined;
+      internalsOf(this.#kron).setWaitCheck(undefined);
       await internalsOf(this.#kron).ready();
     } catch (error) {
       // Nest doesn't close an app that failed to start.
@@ -336,7 +368,7 @@ Global()(KronCoreModule);
 Module({
   providers: [
     { provide: settingsToken, inject: [ModulesContainer, ...optionsTokens], useFactory: parseSettings },
-    { provide: Kron, inject: [settingsToken], useFactory: startKron },
+    { provide: Kron, inject: [settingsToken, ModulesContainer], useFactory: startKron },
   ],
   exports: [Kron, settingsToken, KronCoreModule],
 })(KronCoreModule);

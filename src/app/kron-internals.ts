@@ -14,11 +14,13 @@ import type { Lifecycle } from "./lifecycle.ts";
 /** What they need beyond the public API. */
 export interface KronInternals
   extends Pick<Runtime, "execute">,
-    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "guard" | "ready"> {
+    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "guard" | "keepAlive" | "ready"> {
   /** Describes where the data is stored. */
   readonly source: string | undefined;
   readonly logger: Logger;
   readonly clock: Clock;
+  /** See `Lifecycle.checkWait`. */
+  setWaitCheck(check: Lifecycle["checkWait"]): void;
   /** Starts over with test options in place of anything that reaches outside the process. See `createTestKron`. */
   resetForTest(options: InternalOptions): void;
 }
@@ -36,6 +38,10 @@ export function registerInternals(
   const getInternals = (): KronInternals => ({
     resetForTest,
     execute: (name, input, callerTenant) => calls.call((runtime) => runtime.execute(name, input, callerTenant)),
+    keepAlive: () => lifecycle.keepAlive(),
+    setWaitCheck: (check) => {
+      lifecycle.checkWait = check;
+    },
     ready: () => lifecycle.ready(),
     deferSupervisedReady: () => lifecycle.deferSupervisedReady(),
     configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),

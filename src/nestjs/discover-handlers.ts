@@ -31,16 +31,20 @@ export function discoverHandlers(modules: ModulesContainer): DiscoveredHandlers 
 
   for (const module of modules.values()) {
     for (const wrapper of [...module.providers.values(), ...module.controllers.values()]) {
-      const instance = wrapper.instance as object;
+      // A scoped factory has no instance yet, so its token is the only clue to its class.
+      const instance = (wrapper.instance ?? Object.create(Object(wrapper.token).prototype ?? null)) as object;
       if (wrapper.isAlias || seen.has(instance)) continue;
       seen.add(instance);
 
       // For any other scope, `instance` is a placeholder that has the right prototype.
       const isSingleton = wrapper.isDependencyTreeStatic() && !wrapper.isTransient;
-      const instantiate = (request: unknown): Promise<object> => {
+      const instantiate = (request: object): Promise<object> => {
         const moduleRef = module.getProviderByKey<ModuleRef>(ModuleRef).instance;
-        const contextId = ContextIdFactory.create();
-        moduleRef.registerRequestByContextId(request, contextId);
+        // As for an HTTP request, the app's `ContextIdStrategy` decides which durable providers it shares.
+        const contextId = ContextIdFactory.getByRequest(request);
+        const { payload } = contextId;
+        const provided = payload !== undefined && wrapper.isDependencyTreeDurable() ? payload : Object.assign(request, payload);
+        moduleRef.registerRequestByContextId(provided, contextId);
         return moduleRef.resolve(wrapper.token, contextId, { strict: true });
       };
 

@@ -145,3 +145,9 @@ function wakeAfter(delayMs: number, wake: () => void, keepAlive = true): CancelW
   if (!keepAlive) timer.unref();
   return () => clearTimeout(timer);
 }
+
+/** Keeps the process alive until the returned function is called. */
+export function holdProcess(): () => void {
+  const timer = setInterval(() => undefined, 2 ** 31 - 1);
+  return () => clearInterval(timer);
+}
