@@ -80,8 +80,8 @@ export type {
   TimerView,
 } from "./core/views/views.ts";
 export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
+export { type BatchHandler, type BatchOptions, type BatchResults, batch } from "./runners/batch.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { Middleware } from "./runners/middleware.ts";
 export type { Received } from "./runners/received.ts";
 export type { TlsOptions } from "./system/net/http-connections.ts";
-export { type BatchHandler, type BatchOptions, type BatchResults, batch } from "./runners/batch.ts";

@@ -154,5 +154,5 @@ export type { TimerBulkFilter, Timers, TriggerOptions } from "./api/contract/han
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
 export type { AttemptInfo, RunSubject } from "./core/model/runs/attempt-info.ts";
 export type { DependencyResult } from "./core/model/runs/dependency-result.ts";
-export { kron as default };
 export { type BatchHandler, type BatchOptions, type BatchResults, batch } from "./runners/batch.ts";
+export { kron as default };

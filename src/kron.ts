@@ -239,7 +239,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
    *
    * With `after` or `at`, it schedules a job. For an existing job, it requests a run only if the due time is new, and
-   * otherwise just edits the job. `after` counts from each call, so it acts as a debounce, and `at` is new if it
+   * otherwise just edits the job. `after` counts from each call, so it's always new, and `at` is new if it
    * differs from the job's current `at`. Rejects with `KRON_ID_TAKEN` if the ID belongs to another task, unless the
    * call is a declaration.
    *

@@ -7,14 +7,13 @@
  * `KronModule` itself only supplies options, which is how `forTest` can override a `forRoot` anywhere in the app.
  */
 
-import { nameOf, type TaskOptions } from "./core/options/job-options.ts";
-import { type BatchHandler, batch } from "./runners/batch.ts";
 import type { EventEmitter } from "node:events";
 import { type DynamicModule, type FactoryProvider, Global, Inject, Module, type ModuleMetadata } from "@nestjs/common";
 import { ModulesContainer } from "@nestjs/core";
 import { internalsOf } from "./app/kron-internals.ts";
 import type { KronOptions } from "./config/kron-options.ts";
 import { parseTags } from "./core/model/tags.ts";
+import { nameOf, type TaskOptions } from "./core/options/job-options.ts";
 import { optionError, parseBoolean, parseDrain, parseNonEmptyString } from "./core/options/option-parser.ts";
 import type { QueueOptions } from "./core/options/queue-options.ts";
 import type { DurationInput } from "./core/time/duration.ts";
@@ -25,6 +24,7 @@ import { watchStaleTimers } from "./nestjs/stale-timers.ts";
 import { describe } from "./primitives/describe.ts";
 import { isKronError, KronError } from "./primitives/errors.ts";
 import { isPlainObject } from "./primitives/guards.ts";
+import { type BatchHandler, batch } from "./runners/batch.ts";
 import { holdProcess, systemClock } from "./system/system.ts";
 import { resolvesWithin } from "./system/waiting.ts";
 import { createTestKron, type TestKronOptions } from "./testing.ts";
@@ -184,8 +184,13 @@ function parseSettings(
  */
 let booting: Kron | undefined;
 
-async function startKron({ kronOptions, queues, canAttach, isTest }: ModuleSettings, modules: ModulesContainer): Promise<Kron> {
-  const kron = isTest ? await createTestKron(kronOptions as TestKronOptions) : new Kron({ ...kronOptions, keepAlive: false });
+async function startKron(
+  { kronOptions, queues, canAttach, isTest }: ModuleSettings,
+  modules: ModulesContainer,
+): Promise<Kron> {
+  const kron = isTest
+    ? await createTestKron(kronOptions as TestKronOptions)
+    : new Kron({ ...kronOptions, keepAlive: false });
   for (const [name, options] of Object.entries(queues)) kron.queue(name, options);
 
   // Every app starts here, so a microservice next to an HTTP app would look like a reload of it.

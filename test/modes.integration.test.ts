@@ -5,6 +5,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { until } from "../scripts/harness/deadline.ts";
+import { batch, SnoozeError } from "../src/index.ts";
 import { kronAsync } from "./bin/kron-process.ts";
 import { collect, module, resumable } from "./runners/module/task-handlers.ts";
 import { liveRuns, search } from "./support/inspect.ts";
@@ -96,6 +97,55 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     kron.task("part", () => result);
     for (const join of joins) assert.deepEqual(await join.result(), [{ id: "part-1", state: "completed", result }]);
+  },
+
+  async "each customer's jobs run in order, and one that's past its deadline lets the next one go"({ kron }) {
+    const calls: number[] = [];
+    const options = { group: (event: number) => event % 2, ordered: true, retry: { base: 20 } };
+    const hook = kron.task<number>("hook", options, ({ payload, attempt }) => {
+      if (payload % 2 === 0) calls.push(payload);
+      if (payload === 2) throw new SnoozeError("2h");
+      assert.ok(payload !== 0 || attempt > 1);
+    });
+
+    const jobs = await hook.enqueueMany([0, 1, 2, 3, 4].map((payload) => ({ payload, expireAfter: "1h" })));
+    const results = await Promise.all(jobs.map((job) => job.finished()));
+    assert.deepEqual([calls, results[2]?.error?.code], [[0, 0, 2, 4], "KRON_JOB_EXPIRED"]);
+  },
+
+  async "debounced and throttled requests are merged, from code or the CLI"({ kron, cliFlags }) {
+    const index = kron.task("reindex", ({ payload }) => payload);
+    assert.equal(await (await index.enqueue(1, { id: "throttled", throttle: "1h" })).result(), 1);
+    await kronAsync(["enqueue", "reindex", "2", "--id", "throttled", "--throttle", "1h", ...cliFlags]);
+    const { state, payload } = (await index.jobs.get("throttled")) ?? {};
+    assert.deepEqual([state, payload], ["scheduled", 2]);
+
+    await kronAsync(["enqueue", "reindex", "1", "--id", "debounced", "--debounce", "1h", ...cliFlags]);
+    assert.equal(await (await index.enqueue(2, { id: "debounced", debounce: 1 })).result(), 2);
+  },
+
+  async "a batch gets several jobs in one call"({ kron }) {
+    const track = kron.task(
+      "track",
+      batch({ size: 3, wait: "1h" }, (jobs) => jobs.map(() => jobs.length)),
+    );
+    const jobs = await track.enqueueMany(Array.from({ length: 6 }, () => ({ payload: null })));
+    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [3, 3, 3, 3, 3, 3]);
+  },
+
+  async "a module enqueues its next step, and its errors keep their status"({ kron }) {
+    kron.task("next-step", ({ payload }) => payload);
+    assert.equal(
+      await (await kron.task("split", { module, export: "enqueueNext" }).enqueue("next-step")).result(),
+      "created",
+    );
+    assert.deepEqual((await kron.jobs.finished("next-step")).result, new Date(5));
+
+    const seen: unknown[] = [];
+    const when = (error: unknown): boolean => seen.push({ ...(error as object) }) < 0;
+    await (await kron.task("save", { module, export: "failWithStatus", retry: { when } }).enqueue()).finished();
+    const [{ code, status }] = seen as [Record<string, unknown>];
+    assert.deepEqual([code, status], [11_000, 409]);
   },
 
   async "one retry repairs a chain of dependents"({ kron, cliFlags }) {

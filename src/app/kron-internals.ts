@@ -14,7 +14,10 @@ import type { Lifecycle } from "./lifecycle.ts";
 /** What they need beyond the public API. */
 export interface KronInternals
   extends Pick<Runtime, "execute">,
-    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "guard" | "keepAlive" | "ready"> {
+    Pick<
+      Lifecycle,
+      "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "guard" | "keepAlive" | "ready"
+    > {
   /** Describes where the data is stored. */
   readonly source: string | undefined;
   readonly logger: Logger;

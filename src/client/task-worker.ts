@@ -19,7 +19,7 @@ import type {
 } from "../api/contract/handles/work-api.ts";
 import { lookupId } from "../core/model/ids.ts";
 import type { StoredResult } from "../core/model/payload.ts";
-import { isDeliberateStop,  type AbortReason, isCancellation } from "../core/model/runs/abort-reasons.ts";
+import { type AbortReason, isCancellation, isDeliberateStop } from "../core/model/runs/abort-reasons.ts";
 import { cursorRejectionCodes, staleCursorError } from "../core/model/runs/cursor.ts";
 import type { LoggedError } from "../core/model/runs/logged-error.ts";
 import { parseRunId } from "../core/model/runs/run.ts";

@@ -1,10 +1,10 @@
 /** Passes attempts' log lines, progress, and cursors to the engine, which stores them with their runs. */
 
-import { Jobs } from "../engine/commands/jobs.ts";
 import type { AppAttempts } from "../attach/app-attempts.ts";
 import { staleCursorError } from "../core/model/runs/cursor.ts";
 import { parseRunId, type Run } from "../core/model/runs/run.ts";
 import { toStoredLine } from "../core/model/runs/run-details.ts";
+import { Jobs } from "../engine/commands/jobs.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ContextSpec } from "../ports.ts";
 import type { OutputSink } from "../runners/callback-context.ts";

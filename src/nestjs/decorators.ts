@@ -1,6 +1,5 @@
 /** The method decorators. They only record their arguments, which are validated when the app bootstraps. */
 
-import type { BatchHandler, BatchOptions } from "../runners/batch.ts";
 import type { DefinedCallback, TaskDefinition } from "../api/contract/handles/define-task.ts";
 import type { TaskOptions } from "../core/options/job-options.ts";
 import { optionError, parseBoolean, validateOptions } from "../core/options/option-parser.ts";
@@ -10,6 +9,7 @@ import type { DurationInput } from "../core/time/duration.ts";
 import type { KronEvents } from "../engine/events/events.ts";
 import { describe } from "../primitives/describe.ts";
 import { isPlainObject } from "../primitives/guards.ts";
+import type { BatchHandler, BatchOptions } from "../runners/batch.ts";
 
 /** A decorator for a provider's or controller's method, which must be assignable to `Method`. */
 export type HandlerDecorator<Method> = (
@@ -68,7 +68,10 @@ export function Task<Payload, Result, Parsed>(
   options: Omit<DecoratedTaskOptions<Parsed>, "schema"> & { readonly batch: BatchOptions },
 ): HandlerDecorator<BatchHandler<Parsed, Result>>;
 /** With a name, the method declares its own types. */
-export function Task(name: string, options?: DecoratedTaskOptions): HandlerDecorator<(context: never, call: never) => unknown>;
+export function Task(
+  name: string,
+  options?: DecoratedTaskOptions,
+): HandlerDecorator<(context: never, call: never) => unknown>;
 export function Task(task: string | TaskDefinition, options: DecoratedTaskOptions = {}): HandlerDecorator<unknown> {
   return createDecorator({ kind: "task", task, options });
 }

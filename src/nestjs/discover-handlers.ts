@@ -2,7 +2,6 @@
 
 import { ContextIdFactory, ModuleRef, type ModulesContainer } from "@nestjs/core";
 import type { TaskDefinition } from "../api/contract/handles/define-task.ts";
-import type { TaskOptions } from "../core/options/job-options.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { TimerOptions } from "../core/options/timer-options.ts";
 import { quote } from "../primitives/describe.ts";
@@ -43,7 +42,8 @@ export function discoverHandlers(modules: ModulesContainer): DiscoveredHandlers 
         // As for an HTTP request, the app's `ContextIdStrategy` decides which durable providers it shares.
         const contextId = ContextIdFactory.getByRequest(request);
         const { payload } = contextId;
-        const provided = payload !== undefined && wrapper.isDependencyTreeDurable() ? payload : Object.assign(request, payload);
+        const provided =
+          payload !== undefined && wrapper.isDependencyTreeDurable() ? payload : Object.assign(request, payload);
         moduleRef.registerRequestByContextId(provided, contextId);
         return moduleRef.resolve(wrapper.token, contextId, { strict: true });
       };

@@ -3,8 +3,8 @@
  * so the engine doesn't know about batches, and a crash can't lose one.
  */
 
-import { isError } from "../core/model/runs/logged-error.ts";
 import { AsyncResource } from "node:async_hooks";
+import { isError } from "../core/model/runs/logged-error.ts";
 import { NonRetriableError } from "../core/model/timers/retry.ts";
 import { optionError, parseInteger, validateOptions } from "../core/options/option-parser.ts";
 import type { TaskPlacement } from "../core/options/queue-options.ts";
@@ -73,7 +73,8 @@ export function batch<Payload = unknown, Result = unknown>(
       handler: handler as BatchHandler,
     };
     // Outside of a task, such as in `runTask`, there are no other jobs to wait for.
-    const runAlone: Callback = (job) => new Promise((resolve, reject) => void call(settings, [{ job, resolve, reject }]));
+    const runAlone: Callback = (job) =>
+      new Promise((resolve, reject) => void call(settings, [{ job, resolve, reject }]));
     return Object.assign(runAlone, { [batchKey]: settings }) as Callback<Payload, Result>;
   } catch (error) {
     throw withCallerStack(error, batch);
@@ -117,14 +118,20 @@ export class BatchCollector {
     const { size, waitMs } = this.#batch;
     const [concurrency = 0, , , rateCount = 0] = limits ?? [];
 
-    if (queue !== undefined) throw optionError("queue", "A batch needs slots of its own, so it can't share a queue", "Remove queue");
-    if (rateCount > 0) throw optionError("rate", "A rate counts jobs rather than calls, so a batch can't have one", "Remove rate");
+    if (queue !== undefined)
+      throw optionError("queue", "A batch needs slots of its own, so it can't share a queue", "Remove queue");
+    if (rateCount > 0)
+      throw optionError("rate", "A rate counts jobs rather than calls, so a batch can't have one", "Remove rate");
     if (concurrency > 0 && concurrency < size) {
       const message = `A concurrency of ${concurrency} would never fill a batch of ${size}`;
       throw optionError("concurrency", message, `Each job takes a slot. For two calls at a time, use ${2 * size}`);
     }
     if (timeoutMs > 0 && timeoutMs <= waitMs)
-      throw optionError("timeout", `The timeout includes the batch's wait of ${formatDuration(waitMs)}`, "Raise timeout, or lower wait");
+      throw optionError(
+        "timeout",
+        `The timeout includes the batch's wait of ${formatDuration(waitMs)}`,
+        "Raise timeout, or lower wait",
+      );
   }
 
   /** The task's handler. */
@@ -179,13 +186,16 @@ async function call({ handler }: Batch, members: readonly Member[]): Promise<voi
   const jobs = members.map(({ job }) => job);
   const controller = new AbortController();
   let liveCount = jobs.length;
-  for (const { signal } of jobs) signal.addEventListener("abort", () => --liveCount === 0 && controller.abort(signal.reason));
+  for (const { signal } of jobs)
+    signal.addEventListener("abort", () => --liveCount === 0 && controller.abort(signal.reason));
 
   try {
     const results: unknown = await handler(jobs, { signal: controller.signal });
     if (results !== undefined && (!Array.isArray(results) || results.length !== members.length)) {
       const got = Array.isArray(results) ? `${results.length}` : describe(results);
-      throw new NonRetriableError(`Expected the batch handler to return nothing or ${members.length} results, got ${got}`);
+      throw new NonRetriableError(
+        `Expected the batch handler to return nothing or ${members.length} results, got ${got}`,
+      );
     }
 
     for (const [index, { resolve, reject }] of members.entries()) {

@@ -56,7 +56,7 @@ for (const role of ["leader", "attached"] as const) {
 
     const calls: JobOptions[] = [
       { group: "acme", timeout: "1m", retry: { base: "5s" }, priority: 7 },
-      { tags: ["a"], misfire: { within: "2h" }, onDead: "bury", history: { age: "1d" } },
+      { tags: ["a"], expireAfter: "2h", onDead: "bury", history: { age: "1d" } },
       { maxAttempts: 9, timeout: "2m" },
       {},
     ];
@@ -66,7 +66,7 @@ for (const role of ["leader", "attached"] as const) {
     await kron.enqueueMany(calls.map((options) => ({ ...common, ...options, task: "sync", payload: 1, id: "batch" })));
     for (const id of ["sequential", "concurrent", "batch"]) equal(await optionsOf(id), await optionsOf("expected"), id);
 
-    const defaults: JobOptions = { tags: [], misfire: "once", timeout: 0 };
+    const defaults: JobOptions = { tags: [], expireAfter: "1d", timeout: 0 };
     await enqueue("reset", Object.assign({}, ...calls, defaults));
     await enqueue("batch", defaults);
     equal(await optionsOf("batch"), await optionsOf("reset"));

@@ -55,7 +55,7 @@ test("enqueue() delays a job with after or at, on the leader and in an attached 
     const [delayed, fixed, expired] = await kron.enqueueMany([
       { task: "mail", after: "1h" },
       { task: "mail", at },
-      { task: "mail", at: "2020-01-01T00:00Z", misfire: { within: "1h" } },
+      { task: "mail", at: "2020-01-01T00:00Z", expireAfter: "1h" },
     ]);
     assert.is((await expired?.finished())?.outcome, "MISSED");
     assert.ok(((await kron.status(delayed?.id ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);

@@ -63,7 +63,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
       ["timer", "list", "--state", "dead,pausd"],
       /--state to be one of scheduled, .*, got "pausd"\nhint: Did you mean paused\?/,
     ],
-    [["timer", "runs", "--state", "runing"], /Did you mean running\?/],
+    [["job", "list", "--state", "runing"], /Did you mean running\?/],
     [["events", "--type", "run_faled"], /Did you mean RUN_FAILED\?/],
     [["timer", "add", "x", "--overlap", "skp"], /--overlap to be one of delay, .*\nhint: Did you mean skip\?/],
     [["import", "--on-conflict", "replce"], /Did you mean replace\?/],
@@ -93,7 +93,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
 });
 
 test("usage errors are JSON with --json", () => {
-  for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["timer", "runs", "--state", "x"]]) {
+  for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["job", "list", "--state", "x"]]) {
     const { exitCode, stdout, stderr } = kron([...args, "--json"]);
     assert.equal([exitCode, stdout], [2, ""], args.join(" "));
     const report = JSON.parse(stderr) as { exitCode: number; error: { message: string } };

@@ -133,7 +133,7 @@ const recipes = {
   retrying: ["fail", {}],
   dead: ["fail", { retry: false }],
   dismissed: ["fail", { retry: false }],
-  missed: ["succeed", { at: "2020-01-01T00:00Z", misfire: { within: "1m" } }],
+  missed: ["succeed", { at: "2020-01-01T00:00Z", expireAfter: "1m" }],
   completed: ["succeed", {}],
   cancelled: ["succeed", { after: "1h" }],
 } as const satisfies Record<string, readonly [Behavior, JobOptions]>;

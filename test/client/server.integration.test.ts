@@ -8,6 +8,7 @@ import * as assert from "uvu/assert";
 import { z } from "zod";
 import { until } from "../../scripts/harness/deadline.ts";
 import {
+  batch,
   Client,
   defineTask,
   isKronError,
@@ -271,9 +272,39 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
   assert.is((await client.status("page"))?.nextRunAtMs, timer.nextRunAtMs);
   assert.is(await codeOf(() => client.enqueue("invoice", 1, { id: "page" })), "KRON_ID_TAKEN");
   const at = new Date("2100-01-01T00:00Z");
-  const delayed = await client.enqueue("invoice", 1, { at, misfire: { within: "1h" } });
+  const delayed = await client.enqueue("invoice", 1, { at, expireAfter: "1h" });
   assert.is((await client.status(delayed.id))?.nextRunAtMs, at.getTime());
   assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
+});
+
+test("a worker keeps each group in order, in batches, and stops at a cursor for a pause", async () => {
+  const event = defineTask<{ customer: string; number: number }>("event", { group: ({ customer }) => customer });
+  const seen: string[] = [];
+  const handle = batch<{ customer: string; number: number }>({ size: 2, wait: 10 }, (jobs) =>
+    jobs.map(({ payload, attempt }) =>
+      seen.push(payload.customer + payload.number) && attempt === 1 ? new Error("Down") : 1,
+    ),
+  );
+  const worker = createWorker().task(event, { ordered: true }, handle);
+  worker.task("backfill", async ({ cursor, saveCursor }) => {
+    if (cursor !== undefined) return cursor;
+    await client.jobs.pause("backfill");
+    return saveCursor(7);
+  });
+  void worker.run();
+
+  const payloads = [1, 2].flatMap((number) => ["a", "b"].map((customer) => ({ customer, number })));
+  const jobs = await client.enqueueMany(payloads.map((payload) => ({ task: event, payload, retry: { base: 20 } })));
+  await Promise.all(jobs.map((job) => job.result()));
+  assert.equal(
+    seen.filter((name) => name[0] === "a"),
+    ["a1", "a1", "a2", "a2"],
+  );
+
+  const job = await client.enqueue("backfill", null, { id: "backfill", maxAttempts: 1 });
+  await until(async () => (await job.get())?.state === "paused", "the job stops");
+  await client.jobs.resume("backfill");
+  assert.is(await job.result(), 7);
 });
 
 test("distinguishes null from undefined in payloads and results", async () => {

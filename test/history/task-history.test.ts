@@ -55,7 +55,7 @@ for (const owner of owners) {
     await kron.enqueue("reset", "secret", { id: "completed" });
     await kron.enqueue("reset", "secret", { id: "dead" });
     await kron.enqueue("reset", "secret", { id: "cancelled", after: "1d" });
-    await kron.enqueue("reset", "secret", { id: "missed", at: clock.nowMs() - 3_600_000, misfire: "skip" });
+    await kron.enqueue("reset", "secret", { id: "missed", at: clock.nowMs() - 3_600_000, expireAfter: "1m" });
     await kron.enqueue("reset", "secret", { id: "kept", history: { age: "1h" } });
     await kron.jobs.cancel("cancelled");
 

@@ -70,6 +70,38 @@ test("a handler that outlasts the drain is logged, and runs again after a restar
   await second.app.close();
 });
 
+test("a method can take a batch, whichever group its jobs are in", async () => {
+  const groupsOf = (jobs: readonly RunContext[]) => jobs.map(() => jobs.map(({ group }) => group).join());
+  const task = Task("track", { batch: { size: 2 }, group: (payload: number) => payload });
+  const { app, kron } = await bootWith({ dataDir: freshDirectory() }, [service(groupsOf, task)]);
+
+  const [job] = await kron.enqueueMany([1, 2].map((payload) => ({ task: "track", payload })));
+  assert.is(await job?.result(), "1,2");
+  await app.close();
+});
+
+test("waiting for a method in a startup hook fails the boot, which doesn't block the next attempt", async () => {
+  const options = { dataDir: freshDirectory() };
+  const useFactory = (kron: Kron) => ({
+    onApplicationBootstrap: async () => (await kron.enqueue("warm", null, { id: "warm" })).result(),
+  });
+  const providers = [service(() => "warmed", Task("warm"))];
+  const hooks = { provide: "hooks", inject: [Kron], useFactory };
+  assert.is(await codeOf(() => bootWith(options, [...providers, hooks])), "KRON_NOT_STARTED");
+
+  const { app, kron } = await bootWith(options, providers);
+  assert.is((await kron.jobs.finished("warm")).result, "warmed");
+  await app.close();
+});
+
+test("a scoped factory's decorators are found through its class", async () => {
+  const Service = service(() => "closed", Task("close"));
+  const provider = { provide: Service, inject: [REQUEST], useFactory: () => new Service() };
+  const { app, kron } = await bootWith({ dataDir: freshDirectory() }, [provider]);
+  assert.is(await (await kron.enqueue("close")).result(), "closed");
+  await app.close();
+});
+
 test("forTest replaces the storage and role, and keeps the queues", async () => {
   const dataDir = join(freshDirectory(), "real");
   const useFactory = async () => ({ dataDir, role: "producer" as const, queues: { mail: { concurrency: 2 } } });

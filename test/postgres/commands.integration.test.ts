@@ -156,8 +156,8 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
     [["mail", 2]],
   );
   const { runId } = kronJson(["timer", "trigger", "acme\u241fmail", "--store", store]);
-  for (const filter of [[], ["--timer", "acme\u241fmail"]]) {
-    match(kron(["timer", "runs", ...filter, "--store", store]).stdout, String(runId));
+  for (const filter of [["--all-tenants"], ["--tenant", "acme", "--timer", "mail"]]) {
+    match(kron(["job", "list", ...filter, "--store", store]).stdout, String(runId));
   }
   await killApplication(last);
 });

@@ -1,7 +1,5 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
-import { maxDurationMs } from "../../core/time/duration.ts";
-import type { Pacing } from "../../core/options/pacing.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import {
   isStorableId,
@@ -21,8 +19,10 @@ import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/mo
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
+import type { Pacing } from "../../core/options/pacing.ts";
 import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/queue.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
+import { maxDurationMs } from "../../core/time/duration.ts";
 import { parseEncodedValue } from "../../core/values/encoded-value.ts";
 import {
   FromApp,

@@ -21,6 +21,7 @@ import type { OutboxSettings } from "../../config/store-options.ts";
 import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import type { StandardSchema } from "../../core/model/payload-schema.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
+import type { FindTask } from "../../core/options/derive-group.ts";
 import {
   definitionOfJob,
   type EnqueueCall,
@@ -53,7 +54,6 @@ import { codeOf, KronError } from "../../primitives/errors.ts";
 import type { Received } from "../../runners/received.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
-import type { Tasks } from "../tasks.ts";
 
 /** Calls that take effect when your transaction commits. Their results have `action: "queued"`. */
 export interface WithinTransaction {
@@ -89,7 +89,10 @@ export interface PreparedJobs {
 export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect"> {
   readonly outbox: OutboxSettings;
   /** Validates a payload against its task's schema. */
-  readonly tasks: Pick<Tasks, "check" | "find">;
+  readonly tasks: {
+    readonly find: FindTask;
+    check(timer: Registration, definedSchema?: StandardSchema): Promise<unknown> | undefined;
+  };
   readonly jobsOf: (tenant: Tenant) => Jobs;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;

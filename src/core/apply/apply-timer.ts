@@ -222,7 +222,7 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
     timers.lastScheduledAtMs.set(timerIndex, 0);
   }
 
-  timers.requestedAtMs.set(timerIndex, 0);
+  timers.requestedAtMs.delete(timerIndex);
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
   timers.aheadFromMs.set(timerIndex, 0);

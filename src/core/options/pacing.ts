@@ -18,7 +18,9 @@ export function parsePacing(options: RawOptions): { readonly waitMs: number; rea
   if (debounce === undefined && throttle === undefined) return undefined;
 
   const name = debounce === undefined ? "throttle" : "debounce";
-  const other = ["throttle", "unique", "after", "at", "dependsOn"].find((each) => each !== name && options[each] !== undefined);
+  const other = ["throttle", "unique", "after", "at", "dependsOn"].find(
+    (each) => each !== name && options[each] !== undefined,
+  );
   if (other !== undefined) throw optionError(name, `Pass either ${name} or ${other}, not both`, `Remove ${other}`);
   if (debounce === undefined) return { waitMs: 0, pacing: [0, parseDuration(throttle, name, { minMs: 1 })] };
 

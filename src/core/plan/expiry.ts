@@ -11,7 +11,7 @@ import { jitterOf } from "./recurrence.ts";
 export function expiryStartMsOf(state: State, timerIndex: number, run: Run | undefined): number {
   const { timers } = state;
   // An earlier run has its own copy, because the job's belongs to the request that follows it.
-  const requestedAtMs = run?.payload ? (run.metadata?.requestedAtMs ?? 0) : timers.requestedAtMs.get(timerIndex);
+  const requestedAtMs = (run?.payload ? run.metadata?.requestedAtMs : timers.requestedAtMs.get(timerIndex)) ?? 0;
   if (run?.isManual) return Math.max(run.dueAtMs, requestedAtMs);
 
   const scheduledAtMs = run?.scheduledAtMs ?? timers.nextAtMs.get(timerIndex);

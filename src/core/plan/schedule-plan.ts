@@ -6,7 +6,6 @@
  * unchanged `after` doesn't count as a new time. A call that doesn't request a run is an edit.
  */
 
-import type { Pacing } from "../options/pacing.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { hasStaleDueTime } from "../apply/apply-clock.ts";
@@ -33,6 +32,7 @@ import { isSameTags, noTags } from "../model/tags.ts";
 import { defaultMisfire, oneShotMisfire } from "../model/timers/definition.ts";
 import { definitionKey, ownDefinition } from "../model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
+import type { Pacing } from "../options/pacing.ts";
 import type { State } from "../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
 import { missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";
@@ -118,7 +118,10 @@ export function planSchedule(
   // These fields are positional, so the optional ones before them must be present.
   const { change } = plan;
   const before = change.slice(0, change[0] === Kind.TIMER_CREATED ? 6 : 7);
-  return { ...plan, change: [...before, tags, group, traceparent, ...(pacing ?? [])] as unknown as SchedulePlan["change"] };
+  return {
+    ...plan,
+    change: [...before, tags, group, traceparent, ...(pacing ?? [])] as unknown as SchedulePlan["change"],
+  };
 }
 
 function planChange(context: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {

@@ -3,10 +3,10 @@
  * because a drain would wait for them in vain.
  */
 
-import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
-import type { CursorStopReason } from "../../core/model/runs/cursor.ts";
 import type { AbortReason } from "../../core/model/runs/abort-reasons.ts";
+import type { CursorStopReason } from "../../core/model/runs/cursor.ts";
 import type { Cancellation, Run } from "../../core/model/runs/run.ts";
+import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { Runner } from "../../ports.ts";
 import type { InterruptedRun } from "./attempt.ts";
@@ -127,7 +127,8 @@ export class AttemptStopper {
     const { state, scheduler } = this.#engine;
     const { route, tenant } = scheduler.router.addressOf(timerIndex);
     const pause = state.pauseOf(timerIndex) ?? scheduler.router.queueOf(route, tenant).pause;
-    const isPaused = pause !== undefined || state.isJobPaused(timerIndex) || scheduler.router.isInPausedGroup(timerIndex);
+    const isPaused =
+      pause !== undefined || state.isJobPaused(timerIndex) || scheduler.router.isInPausedGroup(timerIndex);
     return isPaused && maxInterruptionsOf(state.definitionOf(timerIndex).retry) > 0 ? "paused" : undefined;
   }
 

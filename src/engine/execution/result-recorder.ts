@@ -17,7 +17,13 @@ import { type AbortReason, isCancellation, isDeliberateStop } from "../../core/m
 import { maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type LoggedError, maxDetailsBytes } from "../../core/model/runs/logged-error.ts";
 import type { Termination } from "../../core/model/runs/outcome.ts";
-import { attemptLimitOf, chargedAttemptsOf, chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/runs/run.ts";
+import {
+  attemptLimitOf,
+  chargedAttemptsOf,
+  chargedInterruptionsOf,
+  formatRunId,
+  type Run,
+} from "../../core/model/runs/run.ts";
 import {
   delayMs,
   interruptionDelayMs,

@@ -1,7 +1,7 @@
 import type { Logger } from "../../ports.ts";
 import type { Apps } from "../apps/apps.ts";
 import type { PayloadRejections } from "../execution/payload-rejections.ts";
-import type { Expiry } from "./expiry.ts";
+import type { Expiry, ExpiryDeps } from "./expiry.ts";
 import type { Lanes } from "./lanes.ts";
 import type { OccurrenceDeps, Occurrences } from "./occurrences.ts";
 import type { OrphanDeadlines } from "./orphan-deadlines.ts";
@@ -12,6 +12,7 @@ import type { WaitReasons } from "./wait-reasons.ts";
 
 export interface SchedulerDeps
   extends OccurrenceDeps,
+    ExpiryDeps,
     Omit<TaskRouterDeps, "apps">,
     Omit<SlotsDeps, "apps" | "router" | "groupRates"> {
   readonly apps: Apps;
@@ -22,8 +23,6 @@ export interface SchedulerDeps
   readonly isClockInSync: () => boolean;
   /** See `HistorySource.catchingUp`. */
   readonly isHistoryBehind: () => boolean;
-  /** Whether a request is being merged into the job. See `MergesInFlight`. */
-  readonly isMerging: (timerIndex: number) => boolean;
   readonly logger: Logger;
 }
 

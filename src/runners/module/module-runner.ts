@@ -289,7 +289,8 @@ export class ModuleRunner implements TargetRunner {
     attempt.execution = undefined;
 
     if (result.kind === "succeeded") this.#finish(attempt, result);
-    else if (result.kind === "failed") this.#finish(attempt, { kind: "failed", error: Object.assign(fromLoggedError(result.error), result.properties) });
+    else if (result.kind === "failed")
+      this.#finish(attempt, { kind: "failed", error: Object.assign(fromLoggedError(result.error), result.properties) });
     else if (result.kind === "unusable") this.#rejectModule(attempt, execution.version, fromLoggedError(result.error));
     else if (result.kind === "declined") this.#requeue(attempt);
     else this.#onThreadLost(execution, fromLoggedError(result.error));

@@ -6,7 +6,6 @@
  * is replaced.
  */
 
-import { setModuleEnqueue } from "./module-enqueue.ts";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
@@ -34,6 +33,7 @@ import {
   type LogLevel,
   type OutputSink,
 } from "../callback-context.ts";
+import { setModuleEnqueue } from "./module-enqueue.ts";
 import {
   type Abort,
   type EngineRequest,
@@ -166,13 +166,17 @@ async function execute(execution: Execution, handler: Callback): Promise<Executi
 /** Returns an error's own short strings, numbers, and booleans, besides those that `toLoggedError` covers. Never throws. */
 function simplePropertiesOf(error: unknown): object {
   const isSimple = (value: unknown): boolean =>
-    typeof value === "string" ? value.length <= maxPropertyChars : typeof value === "number" || typeof value === "boolean";
+    typeof value === "string"
+      ? value.length <= maxPropertyChars
+      : typeof value === "number" || typeof value === "boolean";
 
   try {
     // Some classes have getters for the common ones.
     const names = isError(error) ? ["code", "status", "statusCode", ...Object.keys(error).slice(0, maxProperties)] : [];
     const entries = names.map((name) => [name, Reflect.get(error as Error, name)] as const);
-    return Object.fromEntries(entries.filter(([name, value]) => isSimple(value) && !["name", "message", "stack"].includes(name)));
+    return Object.fromEntries(
+      entries.filter(([name, value]) => isSimple(value) && !["name", "message", "stack"].includes(name)),
+    );
   } catch {
     return {};
   }

@@ -9,7 +9,6 @@
  * and another process can take them.
  */
 
-import type { PackedEnqueue } from "./module-enqueue.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { fromLoggedError, toLoggedError, withInstruction } from "../../core/model/runs/logged-error.ts";
@@ -21,6 +20,7 @@ import type { Reaper } from "../../system/process/reaper.ts";
 import { systemClock, systemRandom, toDate } from "../../system/system.ts";
 import { type Callback, CallbackContext, type RunContext } from "../callback-context.ts";
 import { LazyRunner, loadThreads, ModuleTargets } from "../target-runners.ts";
+import type { PackedEnqueue } from "./module-enqueue.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import { maxThreads } from "./module-protocol.ts";
 import type { ModuleSpec, RunnerDeps } from "./module-runner.ts";

@@ -7,7 +7,7 @@
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [payload], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
  *     extras [null, retries or null, last error or null?, traceparent or null?,
- *            run count or null?, dependencies?], count of live runs, each as a block
+ *            run count or null?, dependencies or null?, cursor or null?, requestedAtMs?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
@@ -104,11 +104,13 @@ export class PageEncoder {
     const runCount = timers.runCounts.get(timerIndex);
     const dependent = this.#state.dependencies.stored(timerIndex);
     const cursor = timers.reopenCursors.get(timerIndex);
+    const requestedAtMs = timers.requestedAtMs.get(timerIndex);
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
 
     const hasExtras =
-      retries.length + liveRuns.length > 0 || (error ?? traceparent ?? runCount ?? dependent ?? cursor) !== undefined;
+      retries.length + liveRuns.length > 0 ||
+      (error ?? traceparent ?? runCount ?? dependent ?? cursor ?? requestedAtMs) !== undefined;
     let flags =
       flag.timer |
       (evictableSince === undefined ? 0 : flag.evictable) |
@@ -133,7 +135,16 @@ export class PageEncoder {
     if (small !== undefined) writer.block(small);
     if (!hasExtras) return;
 
-    const extras = [null, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent, cursor];
+    const extras = [
+      null,
+      retries.length === 0 ? null : retries,
+      error,
+      traceparent,
+      runCount,
+      dependent,
+      cursor,
+      requestedAtMs,
+    ];
     while (extras.at(-1) === undefined) extras.pop();
     this.#block(extras.map((extra) => extra ?? null));
 
@@ -244,11 +255,12 @@ export class PageDecoder {
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
     const extras = asArray(reader.packed(), reader, 2, 7);
-    const [, retries, error = null, traceparent, runCount, dependent = null, cursor] = extras;
+    const [, retries, error = null, traceparent, runCount, dependent = null, cursor, requestedAtMs] = extras;
     if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
     else if (dependent !== null) throw reader.corrupt("has malformed fields");
 
     if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
+    if (typeof requestedAtMs === "number") timers.requestedAtMs.set(timerIndex, requestedAtMs);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
     if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, reader, 4, 5) as unknown as LoggedError);

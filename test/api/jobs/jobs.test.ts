@@ -498,7 +498,7 @@ test("a selection excludes a job that was dismissed after asOf", async () => {
 
 test.slow("a missed job stays a health issue, no matter how many other jobs complete", async () => {
   const shop = new Shop();
-  await shop.enqueue("missed", { at: shop.rig.clock.nowMs() - 120_000, misfire: "skip" });
+  await shop.enqueue("missed", { at: shop.rig.clock.nowMs() - 120_000, expireAfter: "1m" });
   const kinds = async () => (await shop.call("health", {})).issues.map(({ kind }) => kind);
   const before = await kinds();
   ok(before.includes("missed"));

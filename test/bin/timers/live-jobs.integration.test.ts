@@ -34,7 +34,7 @@ function timer(id: string, ...flags: readonly string[]): Record<string, unknown>
 
 test("pause and resume are durable and idempotent", () => {
   const { runtime: runtimeInfo, dataDir: reportedDataDir, ...paused } = json("timer", "pause", "quick");
-  assert.equal(paused, { version: 1, command: "timer pause", timerId: "quick", changed: true });
+  assert.equal(paused, { version: 1, command: "timer pause", id: "quick", changed: true });
   assert.is(reportedDataDir, dataDir);
   const { state, pid, via } = runtimeInfo as Record<string, unknown>;
   assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
@@ -48,13 +48,13 @@ test("pause and resume are durable and idempotent", () => {
 
 test("trigger starts a run, and --wait prints its result", () => {
   const triggered = json("timer", "trigger", "quick");
-  assert.match(String(triggered.runId), /^run_[0-9a-z]{10}$/);
-  assert.equal([triggered.timerId, triggered.finishedRun], ["quick", null]);
+  assert.match(String(triggered.jobId), /^quick@run_[0-9a-z]{10}$/);
+  assert.is(triggered.finishedRun, null);
   const { finishedRun } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
   const { outcome, result, isManual } = finishedRun as Record<string, unknown>;
   assert.equal([outcome, result, isManual], ["SUCCEEDED", { payload: { n: "5" } }, true]);
   const printed = kron(["timer", "trigger", "quick", "--wait", ...commonArgs]);
-  assert.match(printed.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
+  assert.match(printed.stdout, /^quick@run_\w+: SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
 });
 
 test("trigger rejects invalid options and unknown timers", () => {
@@ -95,11 +95,8 @@ test("--wait reports each failed attempt once", async () => {
   assert.is(kron([...add, ...commonArgs, "--", "false"]).exitCode, 0);
   const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...commonArgs]);
   for (const attempt of [1, 2]) {
-    await until(
-      () => waiting.stderr.includes(`failing: attempt ${attempt} failed, retrying in `),
-      "the failure is reported",
-    );
-    json("timer", "retry", "failing");
+    await until(() => waiting.stderr.includes(`: attempt ${attempt} failed, retrying in `), "the failure is reported");
+    json("job", "retry", "--timer", "failing");
   }
   assert.is((await waiting.exited()).exitCode, 1);
   assert.equal(waiting.stderr.match(/attempt \d failed/g), ["attempt 1 failed", "attempt 2 failed"]);
@@ -179,13 +176,13 @@ test("trigger and enqueue succeed if the runtime stops right after committing", 
   });
   const { directory, stop } = await serve({
     "runtime.status": method(() => ({ dataDir: directory, pauses: [] })),
-    "timer.trigger": method(() => ({ timerId: "t", runId: "run_1", state: "waiting" })),
+    "timer.trigger": method(() => ({ id: "t", jobId: "t@run_1", runId: "run_1", state: "waiting" })),
     "job.enqueue": method(() => [{ id: "t", action: "created" }]),
     "timer.get": stopped,
     "task.list": stopped,
   });
   for (const [words, line] of [
-    [["timer", "trigger", "t"], "t: run_1 is waiting to start"],
+    [["timer", "trigger", "t"], "t@run_1: is waiting to start"],
     [["enqueue", "double", "--id", "t"], "t: created"],
   ] as const) {
     const result = await spawnKronAndWait([...words, "--data-dir", directory]);
@@ -231,16 +228,11 @@ test("retry starts a failed run's next attempt immediately", async () => {
   const failed = kron(["timer", "trigger", "flaky", "--wait", "--wait-timeout", "300ms", ...commonArgs]);
   assert.is(failed.exitCode, 1, "the second attempt is an hour away");
   assert.is(timer("flaky").state, "retrying");
-  const { runId, isNewRun } = json("timer", "retry", "flaky");
-  assert.is(isNewRun, false);
+  assert.is(json("job", "retry", "--timer", "flaky").changedCount, 1);
   const newest = (): unknown => (json("timer", "history", "flaky").entries as Record<string, unknown>[])[0];
-  const {
-    runId: finishedRunId,
-    outcome,
-    attempts,
-  } = (await until(newest, "the run has finished")) as Record<string, unknown>;
-  assert.equal([finishedRunId, outcome, attempts], [runId, "SUCCEEDED", 2]);
-  assert.is(kron(["timer", "retry", "flaky", ...commonArgs]).exitCode, 1);
+  const { outcome, attempts } = (await until(newest, "the run has finished")) as Record<string, unknown>;
+  assert.equal([outcome, attempts], ["SUCCEEDED", 2]);
+  assert.is(json("job", "retry", "--timer", "flaky").changedCount, 0);
 });
 
 test("add creates or updates a command timer idempotently, and the timer can be cancelled", () => {

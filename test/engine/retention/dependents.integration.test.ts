@@ -56,11 +56,10 @@ function chain(length: number) {
 }
 
 scenario(
-  "time spent blocked doesn't count toward misfire.within, and dependents start in order",
+  "time spent blocked doesn't count toward expireAfter, and dependents start in order",
   async ({ kron, clock, ran }) => {
     const head = await kron.enqueue("work", null, { id: "head", after: "10m" });
-    for (const id of ["c", "a", "b"])
-      await kron.enqueue("work", null, { id, dependsOn: [head], misfire: { within: "1m" } });
+    for (const id of ["c", "a", "b"]) await kron.enqueue("work", null, { id, dependsOn: [head], expireAfter: "1m" });
     is((await kron.queue("work").counts()).blocked, 3);
     equal((await kron.jobs.get("a"))?.dependencies, { on: "completed", total: 1, done: 0 });
 

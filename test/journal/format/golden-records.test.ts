@@ -369,6 +369,13 @@ const entries: Entry[] = [
   [10_001, [Kind.RUN_FAILED, 1_143, 1_143, 5, 0, 0, error], [Kind.JOB_DISMISSED, "report@19700101T000009.000Z"]],
   [10_002, [Kind.RUN_REOPENED, 24, null, "ada", 9_000, 0, stored(7)], [Kind.RUN_STARTED, 1_146, 1]],
   [10_003, [Kind.RUN_FAILED, 1_146, 1_147, 5, 0, 0, error], [Kind.JOB_REMOVED, "report@19700101T000009.000Z"]],
+  // A job is debounced, and its run then expires.
+  [
+    11_000,
+    [Kind.TIMER_CREATED, "index", oneShot, 11_500, 11_500, null],
+    [Kind.TIMER_UPDATED, 25, oneShot, 12_000, 12_000, null, 2, [], "", "", 700, 0],
+  ],
+  [11_700, [Kind.RUN_DUE, 25, 11_700, 0, 0, 0], [Kind.RUN_EXPIRED, 1_152]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -70,3 +70,13 @@ export async function resumable({ attempt, cursor, saveCursor }: RunContext): Pr
 export async function saveUntil({ payload, saveCursor }: RunContext<string>): Promise<void> {
   for (let page = 1; !existsSync(payload); page++) await saveCursor(page);
 }
+
+/** Enqueues through an instance that's never started, as an app's shared `jobs.js` would. */
+export async function enqueueNext({ payload }: RunContext<string>): Promise<string> {
+  const { Kron } = await import("../../../src/index.ts");
+  return (await new Kron({ logger: false }).enqueue(payload, new Date(5), { id: payload })).action;
+}
+
+export function failWithStatus(): never {
+  throw Object.assign(new Error("Duplicate key"), { code: 11_000, status: 409 });
+}

@@ -309,9 +309,15 @@ export const runRouteSchemas = {
       cursor: anything("At most 64 KiB"),
       sequence: optional(integer("Numbers the attempt's saves, so that a delayed request can't undo a later one", 1)),
     }),
-    response: object({ canResume: boolean("False if the run is at-most-once, so that interrupting it would end it"),
-      stop: optional(oneOf(cursorStopReasons, "Set if the job has been paused or cancelled. Stop, and report the attempt as interrupted")),
- }),
+    response: object({
+      canResume: boolean("False if the run is at-most-once, so that interrupting it would end it"),
+      stop: optional(
+        oneOf(
+          cursorStopReasons,
+          "Set if the job has been paused or cancelled. Stop, and report the attempt as interrupted",
+        ),
+      ),
+    }),
   },
   "run.progress": {
     id: "runProgress",

@@ -107,11 +107,6 @@ export class TimerTable {
    * outcome resets it.
    */
   readonly dismissedAtMs = floatColumn();
-  /**
-   * When a job's pending run was requested or, once it's due, when `expireAfter` last started over. 0 if that hasn't
-   * happened since the job was created.
-   */
-  readonly requestedAtMs = floatColumn();
 
   readonly ids = new IdTable();
   #indexCount = 0;
@@ -126,6 +121,11 @@ export class TimerTable {
   readonly traceparents = new Map<number, string>();
   /** For timers with `times`, how many runs their current schedule has created. Absent if none. */
   readonly runCounts = new Map<number, number>();
+  /**
+   * When a job's pending run was requested or, once it's due, when `expireAfter` last started over. Absent if that hasn't
+   * happened since the job was created.
+   */
+  readonly requestedAtMs = new Map<number, number>();
   /** The cursor of the run that `retry` would reopen. See `setReopenCursor`. */
   readonly reopenCursors = new Map<number, EncodedValue>();
   reopenCursorBytes = 0;
@@ -230,6 +230,7 @@ export class TimerTable {
     if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
     this.setReopenCursor(timerIndex, undefined);
     if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
+    if (this.requestedAtMs.size > 0) this.requestedAtMs.delete(timerIndex);
     if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);
 
     if (this.#generation.get(timerIndex) >= this.#maxGeneration) return;

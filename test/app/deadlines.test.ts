@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { SnoozeError } from "../../src/index.ts";
+import { createTestKron } from "../../src/testing.ts";
+import { noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("expireAfter");
+
+test("a job is missed at its deadline, whatever is holding it up, and fails its dependents", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.task("paused", { expireAfter: "2m" }, noop).queue.pause();
+  await kron.enqueue("paused", null, { id: "in-paused-queue" });
+  await kron.enqueue("unknown", null, { id: "without-process", expireAfter: "2m" });
+  await kron.enqueue("unknown", null, { id: "itself-paused", expireAfter: "2m" });
+  await kron.jobs.pause("itself-paused");
+  const dependent = await kron.enqueue("unknown", null, { dependsOn: ["without-process"], expireAfter: "1s" });
+
+  await kron.clock.advance("2m");
+  assert.deepEqual([await kron.jobs.count({ state: "missed" }), (await dependent.get())?.state], [0, "blocked"]);
+  await kron.clock.advance(1);
+  assert.equal(await kron.jobs.count({ state: "missed" }), 3);
+  assert.equal((await dependent.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
+});
+
+test("a job dies as soon as its next attempt would be too late, and a retry restarts the clock", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const startMs = kron.clock.nowMs();
+  const seconds: number[] = [];
+  const deaths: unknown[] = [];
+  kron.on("job:dead", ({ error }) => deaths.push(error?.code));
+  const options = { expireAfter: "2m", retry: { maxAttempts: 8, base: "30s", jitter: false } };
+  const send = kron.task("send", options, ({ isManual, snoozeCount }) => {
+    seconds.push((kron.clock.nowMs() - startMs) / 1_000);
+    if (!isManual) throw new Error("Gateway is down");
+    if (snoozeCount === 0) throw new SnoozeError("1m");
+  });
+
+  const job = await send.enqueue();
+  await kron.clock.advance("91s");
+  assert.match((await job.finished()).error?.message ?? "", /Gateway is down/);
+
+  await kron.jobs.retry(job.id);
+  await kron.clock.advance("5m");
+  assert.deepEqual(
+    [seconds, deaths, (await job.get())?.state],
+    [[0, 30, 90, 91, 151], ["KRON_JOB_EXPIRED"], "completed"],
+  );
+});
+
+test("a merged request restarts the clock", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const request = () => kron.enqueue("sync", null, { id: "sync", unique: "waiting", expireAfter: "2m" });
+  await request();
+  await kron.clock.advance("90s");
+  const job = await request();
+
+  await kron.clock.advance("2m");
+  assert.equal((await job.get())?.state, "waiting");
+  await kron.clock.advance(1);
+  assert.equal((await job.get())?.state, "missed");
+});
+
+test("a follow-up that expires isn't answered by the run before it", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const sync = kron.task(
+    "sync",
+    { expireAfter: "1m" },
+    () => new Promise<void>((end) => kron.clock.wakeAfter(300_000, end)),
+  );
+  const first = (await sync.enqueue(1, { id: "sync", unique: "waiting" })).finished();
+  await kron.clock.advance("1s");
+  const second = (await sync.enqueue(2, { id: "sync", unique: "waiting" })).finished();
+
+  await kron.clock.advance("10m");
+  assert.deepEqual([(await first).state, (await second).state], ["completed", "missed"]);
+});
+
+test("a timer's late occurrences are missed, and its schedule goes on", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.schedule("hourly", { cron: "0 * * * *", task: "report", expireAfter: "10m" });
+  await kron.clock.advance("2h30m");
+
+  const ran: string[] = [];
+  kron.task("report", ({ jobId }) => void ran.push(jobId));
+  await kron.clock.advance("1h");
+  assert.deepEqual(ran, ["hourly@20260101T030000.000Z"]);
+});
+
+test("it replaces a job's misfire, and can't be combined with a timer's cutoff", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await assert.rejects(kron.enqueue("send", null, { misfire: "skip" } as never), { hint: /expireAfter/ });
+
+  const options = { task: "send", every: "1h", expireAfter: "1m", misfire: { within: "1m" } };
+  await assert.rejects(kron.schedule("send", options), { code: "KRON_OPTION_INVALID" });
+});
+
+test.run();

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { z } from "zod";
+import { defineTask, SnoozeError } from "../../src/index.ts";
+import { createTestKron, VirtualClock } from "../../src/testing.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("a task's groups");
+
+test("a group comes from the parsed payload, unless the job has its own", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const schema = z.object({ customer: z.number().default(7) });
+  const mail = kron.task("mail", { schema, group: ({ customer }) => customer }, ({ group }) => group);
+  const remote = defineTask<{ host: string }>("fetch", { group: ({ host }) => host });
+
+  const jobs = [
+    await mail.enqueue({}),
+    await kron.enqueue("mail", { customer: 8 }),
+    await mail.enqueue({}, { group: "own" }),
+    await kron.enqueue(remote, { host: "a.test" }),
+  ];
+  assert.deepEqual(await Promise.all(jobs.map(async (job) => (await job.get())?.group)), ["7", "8", "own", "a.test"]);
+
+  await mail.schedule({ every: "1d", payload: { customer: 9 } });
+  assert.equal((await kron.timers.get("mail"))?.group, "9");
+});
+
+test("a payload that has no group is rejected, rather than put in everyone's", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const mail = kron.task<{ customer: string }>("mail", { group: ({ customer }) => customer }, noop);
+
+  for (const payload of [undefined, {}, { customer: "" }])
+    await assert.rejects(mail.enqueue(payload as never), { code: "KRON_PAYLOAD_INVALID" });
+});
+
+test("options that contradict each other are rejected", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.queue("shared", { ordered: true });
+  for (const options of [
+    { group: async () => "a" },
+    { ordered: true, groupConcurrency: 2 },
+    { ordered: true, priority: 1 },
+    { queue: "shared", priority: 1 },
+    { queue: "shared", groupRate: "1/1s" },
+  ])
+    assert.throws(() => kron.task("mail", options as never, noop), { code: "KRON_OPTION_INVALID" });
+
+  const mail = kron.task("mail", { ordered: true }, noop);
+  await assert.rejects(mail.enqueue(null, { priority: 1 }), { code: "KRON_OPTION_INVALID" });
+  await assert.rejects(mail.queue.update({ groupConcurrency: 2 }), { code: "KRON_OPTION_INVALID" });
+  assert.deepEqual((await mail.queue.status()).limits, { ordered: true });
+});
+
+test("a job that has started holds up its own group, through a retry, a snooze, and a restart", async () => {
+  const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+  const calls: string[] = [];
+  const deploy = async () => {
+    const kron = createKron({ clock, dataDir });
+    kron.task("hook", { ordered: true, retry: { base: "1m", jitter: false } }, ({ jobId, attempt, snoozeCount }) => {
+      calls.push(jobId);
+      if (jobId === "a1" && attempt === 1) throw new Error("Down");
+      if (jobId === "a1" && snoozeCount === 0) throw new SnoozeError("1m");
+    });
+    await kron.start();
+    return kron;
+  };
+
+  const first = await deploy();
+  await first.enqueueMany(["a1", "a2", "b1", "b2"].map((id) => ({ task: "hook", id, group: id[0] })));
+  await clock.advance("1s");
+  assert.deepEqual(calls.splice(0), ["a1", "b1", "b2"]);
+  assert.equal((await first.jobs.get("a2"))?.delayedBy, 'ordered: behind "a1"');
+  await first.shutdown();
+
+  await using _ = await deploy();
+  await clock.advance("5m");
+  assert.deepEqual(calls, ["a1", "a1", "a2"]);
+});
+
+test("a process that only has a later job's task doesn't overtake, until the earlier one is gone", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.queue("events", { ordered: true });
+  await kron.task("create", { queue: "events" }, noop).stop();
+  kron.task("delete", { queue: "events" }, noop);
+
+  const earlier = await kron.enqueue("create");
+  const later = await kron.enqueue("delete");
+  await kron.clock.advance("1m");
+  assert.equal((await later.get())?.state, "waiting");
+
+  await earlier.cancel();
+  await kron.runJobs();
+  assert.equal((await later.finished()).state, "completed");
+});
+
+test("a release that orders a queue respects the jobs that are already retrying", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const calls: string[] = [];
+  const define = (ordered: boolean) =>
+    kron.task("hook", { ordered }, ({ jobId, attempt }) => assert.ok(calls.push(jobId) > 1 || attempt > 1));
+
+  const before = define(false);
+  await before.enqueue(null, { id: "first" });
+  await kron.runJobs();
+  await before.stop();
+
+  await define(true).enqueue(null, { id: "second" });
+  await kron.runJobs({ delayed: true });
+  assert.deepEqual(calls, ["first", "first", "second"]);
+});
+
+test.run();

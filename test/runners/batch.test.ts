@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type BatchHandler, batch, NonRetriableError, SnoozeError, type TaskOptions } from "../../src/index.ts";
+import { createTestKron, runTask } from "../../src/testing.ts";
+import { noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("batch");
+
+/** Enqueues `count` jobs, whose IDs are their payloads, for batches of 4. */
+async function start(count: number, handler: BatchHandler<number>, options: TaskOptions = {}) {
+  const kron = await createTestKron({ logger: false });
+  const calls: number[][] = [];
+  const record: BatchHandler<number> = (jobs, call) => {
+    calls.push(jobs.map(({ payload }) => payload));
+    return handler(jobs, call);
+  };
+  const task = kron.task<number>("track", options, batch({ size: 4, wait: "1s" }, record));
+
+  const jobs = await task.enqueueMany(Array.from({ length: count }, (_, payload) => ({ id: `${payload}`, payload })));
+  await kron.clock.advance(0);
+  const states = () => Promise.all(jobs.map(async (job) => (await job.get())?.state));
+  return { kron, task, calls, jobs, states, [Symbol.asyncDispose]: () => kron.shutdown() };
+}
+
+test("a full batch goes at once, and the rest after the wait, but never with another tenant's", async () => {
+  await using app = await start(6, (jobs) => jobs.map(({ payload }) => payload * 2));
+  await app.kron.tenant("acme").enqueue("track", 9);
+  assert.deepEqual(app.calls, [[0, 1, 2, 3]]);
+
+  await app.kron.clock.advance("1s");
+  assert.deepEqual([app.calls.slice(1), await app.jobs[5]?.result()], [[[4, 5], [9]], 10]);
+  assert.equal(await runTask(app.task, 21), 42);
+});
+
+test("one job fails, dies, or snoozes without the others", async () => {
+  await using app = await start(4, () => [1, new Error("Failed"), new NonRetriableError("Bad"), new SnoozeError("1h")]);
+  assert.deepEqual(await app.states(), ["completed", "retrying", "dead", "scheduled"]);
+});
+
+test("a payload that makes the call throw only kills its own job", async () => {
+  await using app = await start(4, (jobs) => assert.ok(jobs.every(({ payload }) => payload !== 2)));
+  await app.kron.clock.advance("1h");
+  assert.deepEqual(await app.states(), ["completed", "completed", "dead", "completed"]);
+});
+
+test("results that can't be matched with their jobs fail them all", async () => {
+  await using app = await start(4, () => [1]);
+  assert.deepEqual(await app.states(), ["dead", "dead", "dead", "dead"]);
+});
+
+test("an aborted job is left out, and the call's signal waits for all of its jobs", async () => {
+  const untilAborted: BatchHandler<number> = (_, { signal }) =>
+    once(signal, "abort").then(() => signal.throwIfAborted());
+  await using app = await start(3, untilAborted);
+  const abort = async (id: string, waitMs: number) => {
+    await app.kron.jobs.cancel(id, { abort: true });
+    await app.kron.clock.advance(waitMs);
+  };
+
+  await abort("0", 1_000);
+  await abort("1", 0);
+  assert.deepEqual([app.calls, await app.states()], [[[1, 2]], ["cancelled", "running", "running"]]);
+  await abort("2", 0);
+  assert.deepEqual(await app.states(), ["cancelled", "cancelled", "cancelled"]);
+});
+
+test("a drain doesn't wait for the batch to fill", async () => {
+  await using app = await start(2, noop);
+  await app.task.stop();
+  assert.deepEqual(await app.states(), ["completed", "completed"]);
+});
+
+test("options that would keep it from filling or finishing are rejected", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.queue("shared", {});
+  for (const options of [{ queue: "shared" }, { rate: "1/1s" }, { concurrency: 3 }, { timeout: "1s" }])
+    assert.throws(() => kron.task("track", options, batch({ size: 4 }, noop)), { code: "KRON_OPTION_INVALID" });
+});
+
+test.run();
