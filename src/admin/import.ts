@@ -245,8 +245,7 @@ function upgradeRetry(options: RawOptions): RawOptions {
 
 function parseQueue(line: RawOptions): ImportedQueue {
   const { tenant, name } = splitScopedId(parseScopedId(line.name));
-  // No process has declared the queue here yet.
-  const queue = { queue: parseQueueName(name), ...(tenant !== null && { tenant }), isDeclared: true };
+  const queue = { queue: parseQueueName(name), ...(tenant !== null && { tenant }) };
   const parsePause = ({ untilMs, reason, by }: RawOptions, group?: string): InputOf<"queue.pause"> => {
     const fields = { reason: reason ?? undefined, by: by ?? undefined, until: parseTime(untilMs, "pause.untilMs", 1) };
     return parseInput("queue.pause", { ...queue, ...fields, group });
