@@ -145,18 +145,6 @@ export class KronCommand extends Command {
     );
   }
 
-  /**
-   * Warns about durations such as `--every 60`. A bare number is in milliseconds, as in the API, but the user probably
-   * meant seconds.
-   */
-  #durationUnitNotes(): string[] {
-    return this.options.flatMap((option) => {
-      const text = String(this.getOptionValue(option.attributeName()));
-      if (!option.flags.endsWith("<duration>") || !/^[1-9]\d{0,2}$/.test(text)) return [];
-      return [`note: ${option.long} ${text} is in milliseconds; for seconds, use ${text}s`];
-    });
-  }
-
   /** Runs `handler` and sets the process's exit code. Flushes buffered output even if `handler` throws. */
   async #run(handler: (context: CommandContext) => Promise<unknown>): Promise<void> {
     const flags = this.optsWithGlobals<GlobalOptions>();
@@ -170,7 +158,6 @@ export class KronCommand extends Command {
       const { zoneName } = context;
       const zoneOption = options.tz === undefined ? "KRON_TZ" : "--tz";
       if (zoneName !== undefined) (await import("./format/times.ts")).checkZone(zoneName, zoneOption);
-      if (!output.options.isJson) for (const note of this.#durationUnitNotes()) output.message(note);
 
       if (this.#detectsService && usesDefaultDirectory(options)) {
         // Stay quiet during completion, since any note would land in the middle of the user's command line.
