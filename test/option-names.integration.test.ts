@@ -15,7 +15,7 @@ import { parseShutdownOptions } from "../src/app/call-arguments.ts";
 import { validateConfig } from "../src/config/read-config.ts";
 import { optionHint } from "../src/core/options/option-parser.ts";
 import { parseScheduleOptions } from "../src/core/options/options.ts";
-import { Client, Kron, Worker } from "../src/index.ts";
+import { batch, Client, Kron, Worker } from "../src/index.ts";
 import { KronError } from "../src/primitives/errors.ts";
 import { systemZones } from "../src/system/zone-source.ts";
 import { VirtualClock } from "../src/testing.ts";
@@ -48,10 +48,11 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   JitterOptions: (jitter) => hourly({ jitter }),
   ExpectOptions: (expect) => hourly({ expect }),
   NotifyOptions: (rule: object) => new Kron({ notify: [{ task: "t", ...rule }] }),
+  BatchOptions: (options: object) => batch({ size: 1, ...options }, () => undefined),
   TaskOptions: (options) => new Kron().task("t", options, () => undefined),
   // A Kron that hasn't been started rejects, but only after validating the job's options.
-  JobOptions: (options) =>
-    new Kron().enqueue("t", null, options).catch((error: KronError) => {
+  JobOptions: (options: object) =>
+    new Kron().enqueue("t", null, { id: "j", ...options }).catch((error: KronError) => {
       if (error.code !== "KRON_NOT_STARTED") throw error;
     }),
   KronConfig: (exported) => validateConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
@@ -122,10 +123,10 @@ test("no option or flag has a unit in its name or max as a suffix", () => {
     names.filter((name) => /(^|-)(ms|millis|secs?|seconds|minutes|bytes|[kmg]i?b)$/.test(name)),
     [],
   );
-  // `--misfire-max` maps to `misfire.max`.
+  // These map to `misfire.max` and `debounce.max`.
   assert.equal(
     [...new Set(names)].filter((name) => /-(max|min)$/.test(name)),
-    ["--misfire-max"],
+    ["--misfire-max", "--debounce-max"],
   );
 });
 
@@ -140,7 +141,7 @@ test("every duration and size option accepts strings and numbers, and uses the s
     for (const { kind, name } of found) {
       const parse = (value: unknown) => parsers[kind]?.({ [name]: value } as never);
       assert.ok(kind in parsers, `${kind} needs a parser in this test`);
-      for (const value of name === "wait" ? ["2s", 2_000, "2000"] : [text, number, String(number)]) await parse(value);
+      for (const value of name === "wait" ? ["2s", 2_000] : [text, number]) await parse(value);
       assert.match((await errorOf(() => parse("much"))).message, `${name} ${expectedMessage}`);
     }
   }
@@ -153,7 +154,7 @@ test("every duration and size flag uses the shared parser and is named in its er
   const requiredArgs: Readonly<Record<string, readonly string[]>> = {
     "timer add": ["t", "--module", app],
     "timer trigger": ["t", "--wait"],
-    enqueue: ["t", "--wait"],
+    enqueue: ["t", "--id", "j", "--wait"],
     supervise: [app],
     pause: ["--all"],
     "queue pause": ["q"],
@@ -182,11 +183,11 @@ test("every duration and size flag uses the shared parser and is named in its er
   }
 });
 
-test("a bare number is in milliseconds, with a note if it's suspiciously small", () => {
-  const words = ["timer", "add", "t", "--every", "60000", "--timeout", "30", "--task", "t"];
+test("a duration flag needs a unit", () => {
+  const words = ["timer", "add", "t", "--every", "1m", "--timeout", "30", "--task", "t"];
   const { stderr, exitCode } = kron([...words, "--data-dir", scratchDirectory()]);
-  assert.is(exitCode, 0);
-  assert.equal(stderr.match(/^note: --.*/gm), ["note: --timeout 30 is in milliseconds; for seconds, use 30s"]);
+  assert.is(exitCode, 2);
+  assert.match(stderr, /--timeout .*missing unit/);
 });
 
 test("a flag takes the same kind of value in every command, and no placeholder is a unit", () => {
@@ -227,7 +228,6 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["Worker.shutdown", "timeout", "drain"],
     ["VirtualClockOptions", "timeoutMs", "timeout"],
     ["VirtualClockOptions", "workMs", "workTimeout"],
-    ["KronOptions", "segmentBytes", "segmentSize"],
     ["KronOptions", "hostModules", "isolate"],
     ["KronOptions", "logs", "output"],
     ["KronOptions", "orphanGrace", "orphanAfter"],
@@ -236,9 +236,8 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["HistoryOptions", "bytes", "size"],
     ["OutputOptions", "runBytes", "runSize"],
     ["HistoryQuery", "until", "before"],
-    ["SearchQuery", "before", "until"],
-    ["SearchQuery", "timerId", "id"],
-    ["RunsFilter", "id", "timerId"],
+    ["JobFilter", "before", "until"],
+    ["JobFilter", "timerId", "timer"],
     ["RetryOptions", "cap", "maxDelay"],
     ["JitterOptions", "max", "maxDelay"],
     ["TimerOptions", "resourceLimits", "maxHeap"],
@@ -275,8 +274,9 @@ test("the HTTP API uses ID aliases and seconds only for Kron for Python compatib
   // A cluster node's `name` isn't an alias: it's a separate field from the integer `id`, set by options that have "id"
   // in their names.
   const nodeName = "The node's `--node-id` or `cluster.id`, if it has one";
-  const described = [...found].filter(
-    ([, name, text = ""]) => name !== "name" || (/\bid\b/.test(text) && text !== nodeName),
+  // Nor is the filter for a timer's jobs.
+  const described = [...found].filter(([, name, text = ""]) =>
+    name === "name" ? /\bid\b/.test(text) && text !== nodeName : name !== "timer" || !/\bjobs\b/.test(text),
   );
   assert.equal([...new Set(described.map(([, name]) => name))].sort(), ["leaseSeconds", "name", "timer"]);
   for (const [, , text] of described) assert.match(text ?? "", /^Kron for Python compatibility/);

@@ -262,7 +262,7 @@ test("a bulk change affects only the caller's tenant on every transport", async 
   for (const transport of transports)
     for (const id of ["s:1", "s:2"]) await (transport as Client).schedule(id, { task: "t", every: "1h" });
   for (const transport of transports) {
-    await transport.jobs.pause("s:2");
+    await transport.timers.pause("s:2");
     equal(await transport.timers.pause({ prefix: "s:" }), {
       action: "pause",
       isDryRun: false,
@@ -281,7 +281,7 @@ test("a bulk change affects only the caller's tenant on every transport", async 
     const jobs = { queue: "t", query: "id:s:*", asOf: Date.now() + 60_000 };
     is((await transport.timers.dismiss(jobs, { dryRun: true })).matchedCount, 2);
     is((await transport.timers.dismiss({ ...jobs, asOf: 1 })).matchedCount, 0);
-    equal(await transport.jobs.dismiss("s:1"), { id: "s:1", changed: false });
+    equal(await transport.timers.dismiss("s:1"), { id: "s:1", changed: false });
   }
   await embedded.shutdown();
   const resume = (...args: string[]) => kronAsync(["timer", "resume", ...args, "--data-dir", dataDir]);

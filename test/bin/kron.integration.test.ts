@@ -14,8 +14,8 @@ test("--version prints the package version", () => {
   assert.equal(kron(["-V"]).stdout, `${version}\n`);
 });
 
-test("--help lists commands, exit codes, and examples", () => {
-  const { exitCode, stdout, stderr } = kron(["--help"]);
+test("help --all lists commands, exit codes, and examples", () => {
+  const { exitCode, stdout, stderr } = kron(["help", "--all"]);
   assert.equal([exitCode, stderr], [0, ""]);
   for (const word of [
     "\n  job ",

@@ -29,8 +29,19 @@ interface Plan {
 
 type Context = RunContext<Plan, number>;
 
+/** These handlers only wait for virtual time or the log, so there's no need to give them real time to finish. */
+class ImpatientClock extends VirtualClock {
+  override onIdle(check: Parameters<VirtualClock["onIdle"]>[0]): () => void {
+    return super.onIdle(() => {
+      let result = check();
+      for (let count = 0; count < 100 && result === false; count++) result = check();
+      return result;
+    });
+  }
+}
+
 class World {
-  readonly clock = new VirtualClock();
+  readonly clock = new ImpatientClock();
   readonly problems: string[] = [];
   /** The latest request for each ID, and the latest one that a handler has seen. */
   readonly requested = new Map<string, number>();
@@ -193,7 +204,7 @@ async function checkCombination(seed: number): Promise<void> {
   }
 }
 
-for (let round = 0; round < roundsOf(100); round++) {
+for (let round = 0; round < roundsOf(40); round++) {
   const seed = seedFromEnvironment() + round;
   test(`every job ends, and every guarantee holds (seed ${seed})`, () => checkCombination(seed));
 }

@@ -75,7 +75,7 @@ export class JobModel extends TimerModel {
 
   enqueue(when: When, requested: Settings, unique: "ever" | "waiting"): Result {
     if (unique === "ever" && !this.#isIdFree) return "unchanged";
-    // A call without a cutoff omits `misfire`, so a pending run keeps its own.
+    // `enqueue` has no `misfire`, so a pending run keeps its own.
     const keepsCutoff = this.#pending !== undefined && this.settings?.hasCutoff === true;
     const settings = keepsCutoff ? { ...requested, hasCutoff: true } : requested;
     if (this.isEvicted && !this.isBusy && !("at" in when) && this.state !== "dead") this.latest = noWork;

@@ -117,10 +117,11 @@ function generateCall(random: Seeded, id: string): Call {
   // say which. We therefore never combine a past time with a cutoff, including one that the job may already have.
   const isPast = (time: When): boolean => "at" in time && time.at < 0;
   const notPast = (time: When): When => (isPast(time) ? { at: 0 } : time);
-  const request = (): { when: When; settings: Settings } => {
+  // Only `schedule` takes `misfire`. `features.test.ts` covers `expireAfter`.
+  const request = (mayHaveCutoff = false): { when: When; settings: Settings } => {
     const time = when();
     const maxAttempts = random.pick([1, 2, 2, 3]);
-    const hasCutoff = !isRecurring(id) && !isPast(time) && random.chance(0.25);
+    const hasCutoff = mayHaveCutoff && !isRecurring(id) && !isPast(time) && random.chance(0.5);
     return { when: time, settings: { payload: payload(), maxAttempts, timesOut: random.chance(0.1), hasCutoff } };
   };
   const action = (op: Action): Call =>
@@ -132,7 +133,7 @@ function generateCall(random: Seeded, id: string): Call {
   return choose<Call>(random, [
     [jobsOnly(5), () => ({ id, op: "enqueue", ...request(), unique: "ever" })],
     [jobsOnly(6), () => ({ id, op: "enqueue", ...request(), unique: "waiting" })],
-    [12, () => ({ id, op: "schedule", ...request(), declare: random.chance(0.35) })],
+    [12, () => ({ id, op: "schedule", ...request(true), declare: random.chance(0.35) })],
     [3, () => ({ id, op: "update", when: notPast(when()) })],
     [3, () => ({ id, op: "update", settings: { payload: payload() } })],
     [2, () => ({ id, op: "update", settings: { maxAttempts: random.int(1, 3) } })],

@@ -143,7 +143,7 @@ test("no dashboard user can control what gets executed", async () => {
     payload: 1,
     by: "eve",
   });
-  await kron.jobs.finished(runId);
+  await kron.jobs.finished(`report@${runId}`);
   const { entry, payload } = await as("reader").call<RunExplanation>("run.explain", { id: "report", runId });
   assert.equal([entry?.startedBy, payload], ["ada", 1]);
 });
@@ -241,12 +241,14 @@ test("a tenant can't read the state of another tenant's jobs", async () => {
 });
 
 test("redacts secrets in responses and returns markup as plain data", async () => {
-  for (const id of ["hook", "echo"]) await (await kron.timers.trigger(id)).finished();
+  const jobs = await Promise.all(["hook", "echo"].map((id) => kron.timers.trigger(id)));
+  await Promise.all(jobs.map((job) => job.finished()));
   const reader = as("reader");
-  const timerQueries = ["timer.get", "job.explain", "timer.history", "run.explain"];
+  const timerQueries = ["timer.get", "timer.history", "run.explain"];
   const responses = await Promise.all([
     ...["overview", "activity", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
     ...["hook", "echo"].flatMap((id) => timerQueries.map((name) => reader.call(name, { id }))),
+    ...jobs.map(({ id }) => reader.call("job.explain", { id })),
   ]);
   assert.match(JSON.stringify(responses), "[redacted]");
   assert.not.match(JSON.stringify(responses), "s3cret");

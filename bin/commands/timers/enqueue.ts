@@ -1,5 +1,6 @@
 /** `kron enqueue <task>`: enqueues a job. */
 
+import { parsePacing } from "../../../src/core/options/pacing.ts";
 import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { randomId, systemRandom } from "../../../src/system/system.ts";
@@ -27,6 +28,7 @@ export async function enqueue(
   // Validate locally first, so that errors are the same whether or not a runtime is running.
   const job = parseJob(task, payload, { ...options, id: flags.id }, systemRandom());
   const optionLabel = (option: string): string => (option === "payload" ? option : flagForOption(option));
+  parsePacing(job.options, optionLabel);
   const { id: timerId } = parseScheduleOptions(job.id, toTimerOptions(job.options), () => undefined, optionLabel);
 
   const requestId = randomId(systemRandom());

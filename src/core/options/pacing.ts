@@ -2,7 +2,7 @@
 
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { maxDurationMs, parseDuration } from "../time/duration.ts";
-import { optionError, validateOptions } from "./option-parser.ts";
+import { identityLabel, optionError, validateOptions } from "./option-parser.ts";
 
 /** How a request's due time depends on the earlier ones with its ID. One of the two is 0. */
 export type Pacing = readonly [debounceMaxMs: number, throttleMs: number];
@@ -13,7 +13,7 @@ const debounceNames: ReadonlySet<string> = new Set(["wait", "max"]);
  * Parses a job's `debounce` or `throttle`, if it has one. `waitMs` is how long the request asks to wait. Throws
  * `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`.
  */
-export function parsePacing(options: RawOptions): { readonly waitMs: number; readonly pacing: Pacing } | undefined {
+export function parsePacing(options: RawOptions, labelFor = identityLabel): { readonly waitMs: number; readonly pacing: Pacing } | undefined {
   const { debounce, throttle } = options;
   if (debounce === undefined && throttle === undefined) return undefined;
 
@@ -22,11 +22,12 @@ export function parsePacing(options: RawOptions): { readonly waitMs: number; rea
     (each) => each !== name && options[each] !== undefined,
   );
   if (other !== undefined) throw optionError(name, `Pass either ${name} or ${other}, not both`, `Remove ${other}`);
-  if (debounce === undefined) return { waitMs: 0, pacing: [0, parseDuration(throttle, name, { minMs: 1 })] };
+  if (debounce === undefined) return { waitMs: 0, pacing: [0, parseDuration(throttle, labelFor(name), { minMs: 1 })] };
 
   const { wait, max = maxDurationMs } = isPlainObject(debounce)
     ? validateOptions(debounce, name, "debounce.", debounceNames)
     : { wait: debounce };
-  const waitMs = parseDuration(wait, wait === debounce ? name : "debounce.wait", { minMs: 1 });
-  return { waitMs, pacing: [parseDuration(max, "debounce.max", { minMs: waitMs }), 0] };
+  const maxMs = parseDuration(max, labelFor("debounce.max"), { minMs: 1 });
+  const waitMs = parseDuration(wait, labelFor(wait === debounce ? name : "debounce.wait"), { minMs: 1, maxMs });
+  return { waitMs, pacing: [maxMs, 0] };
 }

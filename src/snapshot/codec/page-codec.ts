@@ -254,7 +254,7 @@ export class PageDecoder {
 
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
-    const extras = asArray(reader.packed(), reader, 2, 7);
+    const extras = asArray(reader.packed(), reader, 2, 8);
     const [, retries, error = null, traceparent, runCount, dependent = null, cursor, requestedAtMs] = extras;
     if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
     else if (dependent !== null) throw reader.corrupt("has malformed fields");

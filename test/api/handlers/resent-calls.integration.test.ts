@@ -47,8 +47,8 @@ const recur = (id: string): Step => [
 ];
 const manyCancelled: readonly Step[] = [enqueue(...many), ...many.map((id): Step => ["timer.cancel", { id }])];
 const triggered: readonly Step[] = [recur("daily"), ["timer.trigger", { id: "daily" }]];
-/** The leader's third run. */
-const triggeredId = "daily@run_0000000003";
+/** A run's ID is the number of its record. */
+const triggeredId = "daily@run_000000000c";
 const postpone: Step = ["timer.update", { ...job, options: { after: "5h" } }];
 
 const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name>>[] } = {

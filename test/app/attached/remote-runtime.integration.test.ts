@@ -126,8 +126,8 @@ test("an attached instance returns the same errors as the leader", async () => {
     notFound,
     optionInvalid,
     notFound,
-    "KRON_RUN_NOT_FOUND",
-    notFound,
+    "KRON_JOB_NOT_FOUND",
+    "KRON_JOB_NOT_FOUND",
     notFound,
   ]);
   await close(attached, leader);

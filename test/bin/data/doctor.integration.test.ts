@@ -184,7 +184,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
   );
   assert.match(
     kron(["timer", "status", "retrying", "--data-dir", directory]).stdout,
-    /\nrun: +run_\w+ due .*, attempt 2 /,
+    /\njob: +\S+ due .*, attempt 2 /,
   );
 });
 

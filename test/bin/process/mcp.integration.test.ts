@@ -99,8 +99,8 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but onl
   await using kron = createKron({ dataDir });
   kron.task<number>("double", ({ payload }) => 2 * payload);
   await kron.start();
-  const { runId } = await call("timer_trigger", { id: "double" });
-  const { result, startedBy } = await call("run_wait", { id: "double", runId });
+  const { jobId } = await call("timer_trigger", { id: "double" });
+  const { result, startedBy } = await call("job_wait", { id: jobId });
   is(result, 8);
   match(startedBy, / via MCP$/);
   const command = { id: "shell", options: { after: 0, command: ["true"] } };
@@ -112,8 +112,8 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but onl
   for (const payload of [{ file: "/etc/passwd" }, "", 0]) {
     is((await call("timer_trigger", { id: "tidy", payload })).error?.code, "KRON_FORBIDDEN");
   }
-  is((await call("timer_trigger", { id: "tidy" })).timerId, "tidy");
-  is((await call("timer_trigger", { id: "ping", payload: 1 })).timerId, "ping");
+  is((await call("timer_trigger", { id: "tidy" })).id, "tidy");
+  is((await call("timer_trigger", { id: "ping", payload: 1 })).id, "ping");
 });
 
 test("caps result sizes and pages through everything with cursors", async () => {

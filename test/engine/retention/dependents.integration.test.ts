@@ -145,6 +145,7 @@ scenario("a follow-up whose dependency has failed dies once the active run is ov
   });
 
   await (await kron.enqueue("again", null, { id: "tail" })).finished();
+  await kron.jobs.finished("tail");
   is(stateWhileActive, "running");
   equal(
     (await kron.timers.history("tail")).map(({ outcome }) => outcome),

@@ -164,30 +164,6 @@ test("a declared job doesn't expire, and an operator's move survives later decla
   }
 });
 
-test("a declared job that 0.1 evicted and that's then rescheduled isn't run again by the next declaration", async () => {
-  const shop = new Shop();
-  const { rig } = shop;
-  const ids = ["scheduled", "enqueued"];
-  const declare = (id: string) => rig.declare(id, { task: "mail", after: "1h" });
-  for (const id of ids) await declare(id);
-  await rig.clock.advance("2h");
-  const { timers } = rig.engine.state;
-  const references = ids.map((id) => timers.reference(timers.indexOf(id) as number));
-  await rig.settle(rig.engine.logWriter.submit([Kind.TIMERS_EVICTED, references]));
-  for (const id of ids) not(shop.isInState(id), id);
-
-  await shop.call("timer.schedule", { id: "scheduled", options: { task: "mail", after: "1m" } });
-  await shop.enqueue("mail", "enqueued", { after: "1m", unique: "waiting" });
-  await rig.clock.advance("1h");
-  rig.restart();
-  shop.registerTasks();
-  for (const id of ids) await declare(id);
-  equal(
-    ids.map((id) => rig.view(id).state),
-    ["completed", "completed"],
-  );
-});
-
 test("a cancel doesn't overtake a batch that's waiting for an evicted job to be restored", async () => {
   const shop = new Shop();
   await shop.enqueue("refund", "dead");

@@ -109,8 +109,8 @@ test("a route without its own body schema accepts its operation's fields", async
   await rig.send("POST", "/v1/timers/held/pause", { token: "operator" });
   const resume = (body?: object) => rig.send("POST", "/v1/timers/held/resume", { token: "operator", body });
   assert.is((await resume({ catch_up: 1 })).status, 422);
-  assert.equal((await resume({ catch_up: true })).json, { timer_id: "held", changed: true });
-  assert.equal((await resume()).json, { timer_id: "held", changed: false });
+  assert.equal((await resume({ catch_up: true })).json, { id: "held", changed: true });
+  assert.equal((await resume()).json, { id: "held", changed: false });
 });
 
 test("if_absent rejects an ID that's already taken", async () => {

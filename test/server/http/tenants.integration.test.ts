@@ -75,7 +75,7 @@ test("a tenant can't read or change another tenant's timers and runs", async () 
         `${timer}/occurrences`,
         "/v1/timers",
         job,
-        `${job}/result`,
+        `/v1/finished/${name}@${runId}`,
       ];
       for (const path of readPaths) {
         const { text, status } = await send(`reader${token}`, "GET", path);
@@ -261,7 +261,7 @@ test("a tenant can't read or change anyone else's jobs", async () => {
     assert.equal((await read(`/v1/job-count?all_tenants=true&${query}`)).json, { count: 0 });
   }
   assert.is((await read("/v1/jobs?tenant_id=acme")).status, 400);
-  assert.is((await read("/v1/jobs?queue=send")).status, 404);
+  assert.equal((await read("/v1/jobs?queue=send")).json, { items: [] });
 
   for (const id of ["secret", "acme␟secret", "␟secret"]) {
     assert.is((await read(`/v1/jobs/${encodeURIComponent(id)}`)).json, null);
