@@ -160,7 +160,7 @@ test("a read before start() doesn't duplicate warnings from queued changes", asy
   await kron.start();
   await kron.shutdown();
   assert.equal(warnings, [
-    "t: missed the run due at 2020-01-01T00:00:00.000Z; too late to run (see the misfire option)",
+    "t: missed the run due at 2020-01-01T00:00:00.000Z; too late to run (see the misfire and expireAfter options)",
   ]);
 });
 

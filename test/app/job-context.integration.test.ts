@@ -46,9 +46,10 @@ for (const mode of modes) {
       assert.equal(identityOf(progress), "a send mail");
       assert.deepEqual(progress.data, { sent: 2, at: new Date(0).toISOString() });
 
-      // A recurring timer's runs aren't jobs.
+      // Each occurrence of a timer is a job too.
       await kron.schedule("daily", { task: "send", every: "1d" });
-      await (await kron.timers.trigger("daily")).finished();
+      const occurrence = await kron.timers.trigger("daily");
+      await occurrence.finished();
 
       await kron.enqueue("send", "fail", { id: "b" });
       await until(() => events.some((event) => event.startsWith("job:dead")), "the job is dead");
@@ -56,6 +57,7 @@ for (const mode of modes) {
       assert.deepEqual(decided, failures);
       assert.deepEqual(events, [
         "job:completed a send mail",
+        `job:completed ${occurrence.id} send mail`,
         "job:failed b send mail",
         "job:failed b send mail",
         "job:dead b send mail",

@@ -46,7 +46,7 @@ for (const mode of ["embedded", "attached"] as const) {
       [2, 1, 0],
       [2, 1, 1],
     ]);
-    is(await codeOf(() => kron.jobs.promote("page")), "KRON_TIMER_STATE");
+    is(await codeOf(() => kron.jobs.promote("page")), "KRON_JOB_STATE");
     await kron.jobs.remove("page");
     is(await kron.status("page"), undefined);
     equal((await search(kron, "page")).items, []);

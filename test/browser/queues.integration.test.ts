@@ -333,17 +333,17 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.page.getByLabel(`Select ${second}`).check();
       await rig.button("Move to front…").click();
       await rig.confirm("Move job");
-      await rig.link("scheduled 1,001").click();
-      await rig.waitForText("1–50 of 1,001");
-      await selectAll("1,001");
+      await rig.link("scheduled 1,000").click();
+      await rig.waitForText("1–50 of 1,000");
+      await selectAll("1,000");
       await rig.button("Cancel jobs…").click();
       const field = rig.page.getByLabel(`Type ${queue} to confirm`);
       await field.press("Enter");
       assert.is(await rig.button("Cancel 1,000 jobs").getAttribute("aria-disabled"), "true");
-      assert.is((await kron.queue(queue).counts()).scheduled, 1_001);
+      assert.is((await kron.queue(queue).counts()).scheduled, 1_000);
       await field.fill(queue);
       await rig.confirm("Cancel 1,000 jobs");
-      assert.is((await kron.queue(queue).counts()).scheduled, 1);
+      assert.is((await kron.queue(queue).counts()).scheduled, 0);
       assert.is((await kron.status(`${queue}:cron`))?.state, "scheduled");
       assert.equal(await app.drain(queue), [second, first]);
     },
@@ -606,10 +606,10 @@ test("files", "a failed pipeline leads to its root cause and cursor, and one ret
   await app.waitForState(publish.id, "completed");
 });
 
-test("files", "a link to a job without a task leads to the Timer screen", async (app) => {
+test("files", "a one-time callback is shown as a job", async (app) => {
   await app.kron.schedule("reminder", { after: "1d" }, () => undefined);
   await app.open("job/reminder");
-  await rig.page.waitForURL(/#\/timer\/reminder$/);
+  await rig.button("Cancel job…").waitFor();
 });
 
 test("files", "screens and dialogs fit 360 pixels, and pass axe-core in both themes", async (app, queue) => {

@@ -442,7 +442,7 @@ test("a reader gets no action buttons, and an anonymous visitor sees only the lo
   await pageRig.assertAccessible();
   shop.access = { role: "operator", name: "ada" };
   await button("Reload").click();
-  await waitForHeading("stock-import failed");
+  await waitForHeading("stock-import@");
 });
 
 test("shows the login after a logout, even if the stream is open and the app responds with a redirect", async () => {
@@ -549,7 +549,7 @@ async function diagnoseAndRetryFailure(): Promise<void> {
     await pageRig.waitForText(text);
   await page.goBack();
   await item.getByRole("button", { name: "Retry…" }).click();
-  await pageRig.confirm("Retry job");
+  await pageRig.confirm("Retry 1 job");
   await shop.clock.advance("17m");
   assert.equal(shop.imported.slice(importCount), [{ supplier: "nord", mode: "full" }]);
   await page.getByRole("heading", { level: 1 }).click();

@@ -74,10 +74,13 @@ export class Ledger {
     for (const { context, end } of [...this.#entries.values()].flat()) if (end !== undefined) context.progress(0);
   }
 
-  /** Saves the cursor of every running attempt that hasn't been aborted. */
+  /** Saves the cursor of every running attempt that hasn't been aborted, which may abort it. */
   async saveCursors(cursor: number): Promise<void> {
     for (const { context, end } of [...this.#entries.values()].flat()) {
-      if (end !== undefined && !context.signal.aborted) await context.saveCursor(cursor);
+      if (end === undefined || context.signal.aborted) continue;
+      await context.saveCursor(cursor).catch((error: unknown) => {
+        if (error !== context.signal.reason) throw error;
+      });
     }
   }
 

@@ -43,6 +43,7 @@ export interface Run {
   failures: number;
   interruptions: number;
   crashes: number;
+  excusedFailures: number;
   snoozes: number;
   isSnoozed: boolean;
   isCancelled: boolean;
@@ -88,7 +89,7 @@ export abstract class TimerModel {
   settings: Settings | undefined;
   when: When | undefined;
   isPaused = false;
-  active: { readonly run: Run; readonly timesOut: boolean; abortedBy?: "timeout" | "cancel" } | undefined;
+  active: { readonly run: Run; readonly timesOut: boolean; abortedBy?: "timeout" | "cancel" | "pause" } | undefined;
   /** A recurring timer's outlives `remove`, so it's visible again if the ID is reused. */
   readonly history: RunOutcome[] = [];
   /** The run that finished last. */
@@ -187,13 +188,16 @@ export abstract class TimerModel {
     return true;
   }
 
-  /** A new cursor is progress, which excuses the run's crashes. */
+  /** A new cursor is progress, which excuses earlier failures and crashes. A cancelled or paused run stops there. */
   saveCursor(cursor: number): void {
     if (this.active === undefined || this.active.abortedBy !== undefined) return;
 
     const { run } = this.active;
-    if (run.work.cursor !== cursor) run.crashes = 0;
+    if (run.work.cursor !== cursor) [run.crashes, run.excusedFailures] = [0, run.failures];
     run.work.cursor = cursor;
+
+    if (run.isCancelled) this.active.abortedBy = "cancel";
+    else if (this.isPaused || this.world.isPaused) this.active.abortedBy = "pause";
   }
 
   /** Ends the active attempt. `stop` and `crash` are interruptions, by a graceful shutdown or otherwise. */
@@ -201,15 +205,16 @@ export abstract class TimerModel {
     if (this.active === undefined || settings === undefined) return;
     const { run, abortedBy } = this.active;
     this.active = undefined;
-    // After its timeout, an attempt can only fail.
-    const how = abortedBy === "timeout" && ending !== "crash" && ending !== "die" ? "fail" : ending;
+    // After its timeout, an attempt can only fail. After a pause, a failure is the handler obeying its signal.
+    let how = abortedBy === "timeout" && ending !== "crash" && ending !== "die" ? "fail" : ending;
+    if (abortedBy === "pause" && (how === "fail" || how === "die")) how = "stop";
     if (how === "fail") run.failures += 1;
     else if (how === "snooze") run.snoozes += 1;
     else if (how === "stop" || how === "crash") run.interruptions += 1;
 
     if (how === "succeed") this.finish(run, "SUCCEEDED");
     else if (run.isCancelled || this.isSuperseded(run)) this.finish(run, "CANCELLED");
-    else if (how === "die" || (how === "fail" && run.failures >= settings.maxAttempts)) this.finish(run, "DEAD");
+    else if (how === "die" || (how === "fail" && run.failures - run.excusedFailures >= settings.maxAttempts)) this.finish(run, "DEAD");
     else {
       if (how === "crash") run.crashes += 1;
       const isImmediate = how === "stop" || (how === "crash" && run.crashes <= 2);
@@ -236,7 +241,7 @@ export abstract class TimerModel {
   /** Pass `reopened` to run earlier work again. */
   protected createRun(dueAt: number, isScheduled: boolean, reopened?: Work): Run {
     const work = reopened ?? { scheduledAt: dueAt };
-    const counts = { failures: 0, interruptions: 0, crashes: 0, snoozes: 0 };
+    const counts = { failures: 0, excusedFailures: 0, interruptions: 0, crashes: 0, snoozes: 0 };
     return {
       work,
       attempts: [],

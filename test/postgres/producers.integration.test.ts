@@ -28,7 +28,7 @@ function createProducer(options: KronOptions = {}): Kron {
 /** Starts `kron` with a task, and returns the payloads that it has run. */
 async function startWithTask(kron: Kron): Promise<unknown[]> {
   const payloads: unknown[] = [];
-  kron.task("note", ({ payload }) => void payloads.push(payload));
+  kron.task("note", { globalConcurrency: 1 }, ({ payload }) => void payloads.push(payload));
   await kron.start();
   return payloads;
 }

@@ -86,7 +86,7 @@ test("a tenant's calls use its own sessions, which it shares with its calls to t
 
   const options = { token: tokens.get("acme"), body: { request_id: requestId } };
   const { json } = await send(port(), "POST", "/v1/timers/own/pause", options);
-  assert.equal(json, { timer_id: "own", changed: true });
+  assert.equal(json, { id: "own", changed: true });
 });
 
 test("one tenant can't use up the dashboard connection limit, and pipelined streams don't leak", async () => {

@@ -61,7 +61,7 @@ test.slow("a timer's failure is unresolved until it succeeds, even days later", 
   shop.errors.set("weekly", "no space");
   for (const wait of ["3h", "3d"]) {
     await shop.rig.clock.advance(wait);
-    assert.equal((await shop.group()).openIds, ["weekly"]);
+    assert.equal((await shop.group()).openIds, ["weekly@20260101T020000.000Z"]);
   }
   assert.is((await shop.query("failure.list")).count, 0);
   shop.errors.clear();

@@ -98,7 +98,7 @@ test("validates an attached app's registration like a local one", async () => {
   for (const [params, code] of codes)
     assert.is(await codeOf(() => client.call("app.schedule", { timer: params, requestId: "r" })), code);
   assert.equal(await client.call("app.schedule", { timer: tuple, requestId: "r" }), {
-    timerId: "t",
+    id: "t",
     action: "created",
   });
   assert.equal((await leader.status("t"))?.payload, { n: 1 });

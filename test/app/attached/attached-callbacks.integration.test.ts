@@ -66,8 +66,7 @@ test("an attached app stays within its concurrency limit without blocking other 
   for (let n = 0; n < 2; n++) await leader.timers.trigger("manual");
   for (let finishedCount = 0; finishedCount < 6; finishedCount++) {
     await until(() => finishers.length === Math.min(6, finishedCount + 2), "the next run has started");
-    await leader.timers.trigger("own");
-    is((await leader.jobs.finished("own")).result, "done");
+    is(await (await leader.timers.trigger("own")).result(), "done");
     is(finishers.length, Math.min(6, finishedCount + 2));
     finishers[finishedCount]?.();
   }

@@ -60,12 +60,6 @@ test("prints multiple results as a table and pages with a cursor", () => {
   is(kron(searchArgs("search", "since:lately")).exitCode, 2);
 });
 
-test("history without an ID covers all timers", () => {
-  equal(idsOf(kronJson(searchArgs("history")).entries), ["new", "old"]);
-  equal(idsOf(kronJson(searchArgs("history", "--before", "7d")).entries), ["old"]);
-  equal(idsOf(kronJson(searchArgs("history", "new")).entries), ["new"]);
-});
-
 test("job list filters by task and time, and previews each payload", () => {
   const { stdout, stderr } = kron(searchArgs("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
   match(stdout, /^JOB +TASK .* PAYLOAD\nlater +mail .* \{"customer":4713\}\n$/);
@@ -90,11 +84,9 @@ test("job retry --dry-run works offline", () => {
   );
 });
 
-test("search and history note when everything is paused", () => {
+test("search notes when everything is paused", () => {
   is(kron(["pause", "--all", "--reason", "move", "--data-dir", dataDir]).exitCode, 0);
-  for (const args of [["search", "4711"], ["history"], ["history", "old"]]) {
-    match(kron(searchArgs(...args)).stderr, /^note: everything is paused.*: move$/m);
-  }
+  match(kron(searchArgs("search", "4711")).stderr, /^note: everything is paused.*: move$/m);
 });
 
 test.run();

@@ -55,7 +55,7 @@ test("an unknown option, or one that's newer than the format, is a version error
     Array.from({ length: Math.max(4, logIndex + 1) }, (_, at) => (at === logIndex ? 1 : null)),
   ];
 
-  assert.throws(() => decodeDefinition(withFieldAt(optionalPolicies.length + 2)), isVersionError);
+  assert.throws(() => decodeDefinition(withFieldAt(optionalPolicies.length + 3)), isVersionError);
   for (const { logIndex, sinceFormat } of optionalPolicies)
     assert.throws(() => decodeDefinition(withFieldAt(logIndex), sinceFormat - 1), isVersionError);
 });

@@ -219,7 +219,10 @@ test.slow("a timer that fails among a task's jobs is reported promptly, with its
   }
   await rig.clock.advance("1h");
   assert.equal(rig.lines, ["00:00:10 dead 1 m0", "00:10:10 dead 2 payroll,report", "00:15:10 dead 35 m1"]);
-  assert.match(rig.sent[1]?.text ?? "", /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8\nRetry: .* payroll report$/);
+  assert.match(
+    rig.sent[1]?.text ?? "",
+    /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8\nRetry: .*--timer payroll .*\nRetry: .*--timer report .*$/,
+  );
   assert.not.match(JSON.stringify(rig.sent), ":pw@");
   rig.assertConsistent();
 });

@@ -181,9 +181,9 @@ test("logs missed runs, and a manual run then decides a missed job's state", asy
   }
   await rig.clock.advance("2m");
   assert.equal(rig.warnings.toSorted(), [
-    "hourly: missed 47 runs starting at 2026-01-01T01:00:00.000Z; too late to run (see the misfire option)",
-    "new year: missed the run due at 2026-01-01T12:00:00.000Z; too late to run (see the misfire option)",
-    "once: missed the run due at 2026-01-01T01:00:00.000Z; too late to run (see the misfire option)",
+    "hourly: missed 47 runs starting at 2026-01-01T01:00:00.000Z; too late to run (see the misfire and expireAfter options)",
+    "new year: missed the run due at 2026-01-01T12:00:00.000Z; too late to run (see the misfire and expireAfter options)",
+    "once: missed the run due at 2026-01-01T01:00:00.000Z; too late to run (see the misfire and expireAfter options)",
   ]);
   assert.equal([rig.view("once").state, rig.view("new year").state], ["missed", "missed"]);
   for (const [payload, state] of [
