@@ -215,7 +215,7 @@ async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy"
   const { definition, timer } = (await getTimer(context, { id })) as TimerRow;
   const { target } = definition;
   if (target.kind !== "task" || !isOneShot(definition)) {
-    throw new KronError("KRON_TIMER_STATE", `Cannot copy ${quote(timer.id)}: it isn't a task's job`, {
+    throw new KronError("KRON_JOB_STATE", `Cannot copy ${quote(timer.id)}: it isn't a task's job`, {
       hint: "Trigger it instead",
     });
   }
@@ -334,14 +334,8 @@ function updateTimer(
     return { ...registration, isDeclared: false, intent: isEdit ? "edit" : "move" };
   };
 
-  const buildForJob = (): Registration => {
-    try {
-      return build();
-    } catch (error) {
-      return rethrowForJob(error);
-    }
-  };
-  return commands.schedules.scheduleWithLock(id, isJob ? buildForJob : build, call);
+  const updated = commands.schedules.scheduleWithLock(id, build, call);
+  return isJob ? updated.catch(rethrowForJob) : updated;
 }
 
 /** No change to a job may create or alter a schedule. */
