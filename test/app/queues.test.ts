@@ -174,7 +174,7 @@ test.slow("clear() cancels pending jobs with a history entry each, and leaves ev
   is((await kron.tenant("acme").queue("mail").clear()).changedCount, 1);
   is((await mail.clear({ state: "scheduled", dryRun: true })).changedCount, 1);
   is((await mail.clear()).changedCount, 2_701);
-  equal([await mail.counts(), (await kron.status("digest"))?.state], [none, "scheduled"]);
+  equal([await mail.counts(), (await kron.status("digest"))?.state], [none, "orphaned"]);
   equal(
     (await kron.timers.history("later")).map(({ outcome }) => outcome),
     ["CANCELLED"],

@@ -129,7 +129,10 @@ test.slow(
     assert.is((await search(kron, { outcome: ["DEAD"], since: prunedUntilMs + 1 })).prunedUntilMs, undefined);
     assert.is((await search(kron, { outcome: ["SUCCEEDED"] })).prunedUntilMs, undefined);
     await kron.shutdown();
-    for (const query of [["search", "dead"], ["history"], ["history", "first"]]) {
+    for (const query of [
+      ["search", "dead"],
+      ["job", "history", "first"],
+    ]) {
       assert.is(kronJson([...query, "--data-dir", dataDir]).prunedUntilMs, prunedUntilMs, query.join(" "));
       assert.match(command([...query, "--data-dir", dataDir]).stderr, /pruned/);
     }

@@ -156,16 +156,17 @@ export class Driver {
         return "accepted";
       default: {
         const { op, bulk, abort, payload } = call;
+        const options = abort && { abort };
         const change = (op === "trigger" || isRecurring(id) ? api.timers : api.jobs)[op as "cancel"] as Jobs["cancel"];
         if (bulk !== undefined) {
           // Wider than the default, to try `retry` in every unfinished state.
           const state = op === "retry" ? retryStates : undefined;
           const selection = bulk === "ids" ? { ids: [id] } : { prefix: id, ...(state && { state }) };
-          const { changedCount, items } = await change(selection, { abort });
+          const { changedCount, items } = await change(selection, options);
           const code = bulk === "ids" ? (items[0]?.code as Result | undefined) : undefined;
           return code ?? resultOf({ changed: changedCount > 0 });
         }
-        return resultOf(await (op === "trigger" ? api.timers.trigger(id, { payload }) : change(id, { abort })));
+        return resultOf(await (op === "trigger" ? api.timers.trigger(id, { payload }) : change(id, options)));
       }
     }
   }

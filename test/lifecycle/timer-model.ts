@@ -214,7 +214,8 @@ export abstract class TimerModel {
 
     if (how === "succeed") this.finish(run, "SUCCEEDED");
     else if (run.isCancelled || this.isSuperseded(run)) this.finish(run, "CANCELLED");
-    else if (how === "die" || (how === "fail" && run.failures - run.excusedFailures >= settings.maxAttempts)) this.finish(run, "DEAD");
+    else if (how === "die" || (how === "fail" && run.failures - run.excusedFailures >= settings.maxAttempts))
+      this.finish(run, "DEAD");
     else {
       if (how === "crash") run.crashes += 1;
       const isImmediate = how === "stop" || (how === "crash" && run.crashes <= 2);

@@ -49,14 +49,14 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   terminal.press("p");
   await until(async () => (await acme.status("digest"))?.state === "scheduled", "the timer is resumed");
   for (const tenant of [acme, globex]) await tenant.enqueue("wait", null, { id: "job" });
-  terminal.press("5");
+  command(":wait");
   await terminal.shows(/acme.job[\s\S]*globex.job|globex.job[\s\S]*acme.job/);
   terminal.press("End", "x", "y");
   await until(
     async () => (await activeJobs(acme)).length + (await activeJobs(globex)).length === 1,
     "one run is cancelled",
   );
-  terminal.press("x", "y");
+  terminal.press("3");
   command(":pause all ");
   await terminal.shows(/Pause \d timers?\?/);
   terminal.press("y");

@@ -1,8 +1,8 @@
 /** `kron enqueue <task>`: enqueues a job. */
 
-import { parsePacing } from "../../../src/core/options/pacing.ts";
 import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
+import { parsePacing } from "../../../src/core/options/pacing.ts";
 import { randomId, systemRandom } from "../../../src/system/system.ts";
 import { withConnection } from "../../connect/connect.ts";
 import { warnNotRunning } from "../../connect/notes.ts";

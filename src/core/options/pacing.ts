@@ -13,7 +13,10 @@ const debounceNames: ReadonlySet<string> = new Set(["wait", "max"]);
  * Parses a job's `debounce` or `throttle`, if it has one. `waitMs` is how long the request asks to wait. Throws
  * `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`.
  */
-export function parsePacing(options: RawOptions, labelFor = identityLabel): { readonly waitMs: number; readonly pacing: Pacing } | undefined {
+export function parsePacing(
+  options: RawOptions,
+  labelFor = identityLabel,
+): { readonly waitMs: number; readonly pacing: Pacing } | undefined {
   const { debounce, throttle } = options;
   if (debounce === undefined && throttle === undefined) return undefined;
 

@@ -182,10 +182,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
     kron(["timer", "status", "running", "--data-dir", directory]).stdout,
     /state: +running \(when the process exited\)/,
   );
-  assert.match(
-    kron(["timer", "status", "retrying", "--data-dir", directory]).stdout,
-    /\njob: +\S+ due .*, attempt 2 /,
-  );
+  assert.match(kron(["timer", "status", "retrying", "--data-dir", directory]).stdout, /\njob: +\S+ due .*, attempt 2 /);
 });
 
 test("a timer paused mid-run still counts as running when the process exited", async () => {

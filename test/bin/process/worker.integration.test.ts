@@ -12,6 +12,7 @@ const test = suite("kron worker start");
 
 const run = {
   timer_id: "digest",
+  job_id: "digest@run_1",
   tenant_id: null,
   run_id: "run_0000000007",
   task: "mail",

@@ -101,9 +101,9 @@ test("a confirmation doesn't cover jobs that were enqueued after the question", 
   equal(scheduledIds(), ["late", "theirs"]);
 });
 
-test("queue clear asks too, and says that it covers tenants", async () => {
+test("queue clear asks too, and says how many tenants it covers", async () => {
   await createJobs();
-  await inTerminal("queue clear digest", async (terminal) => {
+  await inTerminal("queue clear digest --all-tenants", async (terminal) => {
     await terminal.shows(/Cancel 3 jobs .* 1 tenant\?/);
     json("enqueue digest --id late --after 1h");
     terminal.press("y", "Enter");
