@@ -74,6 +74,7 @@ export class LocalRuntime implements Runtime {
       output,
       startsPaused: true,
     });
+    if (deps.isOwn !== undefined) host.engine.apps.expectReconnects();
 
     const service = createLocalService(host, { ...deps, dataDir, disk: settings.disk, mode: "embedded" });
     if (!settings.ipc) return new LocalRuntime(host, undefined, service);

@@ -68,7 +68,7 @@ export class Apps {
 
     for (const { id, number, isLost } of state.workers.values()) {
       if (isLost || !isAppId(id)) continue;
-      this.#reconnectByMs = probe.realClock.monotonicMs() + appLeaseMs;
+      this.expectReconnects();
       if (registry.byId(id) === undefined) logWriter.propose([Kind.WORKER_LOST, number]);
     }
 
@@ -222,6 +222,11 @@ export class Apps {
     if (app.worker === 0) return false;
     if (!app.isWatched) this.#liveness?.watch(app);
     return app.missedChecks < unresponsiveAfterChecks;
+  }
+
+  /** Call after taking over from a leader that had apps. Those that haven't run a job aren't in the log. */
+  expectReconnects(): void {
+    this.#reconnectByMs = this.#deps.probe.realClock.monotonicMs() + appLeaseMs;
   }
 
   /**

@@ -1,8 +1,9 @@
 /**
  * During a deploy, a payload that one release's schema rejects may be valid in the other. So a run only dies of a
  * schema mismatch once every process with its task has rejected it. If it was valid when it was enqueued, it also waits
- * for that release to come back. Until then it's snoozed, which uses up no attempt, and is safe even for a job that must run at most once, because its handler wasn't called. None of this is stored, so
- * a new leader asks every process again.
+ * for that release to come back. Until then it's snoozed, which uses up no attempt, and is safe even for a job that
+ * must run at most once, because its handler wasn't called. None of this is stored, so a new leader asks every process
+ * again.
  */
 
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
