@@ -20,7 +20,7 @@ import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { ChangeResult } from "../../engine/commands/commands.ts";
-import { findTimer, isEvicted, requireJob, rethrowForJob } from "../../engine/commands/find-timer.ts";
+import { findTimer, isEvicted, jobNotFoundError, requireJob, rethrowForJob } from "../../engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import { parseImportedDependsOn, parseRegistration } from "../../engine/commands/registration.ts";
@@ -298,7 +298,7 @@ function updateTimer(
   // Check the names now, because merging drops any that are null.
   validateOptions(updates, "the options", "", timerOptionNames);
 
-  if (isJob) requireJobUpdate(id, updates);
+  if (isJob) requireJobUpdate(state, id, updates);
 
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   const build = (): Registration => {
@@ -339,10 +339,12 @@ function updateTimer(
 }
 
 /** No change to a job may create or alter a schedule. */
-function requireJobUpdate(id: string, updates: RawOptions): void {
-  const timerId = timerIdOfJob(splitScopedId(id).name);
+function requireJobUpdate(state: State, id: string, updates: RawOptions): void {
+  const timerId = timerIdOfJob(id);
   if (timerId !== undefined) {
-    const hint = `Update its timer, ${quote(timerId)}, instead`;
+    if (state.timers.indexOf(timerId) === undefined) throw jobNotFoundError(state, id);
+
+    const hint = `Update its timer, ${quote(splitScopedId(timerId).name)}, instead`;
     throw new KronError("KRON_JOB_STATE", `Cannot update ${quote(splitScopedId(id).name)}: a timer created it`, {
       hint,
     });
