@@ -96,7 +96,6 @@ test("wrapping an example doesn't change the command", () => {
 test("commands are grouped and listed before the options", () => {
   const help = kron(["help", "--all"]).stdout;
   const positions = [
-    "Get started:",
     "Timers and jobs:",
     "Monitoring:",
     "Processes:",

@@ -26,7 +26,7 @@ export async function use(shared: typeof run, client: Client, options: TimerOpti
   await kron.jobs.cancel(job.id, { abort: flag });
   await kron.timers.resume("a", { catchUp: flag });
   await shared.shutdown({ drain: count });
-  await client.history("a", { limit: count });
+  await client.timers.history("a", { limit: count });
 }
 
 export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> {
@@ -37,7 +37,7 @@ export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> 
   const typed = await (tx ? mail.within(tx) : mail).enqueue({ to: "ada" });
   const tenantJob = await (tx ? kron.tenant("a").within(tx) : kron.tenant("a")).enqueue("mail", { to: "ada" });
   const later = await (tx ? kron.within(tx) : kron).schedule("b", { task: "mail", after: "1h" });
-  return [one.id, typed.id, tenantJob.id, later.timerId];
+  return [one.id, typed.id, tenantJob.id, later.id];
 }
 `;
 
@@ -121,7 +121,7 @@ const ship = kron.task("ship", async ({ payload }: RunContext<{ to: string }>) =
 typeOf(ship).is<Task<{ to: string }, Arrived>>(true);
 typeOf((await (await ship.within(tx).enqueue({ to: "a" })).finished()).result).is<Arrived | undefined>(true);
 typeOf((await kron.jobs.finished<Order>("a")).result).is<Arrived | undefined>(true);
-typeOf((await client.finished<Order>("a")).result).is<Arrived | undefined>(true);
+typeOf((await client.jobs.finished<Order>("a")).result).is<Arrived | undefined>(true);
 await kron.task<Order>("a", ({ payload }) => typeOf(payload).is<Arrived>(true)).enqueue(payload);
 worker.task<Order>("a", ({ payload }) => typeOf(payload).is<Arrived>(true));
 await kron.schedule("a", { every: 1, payload }, ({ payload }) => typeOf(payload).is<Arrived>(true));

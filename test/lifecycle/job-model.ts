@@ -44,6 +44,10 @@ export class JobModel extends TimerModel {
 
   protected readonly jobs = [];
 
+  protected override get isWorkPaused(): boolean {
+    return this.isPaused || this.world.isPaused;
+  }
+
   protected get isBusy(): boolean {
     return this.active !== undefined || this.#pending !== undefined;
   }

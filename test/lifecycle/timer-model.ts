@@ -188,6 +188,11 @@ export abstract class TimerModel {
     return true;
   }
 
+  /** Whether a running attempt stops at its next cursor. Pausing a recurring timer leaves its jobs alone. */
+  protected get isWorkPaused(): boolean {
+    return this.world.isPaused;
+  }
+
   /** A new cursor is progress, which excuses earlier failures and crashes. A cancelled or paused run stops there. */
   saveCursor(cursor: number): void {
     if (this.active === undefined || this.active.abortedBy !== undefined) return;
@@ -197,7 +202,7 @@ export abstract class TimerModel {
     run.work.cursor = cursor;
 
     if (run.isCancelled) this.active.abortedBy = "cancel";
-    else if (this.isPaused || this.world.isPaused) this.active.abortedBy = "pause";
+    else if (this.isWorkPaused) this.active.abortedBy = "pause";
   }
 
   /** Ends the active attempt. `stop` and `crash` are interruptions, by a graceful shutdown or otherwise. */
@@ -205,9 +210,9 @@ export abstract class TimerModel {
     if (this.active === undefined || settings === undefined) return;
     const { run, abortedBy } = this.active;
     this.active = undefined;
-    // After its timeout, an attempt can only fail. After a pause, a failure is the handler obeying its signal.
+    // After its timeout, an attempt can only fail. After a pause, it resumes however its handler ends.
     let how = abortedBy === "timeout" && ending !== "crash" && ending !== "die" ? "fail" : ending;
-    if (abortedBy === "pause" && (how === "fail" || how === "die")) how = "stop";
+    if (abortedBy === "pause" && how !== "crash") how = "stop";
     if (how === "fail") run.failures += 1;
     else if (how === "snooze") run.snoozes += 1;
     else if (how === "stop" || how === "crash") run.interruptions += 1;

@@ -155,9 +155,11 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
     tasks.map(({ task, waitingCount }) => [task, waitingCount]),
     [["mail", 2]],
   );
-  const { runId } = kronJson(["timer", "trigger", "acme\u241fmail", "--store", store]);
-  for (const filter of [["--all-tenants"], ["--tenant", "acme", "--timer", "mail"]]) {
-    match(kron(["job", "list", ...filter, "--store", store]).stdout, String(runId));
+  for (const filter of [["--all-tenants"], ["--tenant", "acme", "--task", "mail"]]) {
+    match(
+      kron(["job", "list", ...filter, "--state", "waiting", "--store", store]).stdout,
+      /mail .*waiting|waiting .*mail/,
+    );
   }
   await killApplication(last);
 });

@@ -50,6 +50,8 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await until(async () => (await acme.status("digest"))?.state === "scheduled", "the timer is resumed");
   for (const tenant of [acme, globex]) await tenant.enqueue("wait", null, { id: "job" });
   command(":wait");
+  await terminal.shows(/running 2/);
+  terminal.press("Right", "Right");
   await terminal.shows(/acme.job[\s\S]*globex.job|globex.job[\s\S]*acme.job/);
   terminal.press("End", "x", "y");
   await until(

@@ -55,8 +55,7 @@ async function shop() {
 
 test("a timer must match every selection field, and finished timers match only by ID or state", async () => {
   const { service } = await shop();
-  const matching = (input: Omit<Input, "action">) =>
-    change(service, { action: "remove", dryRun: true, ...input }).then(({ items }) => items.map(({ id }) => id));
+  const matching = (input: Omit<Input, "action">) => changedIds(service, { action: "remove", dryRun: true, ...input });
   equal(await matching({ all: true }), ["report:a", "report:b"]);
   equal(await matching({ prefix: "report:" }), ["report:a", "report:b"]);
   equal(await matching({ tags: ["night", "report:b"] }), ["report:b"]);

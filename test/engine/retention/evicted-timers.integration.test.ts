@@ -472,7 +472,7 @@ test("health counts dead and missed jobs after they're evicted, with or without 
   const tooLate = { at: rig.clock.nowMs() - 3_600_000, misfire: "skip" } as const;
   await rig.add("dead", { after: 0, retry: false }, () => Promise.reject(new Error("declined")));
   await rig.add("missed", tooLate, () => undefined);
-  await shop.enqueue("mail", "missed mail", tooLate);
+  await shop.enqueue("mail", "missed mail", { at: tooLate.at, expireAfter: "1m" });
   await shop.expireJobs();
   is(rig.engine.state.timers.size, 0);
 
