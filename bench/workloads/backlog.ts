@@ -40,7 +40,9 @@ async function measureDeadOccurrences(context: Context): Promise<Sample> {
   const kron = await startWithBacklog(context, 0, () => ({}));
   const work = kron.task("work", { retry: false }, () => Promise.reject(new Error("Failed")));
   const timerCount = Math.ceil(300 * context.scale);
-  await Promise.all(Array.from({ length: timerCount }, (_, n) => work.schedule(`t${n}`, { every: 1, times: 100 })));
+  await Promise.all(
+    Array.from({ length: timerCount }, (_, n) => work.schedule(`t${n}`, { every: "10ms", times: 100 })),
+  );
 
   while ((await work.queue.counts()).dead < 100 * timerCount) await sleep(100);
   return { counts: await medianMs(21, () => work.queue.counts()) };
