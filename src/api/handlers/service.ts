@@ -1,6 +1,5 @@
 /** Builds a runtime's socket methods, one per operation, validating each input against the operations table. */
 
-import { jobCountsOf } from "../queues/job-counts.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { formatPause } from "../../core/state/queues/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
@@ -21,6 +20,7 @@ import {
 } from "../contract/operations.ts";
 import { parseCall, parseInput } from "../contract/params.ts";
 import type { NodePrerequisiteReport, PrerequisiteReport, TaskView } from "../contract/results.ts";
+import { jobCountsOf } from "../queues/job-counts.ts";
 import { sendEvents } from "../telemetry/send-events.ts";
 import { sampleStats, sendStats } from "../telemetry/stats-feed.ts";
 import { listWorkers } from "../workers/engine-work-api.ts";

@@ -43,7 +43,10 @@ class Shop extends ServiceRig {
   }
 
   async ids(query: string | InputOf<"search">, tenant?: string): Promise<string> {
-    const { items } = await fillPage((input) => this.page(input), { ...(typeof query === "string" ? { query } : query), tenant });
+    const { items } = await fillPage((input) => this.page(input), {
+      ...(typeof query === "string" ? { query } : query),
+      tenant,
+    });
     return items.map(({ timerId }) => timerId).join(" ");
   }
 }

@@ -224,7 +224,9 @@ function isStoredDependency(value: unknown): boolean {
 }
 
 function dependenciesOf({ 3: dependencies }: StoredDependent): Dependency[] {
-  return dependencies.map(({ 0: id, 1: status, 2: row, 3: earlierRun }) => earlierRun === undefined ? { id, status, row } : { id, status, row, earlierRun });
+  return dependencies.map(({ 0: id, 1: status, 2: row, 3: earlierRun }) =>
+    earlierRun === undefined ? { id, status, row } : { id, status, row, earlierRun },
+  );
 }
 
 function count(dependent: Dependent, { status }: Dependency, delta: 1 | -1): void {
