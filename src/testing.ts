@@ -481,7 +481,7 @@ export class VirtualClock implements Clock {
       const isIdle = await this.#isIdle(startedMs);
       busyTurns = isIdle ? 0 : busyTurns + 1;
       quiet = isIdle && before === this.#changes ? quiet + 1 : 0;
-      if (this.#real.monotonicMs() - startedMs > this.#timeoutMs) throw this.#stuckError();
+      if (quiet === 0 && this.#real.monotonicMs() - startedMs > this.#timeoutMs) throw this.#stuckError();
     }
   }
 
