@@ -9,6 +9,7 @@ import type { ChangeResult } from "../../../engine/commands/commands.ts";
 import { quote } from "../../../primitives/describe.ts";
 import { KronError } from "../../../primitives/errors.ts";
 import { isPlainObject, type RawOptions } from "../../../primitives/guards.ts";
+import type { Received } from "../../../runners/received.ts";
 import { withCallerStacks } from "../../../system/caller-stack.ts";
 import { type FinishedOptions, parseFinishedOptions, type RunResult } from "../finished.ts";
 import type { JobList, JobState, JobView } from "../job-views.ts";
@@ -172,7 +173,7 @@ export interface Jobs<Payload = unknown, Result = unknown> {
    * const { state, result, error } = await kron.jobs.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
    * ```
    */
-  finished<Returned = Result>(id: string, options?: FinishedOptions): Promise<RunResult<Returned>>;
+  finished<Returned = Result>(id: string, options?: FinishedOptions): Promise<RunResult<Received<Returned>>>;
   /**
    * Changes the given options and leaves the rest. The next attempt uses them, and a new `after` or `at` moves a pending
    * job. You can edit a job that didn't succeed before you retry it, unless a recurring timer created it.
