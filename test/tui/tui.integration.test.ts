@@ -142,6 +142,8 @@ terminalTest("cancels one timer's job, and retries another's", async () => {
   terminal.press("a");
   await terminal.shows(/\[retrying 1\][\s\S]*› flaky@/);
   terminal.press("r");
+  await terminal.shows(/Retry flaky@run_\w+ now\?/);
+  terminal.press("y");
   await terminal.shows(/retrying 0/);
   terminal.press("3");
   await terminal.shows(/› flaky .*scheduled/);
