@@ -40,7 +40,7 @@ for (const mode of ["embedded", "attached"] as const) {
     equal((await kron.metrics()).match(/^kron_\w+\{.*state="retrying".*\} [1-9]/gm), null);
     is((await kron.jobs.promote({ task: "index" })).changedCount, 1);
     await kron.jobs.finished("page");
-    const [{ outcome, failures, runId } = {}] = await kron.timers.history("page");
+    const [{ outcome, failures } = {}] = await kron.timers.history("page");
     equal([outcome, failures, keys.size, warnings], ["SUCCEEDED", [], 1, []]);
     equal(calls, [
       [2, 1, 0],
@@ -50,7 +50,7 @@ for (const mode of ["embedded", "attached"] as const) {
     await kron.jobs.remove("page");
     is(await kron.status("page"), undefined);
     equal((await search(kron, "page")).items, []);
-    is(await codeOf(() => kron.jobs.finished(runId ?? "")), "KRON_RUN_NOT_FOUND");
+    is(await codeOf(() => kron.jobs.finished("page")), "KRON_JOB_NOT_FOUND");
 
     const { id, result, finished } = await kron.enqueue("index", null, { after: "1d" });
     await kron.timers.remove(id);

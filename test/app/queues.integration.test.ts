@@ -33,7 +33,7 @@ async function checkQueue(
   await until(() => started.length === 4, "the jobs have started");
   equal(started, ["a1", "b1", "a2", "bulk"]);
   is((await media.clear()).changedCount, 1);
-  is(await codeOf(() => kron.queue("meida").status()), "KRON_QUEUE_NOT_FOUND");
+  is((await kron.queue("unused").counts()).waiting, 0);
 }
 
 /** Like `checkQueue`, for the limits of single groups. There are enough jobs for some to be prefetched. */
