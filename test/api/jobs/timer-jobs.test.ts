@@ -36,6 +36,20 @@ for (const overlap of overlapPolicies) {
   });
 }
 
+test("a query for a timer's ID selects that timer's jobs, and no others", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const report = kron.task("report", { retry: false }, () => Promise.reject(new Error("Down")));
+  for (const id of ["nightly", "other"]) await report.schedule(id, { cron: "0 2 * * *" });
+  await report.enqueue(undefined, { id: "once" });
+  await kron.clock.advance("1d");
+
+  const query = "id:nightly";
+  assert.equal(await kron.jobs.count({ query, ids: ["once", "other@20260101T020000.000Z"] }), 0);
+  assert.equal(await kron.jobs.count({ query, timer: "other" }), 0);
+  assert.equal(await kron.jobs.count({ query, timer: false }), 0);
+  assert.equal((await kron.jobs.dismiss({ query })).changedCount, 1);
+});
+
 test("no change to jobs alters a schedule", async () => {
   await using kron = await createTestKron({ logger: false });
   const queue = kron.queue("report");
