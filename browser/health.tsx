@@ -53,9 +53,9 @@ export function useFreshHealth(): Health | undefined {
 }
 
 /** Returns the icon for an issue. Critical issues are red, and warnings are amber. */
-export function issueIcon({ check, severity }: Pick<HealthIssue, "check" | "severity">): IconName {
+export function issueIcon({ check, kind, severity }: Pick<HealthIssue, "check" | "kind" | "severity">): IconName {
   if (severity === "critical") return check === "dead-jobs" ? "failed" : "critical";
   if (check === "pauses") return "held";
-  if (check === "missed-runs") return "missed";
-  return check === "backlog-age" ? "waiting" : "warning";
+  if (kind === "missed") return "missed";
+  return kind === "late" ? "waiting" : "warning";
 }

@@ -56,11 +56,12 @@ export type {
   HealthCheckName,
   HealthIssue,
   HealthSeverity,
+  IssueCause,
   IssueDetails,
+  IssueExplanation,
   IssueFilter,
   IssueSubject,
   ResolvedIssue,
-  StallCause,
 } from "./core/health/health.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export type { DependencyResult } from "./core/model/runs/dependency-result.ts";

@@ -57,11 +57,12 @@ export type {
   HealthCheckName,
   HealthIssue,
   HealthSeverity,
+  IssueCause,
   IssueDetails,
+  IssueExplanation,
   IssueFilter,
   IssueSubject,
   ResolvedIssue,
-  StallCause,
 } from "./core/health/health.ts";
 export type { IssueReport } from "./core/health/issue-report.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";

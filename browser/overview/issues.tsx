@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../../src/api/dashboard/job-text.ts";
-import { describeCheck, describeIssue } from "../../src/core/health/describe.ts";
+import { culpritOf, describeCheck, describeIssue } from "../../src/core/health/describe.ts";
 import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { shortId } from "../../src/text/prose.ts";
@@ -152,8 +152,8 @@ function withCode(text: string): readonly (VNode | string)[] {
 /** Returns the page that has an issue's details. */
 function linkOf(issue: HealthIssue): { readonly label: string; readonly url: string } | undefined {
   const { kind, filter, timerId, queue } = issue;
-  if (kind === "crash-loop" || (kind === "hung" && issue.count === 1))
-    return { label: "View job", url: jobHref(issue.jobId) };
+  const jobId = culpritOf(issue);
+  if (jobId !== undefined) return { label: "View job", url: jobHref(jobId) };
   if (kind === "dead-timer" && timerId !== undefined) return { label: "View error", url: runHref(timerId) };
   if (timerId !== undefined) return { label: "View timer", url: timerHref(timerId) };
   if (filter !== undefined)
@@ -185,12 +185,12 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     </DialogButton>
   );
 
-  if (filter?.state === "dead" && "count" in issue && issue.count > 0) {
+  if (filter?.state === "dead" || filter?.state === "missed") {
     const selection = { queue: filter.queue, state: filter.state, query: queryOf(issue) };
     return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…")];
   }
 
-  if (id !== undefined && (kind === "dead-timer" || kind === "missed" || kind === "late")) {
+  if (id !== undefined && (kind === "dead-timer" || kind === "missed")) {
     const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
     if (kind === "dead-timer")
       return [dismiss, jobButton("retry", { queue: undefined, state: "dead", query: searchTerm("id", id) }, "Retry…")];
@@ -201,18 +201,16 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
         {triggered.isBusy ? "Running…" : "Run now"}
       </ActionButton>
     );
-    // A late run may still be pending, so starting another could do the work twice.
-    return kind === "late" ? [dismiss] : [dismiss, run];
+    return [dismiss, run];
   }
 
   // A job in a crash loop keeps changing state.
-  if (kind === "crash-loop" || (kind === "hung" && issue.count === 1))
-    return [
-      jobButton("cancel", { queue: undefined, state: "running", ids: [issue.jobId], isAnyState: true }, "Cancel job…"),
-    ];
+  const jobId = culpritOf(issue);
+  if (jobId !== undefined)
+    return [jobButton("cancel", { queue: undefined, state: "running", ids: [jobId], isAnyState: true }, "Cancel job…")];
 
   if (queue === undefined) return [];
-  if (kind === "backlog") return [<EditLimitsButton key="limits" queue={queue} />];
+  if ("cause" in issue && issue.cause === "waiting") return [<EditLimitsButton key="limits" queue={queue} />];
   return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];
 }
 

@@ -184,9 +184,12 @@ function QueueRow(props: {
   const { issue } = status;
   const { completedPerMinute, errorRate } = series?.recent ?? {};
   const drain = drainsIn(queue, series?.recent);
-  const isStorm = issue?.check === "retry-storms";
+  const isRetrying = issue?.filter?.state === "retrying";
   const stateIcon = queue.isPaused ? "held" : "none";
-  const tones: Readonly<Record<string, string | undefined>> = { dead: "bad", retrying: isStorm ? "warn" : undefined };
+  const tones: Readonly<Record<string, string | undefined>> = {
+    dead: "bad",
+    retrying: isRetrying ? "warn" : undefined,
+  };
 
   return (
     <tr>
@@ -220,7 +223,7 @@ function QueueRow(props: {
           <span class="end">{completedPerMinute ? formatRate(completedPerMinute) : hasActivity && <Zero />}</span>
         </div>
       </td>
-      <td class={`right wide ${isStorm || issue?.check === "failure-rate" ? "warn" : "soft"}`}>
+      <td class={`right wide ${isRetrying || issue?.kind === "failing" ? "warn" : "soft"}`}>
         {errorRate ? formatPercent(errorRate) : hasActivity && <Zero />}
       </td>
       <td class={`right medium ${issue?.filter?.state === "waiting" ? "warn" : "soft"}`}>

@@ -138,8 +138,8 @@ else {
       'kron_ready{job="billing"}': "1x9 stale _x29 1x20",
       'kron_health_issue{job="billing",check="dead-jobs",kind="dead-timer",severity="critical"}': "1x9 stale",
       // The check is pending for a while after a restart, and then passes.
-      'kron_health_issue{job="shop",check="failure-rate",kind="failure-rate",severity="critical"}': "1x29 stale",
-      'kron_health_check{job="shop",check="failure-rate",status="pending"}': "_x30 1x9 stale",
+      'kron_health_issue{job="shop",check="progress",kind="failing",severity="critical"}': "1x29 stale",
+      'kron_health_check{job="shop",check="progress",status="pending"}': "_x30 1x9 stale",
       'kron_health_issue{job="shop",check="pauses",kind="paused",severity="warning"}': "1x39 stale",
     };
     const firing = [

@@ -75,19 +75,20 @@ const issues: readonly HealthIssue[] = [
   {
     ...common,
     key: "backlog media",
-    check: "backlog-age",
-    kind: "backlog",
+    check: "progress",
+    kind: "late",
+    cause: "waiting",
     severity: "warning",
     sinceMs: nowMs - 37 * minute,
     queue: "media",
     count: 4_578,
     reason: "concurrency",
-    drainsInMs: 41 * minute,
+    limitMs: 5 * minute,
     filter: { queue: "media", state: "waiting" },
   },
 ];
 
-const values = [0, 0, 0.004, 0.02, 0, 4 * minute, 1, 0, 0, 51 * 60 * minute];
+const values = [0, 0, 1, 51 * 60 * minute];
 
 /** A health report in which every check passed. */
 export const healthy: Health = {
@@ -98,9 +99,9 @@ export const healthy: Health = {
   issueCount: 0,
   resolved: [
     {
-      key: "retry-storm webhook",
-      check: "retry-storms",
-      kind: "retry-storm",
+      key: "failing webhook",
+      check: "progress",
+      kind: "failing",
       severity: "critical",
       tenant: null,
       task: "webhook",

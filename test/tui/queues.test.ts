@@ -54,7 +54,10 @@ test("an issue opens exactly its jobs, or its timer", () => {
   });
   const hung = {
     ...unhealthy.issues[1],
-    filter: { queue: "media", state: "running", ids: ["video:7"] },
+    filter: { queue: "media", state: "running" },
+    cause: "hanging",
+    count: 1,
+    jobId: "video:7",
   } as HealthIssue;
   is(subscriptionsFor(after(overview, withHealth({ ...unhealthy, issues: [hung] }), ...keys("enter"))).job, "video:7");
   const issue = { ...unhealthy.issues[0], kind: "dead-timer", filter: undefined, tenant: "acme", timerId: "digest" };

@@ -36,7 +36,7 @@ export function addRuntimeCommands(program: KronCommand): void {
 
   program
     .command("health")
-    .description("Check for dead jobs, backlogs, hung runs, and other issues")
+    .description("Check for late, dead, and missed jobs, and other issues")
     .option("--tenant <name>", "Check only this tenant's timers and jobs")
     .note("Exits with 8 if an issue is critical or a check couldn't run, and with 0 if there are only warnings.")
     .example("kron health", "See what needs attention")

@@ -2,6 +2,7 @@
 
 import type { HealthFacts, PauseFacts, RuntimeFacts } from "../../core/health/facts.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { diskSpace } from "../../system/disk-space.ts";
 import { type DashboardContext, isLive, processesOf } from "../dashboard/processes.ts";
@@ -21,17 +22,15 @@ export function listTaskProcesses(context: HealthContext): (ProcessRow & { reado
   return [...tenants].flatMap((tenant) => processesOf(context, tenant).map((process) => ({ ...process, tenant })));
 }
 
-/** Describes the runtime. `processes` is the result of `listTaskProcesses`. */
-export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typeof listTaskProcesses>): RuntimeFacts {
+export function runtimeFactsOf(context: HealthContext): RuntimeFacts {
   const { state, logWriter, clock, backPressure } = context.engine;
   const role = roleOf(context);
   const isCluster = context.cluster?.() !== undefined;
-  const startedAtMs = state.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
   const stoppedAtMs = state.restarts.stoppedAtMs || state.atMs;
 
   return {
     role,
-    sinceMs: (role === "stopped" ? stoppedAtMs : startedAtMs) || clock.nowMs(),
+    sinceMs: (role === "stopped" ? stoppedAtMs : leaderSinceMsOf(state)) || clock.nowMs(),
     isDiskFull: isLive(context) && !logWriter.isWritable,
     isClockBehind: state.untrustedClock !== undefined,
     lowFreeBytes: lowFreeBytes(context),
@@ -39,14 +38,19 @@ export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typ
     outbox: outboxFactsOf(context.engine),
     // A busy node can miss a few heartbeats, so only count the losses that `NodeMonitor` has confirmed.
     downNodes: isCluster ? Array.from(state.lostNodes, ([name, sinceMs]) => ({ name, sinceMs })) : [],
-    unresponsive: processes.flatMap(({ tenant, name, tasks, unresponsiveSinceMs: sinceMs }) =>
-      sinceMs === undefined ? [] : [{ tenant, name, tasks, sinceMs }],
+    unresponsive: listTaskProcesses(context).flatMap(({ tenant, name, unresponsiveSinceMs: sinceMs }) =>
+      sinceMs === undefined ? [] : [{ tenant, name, sinceMs }],
     ),
     failingRules: state.alerts.channelHealth.flatMap(({ rule, failingSinceMs: sinceMs }) =>
       sinceMs === undefined ? [] : [{ rule, sinceMs }],
     ),
     droppedDeadJobs: state.droppedDeadJobs,
   };
+}
+
+/** Returns when the latest leader took over, or 0 if there has been none. */
+export function leaderSinceMsOf({ restarts }: State): number {
+  return restarts.all.findLast(([kind]) => kind !== "application")?.[2] ?? 0;
 }
 
 function roleOf(context: HealthContext): RuntimeFacts["role"] {

@@ -255,34 +255,6 @@ export function lateAtMs(state: State, timerIndex: number): number {
     : Number.POSITIVE_INFINITY;
 }
 
-/**
- * Returns the due time that a timer is late for, and its `expect.within`, or undefined if it isn't late at `nowMs`.
- * This is the rule behind `lateAtMs`, but it holds whether or not a notification rule subscribes to it, and after the
- * timer has been reported.
- */
-export function latenessOf(
-  state: State,
-  timerIndex: number,
-  nowMs: number,
-): { readonly sinceMs: number; readonly limitMs: number | undefined } | undefined {
-  const { timers } = state;
-  const expectedMs = timers.expectedMs.get(timerIndex);
-  const nextAtMs = timers.nextAtMs.get(timerIndex);
-  const isDue = nextAtMs !== 0 && nextAtMs <= nowMs;
-  if ((expectedMs === 0 && !isDue) || state.dependencies.isBlocked(timerIndex)) return undefined;
-  if (timers.status.get(timerIndex) !== Status.ACTIVE || state.pauseOf(timerIndex) !== undefined) return undefined;
-
-  const limitMs = state.definitionOf(timerIndex).expectMs;
-  if (expectedMs === reportedLate) {
-    const [run] = state.runs.ofTimer(timerIndex);
-    return { sinceMs: run?.scheduledAtMs ?? (isDue ? nextAtMs : timers.lastScheduledAtMs.get(timerIndex)), limitMs };
-  }
-
-  const hasStarted = limitMs === undefined && timers.liveRuns.get(timerIndex) > 0;
-  if (hasStarted || expectedByMs(state, timerIndex) > nowMs) return undefined;
-  return { sinceMs: expectedSinceMs(state, timerIndex), limitMs };
-}
-
 function expectedByMs(state: State, timerIndex: number): number {
   const { expectMs = defaultLateMs, jitterMs } = state.definitionOf(timerIndex);
   return expectedSinceMs(state, timerIndex) + jitterMs + expectMs;

@@ -61,7 +61,7 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
 function detach(state: State, timerIndex: number): void {
   const { timers, changes, evictable, definitions } = state;
   retireDueTimes(state, timerIndex);
-  if (state.streaks.size > 0) state.streaks.delete(timers.reference(timerIndex));
+  if (state.tallies.size > 0) state.tallies.delete(timers.reference(timerIndex));
 
   changes.touch(timerIndex);
   if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);

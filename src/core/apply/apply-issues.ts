@@ -3,7 +3,7 @@
 import { type IssueReport, issueChangeOf, issueOf } from "../health/issue-report.ts";
 import { type IssueChanged, Kind, type RulesDeclared } from "../model/record.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
-import { type AlertEvent, type ApplyContext, markRecovering, report } from "./apply-notifications.ts";
+import { type AlertEvent, type ApplyContext, markRecovering, reportIssue } from "./apply-notifications.ts";
 
 /** Applies one issue record. A stale one is rejected, so each change is reported once, whichever leaders notice it. */
 export function applyIssue(context: ApplyContext, record: IssueChanged): Accepted | Rejection {
@@ -18,12 +18,8 @@ export function applyIssue(context: ApplyContext, record: IssueChanged): Accepte
   if (isCleared) alerts.issues.delete(issue.key);
   else alerts.issues.set(issue.key, issue);
 
-  if (change === Kind.ISSUE_OPENED || change === Kind.ISSUE_ESCALATED) report(context, alertOf(issue));
-  else {
-    // A downgrade ends the outage, except for the rules that also follow warnings.
-    const rules = alerts.rules.filter(([, [, on]]) => isCleared || !on.includes("warning"));
-    markRecovering(context, subjectOf(issue), recordCount, rules);
-  }
+  if (change === Kind.ISSUE_OPENED || change === Kind.ISSUE_ESCALATED) reportIssue(context, alertOf(issue));
+  else markRecovering(context, subjectOf(issue), recordCount);
   return { kind: "accepted" };
 }
 
@@ -34,7 +30,7 @@ export function applyRules(context: ApplyContext, [, source, rules]: RulesDeclar
   alerts.declare(source, rules);
 
   const added = alerts.rules.filter(([, , ruleKey]) => !knownKeys.has(ruleKey));
-  for (const issue of alerts.issues.values()) report(context, alertOf(issue), added);
+  for (const issue of alerts.issues.values()) reportIssue(context, alertOf(issue), added);
 }
 
 function alertOf(issue: IssueReport): AlertEvent {

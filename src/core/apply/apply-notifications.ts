@@ -15,6 +15,7 @@
  * - "Recovered" waits for any pending notification of the problem, and is withdrawn if the problem returns first.
  */
 
+import type { IssueReport } from "../health/issue-report.ts";
 import { lookupId } from "../model/ids.ts";
 import {
   type NotificationFacts,
@@ -26,7 +27,7 @@ import { Kind, type LogRecord, type NotifyRule } from "../model/record.ts";
 import { timerEdited } from "../model/record-builders.ts";
 import { Status } from "../model/runs/outcome.ts";
 import type { Run } from "../model/runs/run.ts";
-import type { ChannelRule, Incident, NotificationGroup } from "../state/alerts.ts";
+import type { ChannelRule, Incident, NotificationGroup, Outage } from "../state/alerts.ts";
 import type { State } from "../state/state.ts";
 import { encodeTrusted } from "../values/encoded-value.ts";
 import type { Applied } from "./applied.ts";
@@ -34,10 +35,10 @@ import { applyTimer } from "./apply-timer.ts";
 
 /** The upper limit for a rule's `batchWindow` and `repeat`. */
 export const maxRuleIntervalMs = 86_400_000;
-/**
- * A task has recovered once no attempt has failed for this long after a success, and an issue once it has stayed clear.
- */
+/** A task has recovered once no attempt has failed for this long after a success. */
 const recoveryMs = 60_000;
+/** Critical issues that begin within this time share an alert, and an issue has recovered once it's been over this long. */
+const outageWindowMs = 15 * 60_000;
 /** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
 const maxDeliveryCheckMs = 300_000;
 /** Per group, which keeps a message readable. */
@@ -83,11 +84,8 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
       isNewIncident && withdrawRecovery(context, ruleKey, subject, sends ? factsOf(context, rule, alert) : undefined);
     const isAfterRecovery = isNewIncident && subject === subjectOf(alert.timer);
 
-    // An issue that returns before its recovery is reported is still the same outage.
-    const isKnown = previous?.severity === "critical" || previous?.severity === alert.event;
-    const severity = isKnown ? previous?.severity : alert.timer.issue?.severity;
     const { dueMs, isRelapse } =
-      sends && !hasReplaced && !isKnown
+      sends && !hasReplaced
         ? addToNotification(context, entry, alert, { isAfterRecovery })
         : { dueMs: 0, isRelapse: hasReplaced };
     if (!tracks) continue;
@@ -98,9 +96,51 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
       notifiedAtMs: Math.max(previous?.notifiedAtMs ?? 0, dueMs),
       afterToken: isFailure ? state.recordCount : (previous?.afterToken ?? 0),
       holdMs: previous?.holdMs ?? (isRelapse ? repeatMs : 0),
-      ...(severity && { severity }),
     });
   }
+}
+
+/** Like `report`, for a health issue that has opened or escalated. An outage is only reported once. */
+export function reportIssue(context: ApplyContext, alert: AlertEvent, rules = context.state.alerts.rules): void {
+  const { state, atMs } = context;
+  const { alerts } = state;
+  const { severity, tenant, sinceMs } = alert.timer.issue as IssueReport;
+  const subject = subjectOf(alert.timer);
+
+  for (const { entry } of selectRules(rules, alert)) {
+    const [, rule, ruleKey] = entry;
+    const key = `${ruleKey} ${subject}`;
+    const previous = alerts.incidents.get(key);
+
+    // An issue that returns before it has recovered is still the same problem.
+    if (previous?.severity === severity && (previous.recovery?.atMs ?? atMs) >= atMs) {
+      const { recovery, ...incident } = previous;
+      alerts.recordIncident(key, incident);
+      continue;
+    }
+
+    // Tenants don't share outages, or one of them could silence the others' alerts.
+    const own: Outage = [`${ruleKey} ${tenant ?? ""}`, sinceMs];
+    const joined = severity === "critical" ? findIncidentNear(state, own) : undefined;
+    const hasReplaced = withdrawRecovery(context, ruleKey, subject, factsOf(context, rule, alert));
+
+    let notifiedAtMs = joined?.notifiedAtMs ?? 0;
+    if (!hasReplaced && (joined === undefined || notifiedAtMs > atMs))
+      notifiedAtMs = addToNotification(context, entry, alert, { isAfterRecovery: true }).dueMs;
+    // The outage's recovery is still to be reported.
+    if (severity === "warning" && previous?.severity === "critical") continue;
+
+    const outage = severity === "critical" && { outage: joined?.outage ?? own };
+    alerts.recordIncident(key, { sinceMs, notifiedAtMs, afterToken: 0, holdMs: 0, severity, ...outage });
+  }
+}
+
+function findIncidentNear({ alerts }: State, [scope, sinceMs]: Outage): Incident | undefined {
+  for (const incident of alerts.incidents.values()) {
+    const { outage } = incident;
+    if (outage?.[0] === scope && Math.abs(outage[1] - sinceMs) <= outageWindowMs) return incident;
+  }
+  return undefined;
 }
 
 interface SelectedRule {
@@ -161,15 +201,18 @@ export function markRecovering(
   context: ApplyContext,
   alert: Pick<AlertEvent, "timer" | "isOneOff">,
   token: number,
-  rules = context.state.alerts.rules,
 ): void {
   const { state, atMs } = context;
-  for (const [key, incident] of incidentsOf(state, alert.timer, rules)) {
-    if (incident.recovery !== undefined || token <= incident.afterToken) continue;
+  for (const [key, incident] of incidentsOf(state, alert.timer)) {
+    const { isTask, issue } = alert.timer;
+    // An issue that was downgraded and then cleared keeps its countdown, but has a new message.
+    if ((incident.recovery !== undefined && issue === undefined) || token <= incident.afterToken) continue;
 
-    const quietMs = Math.max(incident.holdMs, alert.timer.isTask || alert.timer.issue ? recoveryMs : 0);
-    const recoveredAtMs = Math.max(atMs + quietMs, Math.min(incident.notifiedAtMs + 1_000, atMs + maxRuleIntervalMs));
-    const timer = { ...alert.timer, sinceMs: alert.timer.issue?.sinceMs ?? incident.sinceMs };
+    const quietMs = issue === undefined ? Math.max(incident.holdMs, isTask ? recoveryMs : 0) : outageWindowMs;
+    const recoveredAtMs =
+      incident.recovery?.atMs ??
+      Math.max(atMs + quietMs, Math.min(incident.notifiedAtMs + 1_000, atMs + maxRuleIntervalMs));
+    const timer = { ...alert.timer, sinceMs: incident.sinceMs };
     state.alerts.recordIncident(key, { ...incident, recovery: { ...alert, timer, atMs: recoveredAtMs } });
   }
 }
@@ -186,24 +229,26 @@ export function closeIncidents({ state }: ApplyContext, timer: NotifiedTimer): v
   for (const [key] of incidentsOf(state, timer)) state.alerts.incidents.delete(key);
 }
 
-function* incidentsOf(
-  { alerts }: State,
-  timer: NotifiedTimer,
-  rules = alerts.rules,
-): Generator<[key: string, incident: Incident]> {
+function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {
   const subject = subjectOf(timer);
-  for (const [, { 4: match }, ruleKey] of rules) {
+  for (const [, { 4: match }, ruleKey] of alerts.rules) {
     const key = `${ruleKey} ${subject}`;
     const incident = alerts.incidents.get(key);
     if (incident !== undefined && matchesRule(match, timer)) yield [key, incident];
   }
 }
 
-/** Reports the recoveries whose countdown has expired. */
+/** Reports the recoveries whose countdown has expired. An outage's issues wait for the last of them. */
 export function reportRecoveries(context: ApplyContext): void {
   const { state, atMs } = context;
   const { alerts } = state;
   const undelivered = undeliveredSubjects(state);
+
+  const ongoing = new Set<string>();
+  for (const [key, { outage, recovery }] of alerts.incidents) {
+    const isOver = recovery !== undefined && recovery.atMs <= atMs && !undelivered.has(key);
+    if (outage !== undefined && !isOver) ongoing.add(String(outage));
+  }
 
   alerts.nextRecoveryMs = Number.POSITIVE_INFINITY;
   for (const [key, incident] of alerts.incidents) {
@@ -214,12 +259,17 @@ export function reportRecoveries(context: ApplyContext): void {
       const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - notifiedAtMs), maxDeliveryCheckMs);
       alerts.incidents.set(key, { ...incident, recovery: { ...recovery, atMs: checkAtMs } });
       alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
-    } else {
+    } else if (!ongoing.has(String(incident.outage))) {
       alerts.incidents.delete(key);
       const entry = alerts.rules.find(([, , ruleKey]) => key.startsWith(`${ruleKey} `));
-      if (entry !== undefined) addToNotification(context, entry, { event: "recovered", ...recovery });
+      if (entry !== undefined && sendsRecoveries(entry))
+        addToNotification(context, entry, { event: "recovered", ...recovery });
     }
   }
+}
+
+function sendsRecoveries([, [, on]]: ChannelRule): boolean {
+  return on.includes("recovered");
 }
 
 /**

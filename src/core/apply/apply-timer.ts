@@ -404,6 +404,7 @@ function dismiss({ state, atMs, timerIndex }: TimerChange): TimerOutcome | Rejec
   }
 
   timers.dismissedAtMs.set(timerIndex, Math.max(1, atMs));
+  timers.failingSinceMs.delete(timerIndex);
   return { kind: "timer", timerIndex };
 }
 

@@ -1,7 +1,7 @@
-/** Runs the health rules, reduces their findings to one issue per cause, and tracks which issues open and clear. */
+/** Runs the health rules, and tracks which issues open and clear. */
 
 import type { Tenant } from "../model/ids.ts";
-import { dayMs, minuteMs } from "../time/units.ts";
+import { dayMs } from "../time/units.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import { describeIssue, formatIssue } from "./describe.ts";
 import { type Finding, factsOfTenant, type HealthFacts, type RuleInput } from "./facts.ts";
@@ -15,7 +15,6 @@ import {
   type ResolvedIssue,
 } from "./health.ts";
 import type { IssueReport } from "./issue-report.ts";
-import { isOutage, mergeFindings, outageKinds } from "./outages.ts";
 import { rules } from "./rules.ts";
 
 /** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
@@ -35,8 +34,6 @@ const maxListed = 100;
 const maxTimerIssues = 10;
 /** Critical issues get twice this limit, so that warnings can't crowd them out. */
 const maxTracked = 1_000;
-/** How long a new leader may need to see for itself that work isn't getting done. */
-const takeoverMs = 5 * minuteMs;
 
 type KeyedFinding = Finding & { readonly key: string; readonly check: HealthCheckName };
 
@@ -45,8 +42,6 @@ interface Evaluation {
   /** The checks that had all the facts they needed. */
   readonly complete: ReadonlySet<HealthCheckName>;
   readonly findings: readonly KeyedFinding[];
-  /** The findings that are neither suppressed nor symptoms, before any are folded into a summary. */
-  readonly causes: readonly KeyedFinding[];
   /** The findings to report, most urgent first. */
   readonly issues: readonly KeyedFinding[];
 }
@@ -58,12 +53,11 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
   const { checks, findings, issues: ownIssues } = evaluate(facts, tracked);
   const issues = tenant === null ? [...ownIssues, ...summarizeTenants(allFacts, tracked)].sort(byUrgency) : ownIssues;
 
-  const failing = findings.filter(({ isSuppressed }) => !isSuppressed);
   const queues = new Set([
     ...facts.queues.map(({ name }) => name),
     ...[...workloads, ...facts.pauses].flatMap(({ queue }) => queue ?? []),
   ]);
-  const unhealthyTimers = new Set(failing.flatMap(({ tenant, timerId }) => (timerId ? `${tenant} ${timerId}` : [])));
+  const unhealthyTimers = new Set(findings.flatMap(({ tenant, timerId }) => (timerId ? `${tenant} ${timerId}` : [])));
   const omittedCount = facts.tenants.reduce((total, { omitted }) => total + Math.max(0, ...omitted.values()), 0);
   const timerCount = facts.tenants.reduce((total, { timerCount }) => total + timerCount, 0);
   const resolved = tracked.resolved.filter(
@@ -76,7 +70,7 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
     checks,
     issues: issues
       .slice(0, maxListed)
-      .map(({ isSuppressed, ...issue }) => ({ ...issue, message: formatIssue(issue, nowMs) }) as HealthIssue),
+      .map((issue) => ({ ...issue, message: formatIssue(issue, nowMs) }) as HealthIssue),
     issueCount: issues.length,
     resolved: resolved.slice(0, maxListed),
     queueCount: queues.size,
@@ -87,31 +81,29 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
 }
 
 /**
- * Updates the tracked issues from every tenant's facts. An issue clears only when a complete check no longer finds it,
- * so it stays open while it's suppressed, pending, or hidden by its root cause.
+ * Updates the tracked issues from every tenant's facts. An issue clears only when a complete check no longer finds it.
  */
 export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues): TrackedIssues {
   const { nowMs } = facts;
-  const { complete, findings, causes } = evaluate(facts, tracked);
+  const { complete, findings } = evaluate(facts, tracked);
   // During a rolling upgrade, an issue may come from a check that this version doesn't have.
-  const canImprove = (issue: IssueReport): boolean =>
-    (complete.has(issue.check) || !healthCheckNames.includes(issue.check)) && !awaitsSuccess(issue, facts);
+  const canClear = (issue: IssueReport): boolean =>
+    complete.has(issue.check) || !healthCheckNames.includes(issue.check);
 
   const omissions = omissionsOf(facts);
   const found = new Set([...findings, ...omissions].map(({ key }) => key));
-  const cleared = new Set(tracked.open.filter((issue) => !found.has(issue.key) && canImprove(issue)));
+  const cleared = new Set(tracked.open.filter((issue) => !found.has(issue.key) && canClear(issue)));
   const open = new Map(tracked.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
 
   let untrackedCount = 0;
-  for (const finding of [...omissions, ...causes]) {
+  for (const finding of [...omissions, ...findings]) {
     const before = open.get(finding.key);
     const isCritical = finding.severity === "critical";
     if (before === undefined && open.size >= maxTracked * (isCritical ? 2 : 1)) {
       untrackedCount += 1;
       continue;
     }
-    if (before?.severity === "critical" && !isCritical && !canImprove(before)) continue;
-    open.set(finding.key, reportOf(finding, Math.min(finding.sinceMs, before?.sinceMs ?? nowMs), nowMs));
+    open.set(finding.key, reportOf(continuing(finding, before), nowMs));
   }
 
   const resolved = Array.from(cleared, ({ message, nextStep, jobState, ...issue }) => ({
@@ -127,22 +119,15 @@ export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues):
   };
 }
 
-/**
- * A restart hides an outage for a few minutes, by ending hung attempts and restarting grace periods. Only a success
- * proves that it's over.
- */
-function awaitsSuccess(issue: IssueReport, { nowMs, runtime, workloads = [] }: HealthFacts): boolean {
-  const isInherited = issue.severity === "critical" && issue.sinceMs < runtime.sinceMs;
-  if (!isInherited || nowMs - runtime.sinceMs >= takeoverMs) return false;
-
-  return workloads.some(
-    ({ tenant, task, timerId, lastSuccessMs }) =>
-      tenant === issue.tenant && task === issue.task && timerId === issue.timerId && lastSuccessMs < runtime.sinceMs,
-  );
+/** An issue keeps its date until its severity changes, so that an outage doesn't date from last week's dead job. */
+function continuing(finding: KeyedFinding, open: IssueReport | undefined): KeyedFinding {
+  return open?.severity === finding.severity
+    ? { ...finding, sinceMs: Math.min(finding.sinceMs, open.sinceMs) }
+    : finding;
 }
 
-function reportOf(finding: KeyedFinding, sinceMs: number, nowMs: number): IssueReport {
-  const { key, check, kind, severity, tenant, queue, task, timerId, filter } = finding;
+function reportOf(finding: KeyedFinding, nowMs: number): IssueReport {
+  const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId, filter } = finding;
   const subject = { tenant, ...(queue && { queue }), ...(task && { task }), ...(timerId && { timerId }) };
   const message = redactErrorText(formatIssue(finding, nowMs));
   const { nextStep } = describeIssue(finding, nowMs);
@@ -162,7 +147,7 @@ function reportOf(finding: KeyedFinding, sinceMs: number, nowMs: number): IssueR
 /** The response of a process that can't reach the leader, and has no state of its own to check. */
 export function healthWithoutLeader(nowMs: number): Health {
   const runtime = { role: "no-leader", sinceMs: nowMs, isDiskFull: false } as const;
-  const none = { pauses: [], tenants: [], queues: [], workloads: undefined, areDeathsKnown: false };
+  const none = { pauses: [], tenants: [], queues: [], workloads: undefined };
   return assessHealth(
     { ...none, nowMs, runtime: { ...runtime, downNodes: [], unresponsive: [], failingRules: [] } },
     noTrackedIssues,
@@ -200,108 +185,37 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
   const checks = healthCheckNames.map((name): HealthCheck => {
     const result = rules[name](input);
     // Two processes with the same name would otherwise share a key.
-    const byKey = new Map(
-      result.findings.map((finding) => [isOutage(finding) ? outageKeyOf(finding) : keyOf(finding), finding]),
-    );
-    for (const [key, finding] of byKey) findings.push({ ...finding, key, check: name });
+    const byKey = new Map(result.findings.map((finding) => [keyOf(finding), finding]));
+    for (const [key, finding] of byKey) findings.push(continuing({ ...finding, key, check: name }, open.get(key)));
+    if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
 
     const omittedCount = facts.tenants.reduce((total, { omitted }) => total + (omitted.get(name) ?? 0), 0);
-    if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
-    const value = result.value + (name === "retry-storms" ? 0 : omittedCount);
-    if (omittedCount > 0 || result.findings.some(({ isSuppressed }) => !isSuppressed))
-      return { name, status: "failed", value };
+    const value = result.value + omittedCount;
+    // A task has only one issue, which may not be about its dead jobs.
+    const hasFailed = omittedCount + byKey.size > 0 || (name === "dead-jobs" && value > 0);
+    if (hasFailed) return { name, status: "failed", value };
     return complete.has(name) ? { name, status: "passed", value } : { name, status: "pending" };
   });
 
-  // An outage moves between checks, so it can't end or ease while one of them is still reading the history.
-  const isSettled = outageChecks.every((name) => complete.has(name));
-  if (!isSettled) for (const name of outageChecks) complete.delete(name);
-
-  const causes = rootCauses(mergeByKey(findings, input, isSettled), facts);
-  return { checks, complete, findings, causes, issues: collapseTimerIssues(causes, facts).sort(byUrgency) };
+  return { checks, complete, findings, issues: collapseTimerIssues(findings, facts).sort(byUrgency) };
 }
 
-const outageChecks = healthCheckNames.filter((name) => !["backlog-age", "pauses", "runtime"].includes(name));
+/** These share one key for each task or timer, so that an outage stays the same issue as its symptoms change. */
+const jobKinds: readonly Finding["kind"][] = ["failing", "stuck", "late", "missed", "dead-jobs", "dead-timer"];
 
-/**
- * Returns one finding per key, dated from when its issue began, and with its task's or timer's `severity` option
- * applied.
- */
-function mergeByKey(findings: readonly KeyedFinding[], input: RuleInput, isSettled: boolean): KeyedFinding[] {
-  const severities = new Map(input.workloads.map((workload) => [outageKeyOf(workload), workload.severity]));
-  const byKey = new Map<string, KeyedFinding[]>();
-  for (const finding of findings) {
-    if (!finding.isSuppressed) byKey.set(finding.key, [...(byKey.get(finding.key) ?? []), finding]);
-  }
-
-  return Array.from(byKey.values(), (group) => {
-    const merged = mergeFindings(group);
-    const open = isOutage(merged) ? input.openIssue("stalled", merged) : undefined;
-    const severity = !isSettled && open?.severity === "critical" ? "critical" : merged.severity;
-    const sinceMs = Math.min(merged.sinceMs, open?.sinceMs ?? merged.sinceMs);
-    // Dead jobs have their own severity, whatever the task's other jobs have.
-    const option = merged.kind === "dead-jobs" ? undefined : severities.get(outageKeyOf(merged));
-    return { ...merged, severity: option ?? severity, sinceMs };
-  });
-}
-
-/** Returns the key of the issue about a task's or timer's outage. */
-export function outageKeyOf({ tenant, task, timerId }: IssueSubject): string {
-  return keyOf({ kind: "stalled", tenant, task, timerId });
+/** Returns the key of the issue about a task's or timer's jobs. */
+export function workloadKeyOf(subject: IssueSubject): string {
+  return keyOf({ ...subject, kind: "late" });
 }
 
 function keyOf(finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number }): string {
   const { kind, tenant, timerId, task, queue, names, rule } = finding;
   const subject = timerId === undefined ? (task ?? queue ?? names?.[0] ?? rule) : `timer/${timerId}`;
-  return [outageKinds.includes(kind) ? "progress" : kind, tenant ?? "", subject ?? ""].map(encodeKeyPart).join(":");
+  return [jobKinds.includes(kind) ? "jobs" : kind, tenant ?? "", subject ?? ""].map(encodeKeyPart).join(":");
 }
 
 function encodeKeyPart(part: string | number): string {
   return String(part).replace(/[%:]/g, encodeURIComponent);
-}
-
-/** Drops the findings that are symptoms of another finding, so that each root cause is reported once. */
-function rootCauses(findings: readonly KeyedFinding[], { runtime, workloads = [] }: HealthFacts): KeyedFinding[] {
-  const byKey = new Map(
-    findings.filter(({ kind }) => outageKinds.includes(kind)).map((finding) => [finding.key, finding]),
-  );
-  const uncovered = new Set(findings.flatMap(({ kind, task }) => (kind === "no-process" ? (task ?? []) : [])));
-  return findings.filter((finding) => {
-    const { tenant, task, timerId } = finding;
-    const outageOf = (subject: IssueSubject | undefined): KeyedFinding | undefined => {
-      const outage = subject && byKey.get(outageKeyOf(subject));
-      return outage?.severity === "critical" || finding.severity === "warning" ? outage : undefined;
-    };
-
-    // A recurring timer's waits and retries are reported with its task's.
-    const taskKind = timerId !== undefined && outageOf({ tenant, task })?.kind;
-    if (
-      finding.kind !== "dead-timer" &&
-      finding.kind !== "hung" &&
-      (taskKind === "no-process" || taskKind === "retry-storm")
-    )
-      return false;
-
-    switch (finding.kind) {
-      case "dead-jobs":
-        return outageOf(finding)?.filter?.state !== "dead";
-      case "missed":
-        return outageOf(finding) === undefined;
-      case "backlog":
-        return workloads
-          .filter((workload) => workload.tenant === tenant && workload.queue === finding.queue && workload.waiting)
-          .some((workload) => outageOf(workload.waiting?.blockedBy ?? workload)?.severity !== "critical");
-      case "process-unresponsive":
-        return !runtime.unresponsive.some(
-          (process) =>
-            process.tenant === tenant &&
-            finding.names.includes(process.name) &&
-            process.tasks.some((name) => uncovered.has(name)),
-        );
-      default:
-        return true;
-    }
-  });
 }
 
 /**
@@ -353,10 +267,7 @@ function summaryKeyOf(tenant: Tenant, check: HealthCheckName): string {
 }
 
 /** Within a severity, ongoing outages sort before failures that have already happened. */
-const urgency: readonly HealthCheckName[] = [
-  ...(["runtime", "task-coverage", "progress", "failure-rate", "retry-storms", "hung-runs"] as const),
-  ...(["dead-jobs", "backlog-age", "missed-runs", "pauses"] as const),
-];
+const urgency: readonly HealthCheckName[] = ["runtime", "progress", "dead-jobs", "pauses"];
 
 function byUrgency(a: KeyedFinding, b: KeyedFinding): number {
   return (

@@ -8,11 +8,20 @@ import { formatBytes, formatCount, pluralize } from "../../text/format.ts";
 import { formatDurationLabel, formatList, formatRoughDuration } from "../../text/prose.ts";
 import { untrustedClockHint } from "../state/clock-history.ts";
 import { backlogAdvice, describeBacklog } from "./describe-backlog.ts";
-import type { Health, HealthCheck, HealthCheckName, IssueDetails, IssueSubject, ResolvedIssue } from "./health.ts";
+import type {
+  Health,
+  HealthCheck,
+  HealthCheckName,
+  IssueCause,
+  IssueDetails,
+  IssueExplanation,
+  IssueSubject,
+  ResolvedIssue,
+} from "./health.ts";
 
 /** An issue's display text. It includes user data, such as task names, so escape it for display. */
 export interface IssueText {
-  /** A few words for a queue's status, such as `Retry storm` or `37 min behind`. */
+  /** A few words for a queue's status, such as `Retrying` or `No process`. */
   readonly label: string;
   /** A headline without a period, such as `23 dead invoice jobs`. */
   readonly title: string;
@@ -32,14 +41,27 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
   const name = nameOf(issue);
   const age = formatDurationLabel(nowMs - issue.sinceMs);
   switch (issue.kind) {
-    case "stalled":
-      return describeStall(issue, name, age);
+    case "failing": {
+      const { badCount, sampleCount } = issue;
+      const share = badCount === sampleCount ? "All" : formatCount(badCount);
+      const symptom = `${share} of the last ${formatCount(sampleCount)} jobs are late, dead, or missed.`;
+      const text = describeCause(issue);
+      return { ...text, title: `${name} is failing`, cause: sampleCount > 1 ? `${symptom} ${text.cause}` : text.cause };
+    }
+    case "stuck":
+    case "late": {
+      const titles: Partial<Record<IssueCause, string>> = {
+        "no-process": `No process can run ${name}`,
+        waiting: `${name} is ${age} behind`,
+      };
+      return { ...describeCause(issue), title: titles[issue.cause] ?? `${name} is ${issue.kind}` };
+    }
     case "crash-loop":
       return {
         label: "Crash loop",
         title: `${name} keeps crashing its process`,
         cause: `The process has died ${formatCount(issue.crashCount)} times while running ${issue.jobId}.`,
-        nextStep: "Cancel the run, and check the process's output and memory limit.",
+        nextStep: "Cancel the job, and check the process's output and memory limit.",
       };
     case "dead-jobs": {
       const { count, error, errorCount } = issue;
@@ -64,71 +86,9 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       return {
         label: "Failed",
         title: `${name} failed`,
-        ...withError("Its latest run is dead", issue.error),
+        ...withError("Its latest job is dead", issue.error),
         nextStep: "Fix the cause and retry it, or dismiss the failure.",
       };
-    case "failure-rate": {
-      const { count, rate, sampleCount, error } = issue;
-      const dead = count === 0 ? "" : `, and ${pluralize(count, "is", "are")} still dead`;
-      return {
-        label: "Failing",
-        title: `${name} jobs are dying`,
-        ...withError(`${formatPercent(rate)} of the last ${pluralize(sampleCount, "job")} died${dead}`, error),
-        nextStep: "Fix the cause, then retry the dead jobs.",
-      };
-    }
-    case "retry-storm": {
-      const { count, rate, group, error, timerId } = issue;
-      if (timerId !== undefined || count === 1) {
-        return {
-          label: "Retrying",
-          title: `${timerId ?? `1 ${name} job`} has been retrying for ${age}`,
-          ...withError("Its attempts keep failing", error),
-          nextStep: "Fix the cause before it runs out of attempts.",
-        };
-      }
-      const jobs = `${pluralize(count, "job is", "jobs are")} retrying${group === undefined ? "" : `, all in group ${group}`}`;
-      return {
-        label: "Retry storm",
-        title: `Retry storm in ${name}`,
-        ...withError(`${formatPercent(rate)} of recent jobs are failing and ${jobs}`, error),
-        nextStep: "Fix the cause, or pause the queue so that the jobs don't use up their attempts.",
-      };
-    }
-    case "hung": {
-      const { count, limit, limitMs, process, timerId } = issue;
-      const limitText = formatDurationLabel(limitMs);
-      const expectation = {
-        expect: `but expected to finish within ${limitText}`,
-        timeout: `although its timeout is ${limitText}`,
-        longest: `but its longest successful run took ${limitText}`,
-        none: "and it has no recent successful runs",
-      }[limit];
-      const subject =
-        timerId === undefined ? pluralize(count, `${name} job appears`, `${name} jobs appear`) : `${name} appears`;
-      const lead = count === 1 ? "Running" : "The oldest has been running";
-      const where = process === undefined ? "" : ` on ${process}`;
-      return {
-        label: "Hung",
-        title: `${subject} to be hung`,
-        cause: `${lead} for ${age}${where}, ${expectation}.`,
-        nextStep: "Cancel the run, or set expect.within if it's meant to take this long.",
-      };
-    }
-    case "backlog": {
-      const { count, drainsInMs } = issue;
-      const reason = issue.reason === "concurrency" ? "concurrency limit" : issue.reason;
-      const trend =
-        drainsInMs === undefined
-          ? "The backlog isn't shrinking."
-          : `Drains in about ${formatRoughDuration(drainsInMs)}.`;
-      return {
-        label: `${age} behind`,
-        title: `${name} is ${age} behind`,
-        cause: `${formatWaiting(count)}${reason === undefined ? "" : ` (${reason})`}. ${trend}`,
-        nextStep: "Raise the queue's limits, or add processes.",
-      };
-    }
     case "paused": {
       const { count, reason, by, queue } = issue;
       const lead = `Paused${by === undefined ? "" : ` by ${by}`} with no end time`;
@@ -151,47 +111,17 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         nextStep: `Resume ${count === 1 ? "it" : "them"} if the pause is no longer needed.`,
       };
     }
-    case "no-process": {
-      const { count, names, task } = issue;
-      const holders = names.length === 1 ? "the only process that registers" : "the processes that register";
-      const hint = issue.hint === undefined ? "" : ` ${issue.hint}`;
-      const why =
-        names.length === 0
-          ? `No running process has a handler for it.${hint}`
-          : `${formatList(names)}, ${holders} this task, stopped responding.`;
-      return {
-        label: "No process",
-        title: `No process can run ${name}`,
-        cause: task === undefined ? why : `${why} ${formatWaiting(count)}.`,
-        nextStep:
-          task === undefined
-            ? "Start the app that schedules it, or cancel the timer."
-            : "Start a process that registers this task.",
-      };
-    }
-    case "late":
-      return {
-        label: "Late",
-        title: `${name} is late`,
-        cause:
-          issue.limitMs === undefined
-            ? `It came due ${age} ago and didn't start on time.`
-            : `It was expected to succeed within ${formatDurationLabel(issue.limitMs)} of its due time.`,
-        nextStep: "Find out what's holding it up, or dismiss this.",
-      };
     case "missed": {
-      const { count, reason, timerId } = issue;
+      const { count, timerId } = issue;
       const them = count === 1 ? "it" : "them";
-      const runs = count === 1 ? "a run" : pluralize(count, "run");
-      const why = reason === "late" ? `Kron couldn't start ${them} in time` : `No process could run ${them}`;
       return {
         label: "Missed",
         title:
           timerId === undefined
             ? `${pluralize(count, `${name} job was`, `${name} jobs were`)} missed`
-            : `${name} missed ${runs}`,
-        cause: `${why}, and no run has succeeded since.`,
-        nextStep: "Run it now, or dismiss this.",
+            : `${name} missed a job`,
+        cause: `No process could start ${them} in time.`,
+        nextStep: `Run ${them} now, or dismiss ${them}.`,
       };
     }
     case "more-timers":
@@ -291,55 +221,80 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
   }
 }
 
-function describeStall(issue: Extract<DescribedIssue, { kind: "stalled" }>, name: string, age: string): IssueText {
-  const { cause, count, reason, error } = issue;
-  const title = `${name} has made no progress for ${age}`;
+function describeCause(issue: IssueExplanation & IssueSubject): Omit<IssueText, "title"> {
+  const { cause, count, limitMs = 0, reason, error } = issue;
+  const haveBeen = (doing: string): string =>
+    `${pluralize(count, "job has", "jobs have")} been ${doing} for over ${formatDurationLabel(limitMs)}`;
+  const orExpect = "or raise expect.within if it's meant to take this long.";
+
   switch (cause) {
-    case "failing":
+    case "dying":
       return {
         label: "Failing",
-        title,
-        ...withError("Its attempts keep failing", error),
-        nextStep: "Fix the cause. This clears with the next success.",
+        ...withError(`${pluralize(count, "job is", "jobs are")} dead`, error),
+        nextStep: "Fix the cause, then retry the dead jobs.",
+      };
+    case "expiring":
+      return {
+        label: "Missed",
+        cause: `${pluralize(count, "job")} couldn't start in time.`,
+        nextStep: "Find out what's holding up the queue, then retry or dismiss the missed jobs.",
+      };
+    case "retrying":
+      return {
+        label: "Retrying",
+        ...withError(haveBeen("retrying"), error),
+        nextStep: "Fix the cause before the attempts run out.",
+      };
+    case "replaced":
+      return {
+        label: "Failing",
+        ...withError("Each job is replaced by the next before it succeeds", error),
+        nextStep: "Find out why its attempts don't succeed.",
       };
     case "snoozing":
-      return {
-        label: "Snoozing",
-        title,
-        cause: "Its attempts keep snoozing, and none has succeeded.",
-        nextStep: "Check what the handler is waiting for.",
-      };
     case "hanging":
       return {
-        label: "Hung",
-        title,
-        cause: "Its attempts are taking much longer than usual, and none has succeeded.",
-        nextStep: "Check what the handler is waiting for, or set expect.within if it's meant to take this long.",
+        label: cause === "hanging" ? "Hung" : "Snoozing",
+        cause: `${haveBeen(cause === "hanging" ? "running" : "snoozing")} without progress.`,
+        nextStep: `Check what the handler is waiting for, ${orExpect}`,
       };
-    case "slots":
+    case "blocked":
       return {
-        label: "Holding slots",
-        title: `${name} is keeping other work from starting`,
-        cause: `All slots are busy, and ${pluralize(count, "attempt has", "attempts have")} been running for up to ${age}.`,
-        nextStep: "Cancel the runs if they're hung, and give them a timeout or a concurrency limit of their own.",
+        label: "Blocked",
+        cause: `${haveBeen("waiting for dependencies")}.`,
+        nextStep: `Check the dependencies, ${orExpect}`,
+      };
+    case "no-process":
+      return {
+        label: "No process",
+        cause: `${haveBeen("waiting")}, and no responsive process has the handler. ${reason ?? ""}`.trim(),
+        nextStep:
+          issue.task === undefined
+            ? "Start the app that schedules it, or cancel the timer."
+            : "Start a process that registers this task.",
       };
     case "deadlock":
       return {
         label: "Deadlocked",
-        title: `${name} is deadlocked`,
-        cause: "Its running jobs are waiting in finished() for jobs that need their slots.",
+        cause: "The queue's running jobs are waiting for jobs that need their slots.",
         nextStep: "Move the jobs that they wait for to another queue.",
       };
     case "waiting":
       return {
-        label: "Stalled",
-        title,
-        cause: `${formatWaiting(count)}${reason === undefined ? "" : ` (${reason})`}, and none is starting.`,
-        nextStep: "Check that its processes are taking work, and restart any that are stuck.",
+        label: "Behind",
+        cause: `${haveBeen("waiting")}${reason === undefined ? "" : ` (${reason})`}.`,
+        nextStep: `Raise the queue's limits, add processes, ${orExpect}`,
       };
     default:
       return unreachable(cause);
   }
+}
+
+/** Returns the ID of the one job that's to blame for an issue, if there is one. */
+export function culpritOf(issue: IssueDetails): string | undefined {
+  if (issue.kind === "crash-loop") return issue.jobId;
+  return "cause" in issue && issue.cause === "hanging" && issue.count === 1 ? issue.jobId : undefined;
 }
 
 /** Joins an issue's title, cause, and error into `HealthIssue.message`. */
@@ -348,24 +303,20 @@ export function formatIssue(issue: DescribedIssue, nowMs: number): string {
   return `${title}. ${cause}${error === undefined ? "" : ` ${error}`}`;
 }
 
-/** Describes a recovery, as in `Retry storm in webhooks ended after 24 min`. */
+/** Describes a recovery, as in `webhooks recovered after 24 min`. */
 export function describeResolved(issue: ResolvedIssue): string {
   const name = nameOf(issue);
   const texts: Readonly<Record<ResolvedIssue["kind"], string>> = {
-    stalled: `${name} stopped stalling`,
+    failing: `${name} recovered`,
+    stuck: `${name} caught up`,
     "crash-loop": `${name} stopped crashing`,
     "dead-jobs": `Dead ${name} jobs were cleared`,
     "dead-jobs-dropped": "Dropped dead jobs were cleared",
     "dead-timer": `${name}'s failure was cleared`,
-    "failure-rate": `${name} jobs stopped dying`,
-    "retry-storm": `Retry storm in ${name} ended`,
-    hung: `Hung ${name} run ended`,
-    backlog: `${name} caught up`,
     paused: `${issue.queue === undefined ? "The" : `${name}'s`} open-ended pause ended`,
     "groups-paused": `${name}'s open-ended group pauses ended`,
-    "no-process": `${name} stopped waiting for a process`,
     late: `${name} was back on schedule`,
-    missed: `Missed ${name} runs were cleared`,
+    missed: `Missed ${name} jobs were cleared`,
     "more-timers": "Timers recovered",
     "tenant-issues": "A tenant recovered",
     stopped: "Kron started",
@@ -425,33 +376,11 @@ const checkTexts: Readonly<
 > = {
   progress: {
     title: "Progress",
-    rule: "Flagged when due work stops succeeding",
-    format: (count) => (count === 0 ? "Normal" : `${formatCount(count)} stalled`),
+    rule: "Flagged when jobs are late or missed",
+    format: (count) => (count === 0 ? "Normal" : `${formatCount(count)} behind`),
   },
   "dead-jobs": { title: "Dead jobs", rule: "Flagged until retried or dismissed", format: countOrNone },
-  "failure-rate": {
-    title: "Failure rate",
-    rule: "Flagged when 10% of a task's jobs die (at least 3)",
-    format: formatPercent,
-  },
-  "retry-storms": {
-    title: "Retry storms",
-    rule: "Flagged when 10 jobs retry and 25% of recent jobs fail",
-    format: formatPercent,
-  },
-  "hung-runs": { title: "Hung runs", rule: "Flagged when a run overruns its expected time", format: countOrNone },
-  "backlog-age": {
-    title: "Backlog age",
-    rule: "Flagged when a job has waited 15 min",
-    format: (ms) => (ms === 0 ? "None" : formatDurationLabel(ms)),
-  },
   pauses: { title: "Pauses", rule: "Flagged after 1 h with no end time", format: countOrNone },
-  "task-coverage": {
-    title: "Task coverage",
-    rule: "Flagged when no process can run a task",
-    format: (count) => (count === 0 ? "Complete" : `${formatCount(count)} missing`),
-  },
-  "missed-runs": { title: "Missed runs", rule: "Flagged when a timer is late or missed", format: countOrNone },
   runtime: {
     title: "Runtime",
     rule: "Flagged on a full disk or a lost node",

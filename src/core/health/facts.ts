@@ -2,7 +2,6 @@
 
 import type { Tenant } from "../model/ids.ts";
 import { asSeenBy } from "../policy/queue.ts";
-import type { Streak } from "../state/state.ts";
 import type {
   BacklogUsage,
   HealthCheckName,
@@ -20,8 +19,6 @@ export interface HealthFacts {
   readonly pauses: readonly PauseFacts[];
   /** Undefined until the first scan of the timers has finished. */
   readonly workloads: readonly Workload[] | undefined;
-  /** Whether the history has been searched for dead runs. Until then, `Workload.lastDeathMs` may be missing. */
-  readonly areDeathsKnown: boolean;
   readonly tenants: readonly TenantFacts[];
   /** The queues that processes have declared or have handlers for, with or without jobs. */
   readonly queues: readonly { readonly tenant: Tenant; readonly name: string }[];
@@ -54,7 +51,6 @@ export interface RuntimeFacts {
 export interface UnresponsiveProcess {
   readonly tenant: Tenant;
   readonly name: string;
-  readonly tasks: readonly string[];
   readonly sinceMs: number;
 }
 
@@ -79,126 +75,13 @@ export interface TenantFacts {
   readonly criticalOmissions: Set<HealthCheckName>;
 }
 
-/**
- * One tenant's jobs for a task or, if `timerId` is set, a timer that looks unhealthy. A recurring timer with a task is
- * part of the task's workload while it's waiting or retrying, as it is in the queue's counts.
- */
+/** One tenant's jobs for a task or, if `timerId` is set, those of an unhealthy timer that has no task. */
 export interface Workload extends IssueSubject {
-  /** Whether a queue's pause or `pauseAll` covers it. */
-  isPaused: boolean;
-  /** Whether a responsive process can run it. */
-  hasProcess: boolean;
-  /** When an attempt last started or finished, and when a run last succeeded or died. 0 if that's unknown. */
-  lastActiveMs: number;
-  lastSuccessMs: number;
-  lastDeathMs: number;
-  /**
-   * Its `severity` option. If a task's jobs disagree, the one that reports the most wins, and null stands for the
-   * default.
-   */
-  severity?: HealthSeverity | null;
-  /** `isPending` means that the work that the streak is about hasn't finished. `error` is its latest one. */
-  streak?: Streak & { readonly isPending: boolean; readonly error?: string | undefined };
-  runningCount?: number;
-  snoozedCount?: number;
-  /** When the first occurrence or request came due that's held back by an unfinished run of the same timer or job. */
-  heldBackSinceMs?: number;
-  /** Set if its attempts hold slots that due work needs, and none of those slots has changed hands for a while. */
-  blocks?: "itself" | "others" | "deadlock";
-  /** The run that's in a crash loop, or the one with the most crashes if there are several. */
-  crashLoop?: { readonly crashCount: number; readonly jobId: string; readonly runId: string; readonly sinceMs: number };
-  /** For a timer with a dead run, whether its next run follows within `thresholds.nextChanceMs`. */
-  hasNextChance?: boolean;
-  dead?: DeadFacts;
-  waiting?: WaitingFacts;
-  retrying?: RetryingFacts;
-  /** The attempts that have been running long enough to be hung under some rule. */
-  longAttempts?: LongAttempt[];
-  missed?: { count: number; sinceMs: number; reason: "late" | "orphaned" };
-  late?: { readonly sinceMs: number; readonly limitMs: number | undefined };
-  /** Only read if `needsRecentRuns` is true, and undefined until the read has finished. */
-  recent?: RecentRuns | undefined;
-}
-
-/** Dead jobs, or a timer's dead run, that nobody has retried or dismissed. */
-export interface DeadFacts {
-  count: number;
-  sinceMs: number;
-  error?: string | undefined;
-  errorCount: number;
-  /** Whether one of them has `severity: "critical"`. */
-  isCritical?: boolean;
-}
-
-/** Work that's due but hasn't started. */
-export interface WaitingFacts {
-  count: number;
-  /** The oldest job's due time, its `expect.within`, and what's blocking it. */
-  sinceMs: number;
-  expectMs?: number | undefined;
-  reason?: string | undefined;
-  /** If no process has the task, suggests a similar one. */
-  hint?: string | undefined;
-  /** The queue's rate limit in jobs per millisecond, if that's what they're waiting for. */
-  ratePerMs?: number | undefined;
-  /** The workload whose attempts hold their slots, as in `Workload.blocks`. */
-  blockedBy?: IssueSubject;
-  /** Whether they've been seen waiting for a while, with no running attempt, pause, or rate limit to account for it. */
-  isUnexplained?: boolean;
-  /** Waiting jobs that came due within the trend window, and running ones that were already waiting before it. */
-  arrivedCount: number;
-  drainedCount: number;
-}
-
-/** Unfinished runs with a failed attempt. */
-export interface RetryingFacts {
-  /** Those that are backing off. */
-  count: number;
-  /** Also counts those whose retry is due or running, so that an issue doesn't clear during each retry. */
-  unfinishedCount: number;
-  /** The earliest first failure. */
-  sinceMs: number;
-  /** The latest first failure that's at least `thresholds.stuckRetryMs` old, or 0 if there's none. */
-  stuckSinceMs: number;
-  /** When each of them first failed. Has at least the newest `thresholds.maxSample`, in any order. */
-  failedAtMs: number[];
-  /** Set if they're all in the same group. */
-  group?: string | undefined;
-  error?: string | undefined;
-}
-
-/** A running attempt. `timeoutMs` is 0 if it has no timeout. */
-export interface LongAttempt {
-  readonly jobId: string;
-  readonly runId: string;
-  readonly startedAtMs: number;
-  /** When it started, or last reported progress. */
-  readonly activeAtMs: number;
-  readonly expectMs: number | undefined;
-  readonly timeoutMs: number;
-  readonly graceMs: number;
-  readonly process: string | undefined;
-}
-
-/** A workload's latest succeeded and dead runs. */
-export interface RecentRuns {
-  /** Newest first, up to `thresholds.maxSample`. */
-  readonly runs: readonly RecentRun[];
-  /** The longest successful run seen, or undefined if there was none. */
-  readonly longestMs: number | undefined;
-  /** The most common error among the newest dead runs. */
-  readonly error: string | undefined;
-}
-
-/** A succeeded or dead run. */
-export interface RecentRun {
-  readonly isDead: boolean;
-  readonly isJob: boolean;
-  readonly hasSnoozed?: boolean;
-  readonly scheduledAtMs: number;
-  readonly startedAtMs: number;
-  readonly finishedAtMs: number;
-  readonly failedAtMs: readonly number[];
+  readonly waitingCount: number;
+  readonly deadCount: number;
+  /** The verdict on its jobs, unless they're healthy. */
+  readonly finding?: Finding | undefined;
+  readonly crashLoop?: Finding | undefined;
 }
 
 /**
@@ -228,11 +111,6 @@ export type Finding = IssueSubject &
     readonly severity: HealthSeverity;
     readonly sinceMs: number;
     readonly filter?: IssueFilter | undefined;
-    /**
-     * Set if the condition is expected, like a backlog during a pause. It isn't an issue, but it doesn't resolve one
-     * either.
-     */
-    readonly isSuppressed?: boolean;
   };
 
 /** The facts, and a way to look up open issues. */

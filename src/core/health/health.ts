@@ -1,20 +1,9 @@
-/** The `health` operation's response. `rules.ts` decides what's an issue, and `describe.ts` has the display text. */
+/** The `health` operation's response. `judge.ts` and `rules.ts` decide what's an issue. */
 
 import type { Tenant } from "../model/ids.ts";
 
 /** The checks, in display order. docs/operations/health.md has their rules. */
-export const healthCheckNames = [
-  "progress",
-  "dead-jobs",
-  "failure-rate",
-  "retry-storms",
-  "hung-runs",
-  "backlog-age",
-  "pauses",
-  "task-coverage",
-  "missed-runs",
-  "runtime",
-] as const;
+export const healthCheckNames = ["progress", "dead-jobs", "pauses", "runtime"] as const;
 
 /** The name of a health check. */
 export type HealthCheckName = (typeof healthCheckNames)[number];
@@ -42,21 +31,13 @@ export interface Health {
 /** One check's result. */
 export interface HealthCheck {
   readonly name: HealthCheckName;
-  /**
-   * `pending` means that the check couldn't be measured, because Kron is stopped, has no leader, or is still reading
-   * its history.
-   */
+  /** `pending` means that the check couldn't be measured, because Kron is stopped, starting, or has no leader. */
   readonly status: "passed" | "failed" | "pending";
   /**
    * What was measured, or undefined if the check is pending:
    *
-   * - `progress`: how many tasks and timers have due work that isn't getting done.
-   * - `dead-jobs`, `hung-runs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
-   * - `failure-rate`, `retry-storms`: the worst task's share of recent jobs that are dead, or that are dead or
-   *   retrying, from 0 to 1.
-   * - `backlog-age`: how long the oldest waiting job has been due, in milliseconds.
-   * - `task-coverage`: how many tasks and timers are due but have no process.
-   * - `missed-runs`: how many tasks and timers are late or have missed runs.
+   * - `progress`: how many tasks and timers are failing, or have late or missed jobs.
+   * - `dead-jobs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
    * - `runtime`: the uptime in milliseconds.
    */
   readonly value?: number | undefined;
@@ -65,13 +46,11 @@ export interface HealthCheck {
 /** `critical` means that someone should act now. A `warning` needs a look, but not immediately. */
 export type HealthSeverity = "critical" | "warning";
 
-/** Selects exactly the jobs that an issue is about. */
+/** Selects the jobs that an issue is about. */
 export interface IssueFilter {
   readonly queue: string;
-  readonly state: "waiting" | "running" | "retrying" | "dead" | "missed";
+  readonly state: "waiting" | "running" | "retrying" | "scheduled" | "blocked" | "dead" | "missed";
   readonly task?: string | undefined;
-  /** For hung runs, which of the running jobs they are. Up to 100, oldest first. */
-  readonly ids?: readonly string[] | undefined;
 }
 
 /** What an issue is about. An issue with the runtime has only `tenant`. */
@@ -83,76 +62,48 @@ export interface IssueSubject {
   readonly timerId?: string | undefined;
 }
 
+/** What's happening to the jobs that an issue is about. */
+export interface IssueExplanation {
+  readonly cause: IssueCause;
+  /** How many jobs it applies to. */
+  readonly count: number;
+  /** How long the jobs were allowed to take, if they're late. */
+  readonly limitMs?: number | undefined;
+  /** The job that has been tried for the longest. */
+  readonly jobId?: string | undefined;
+  /** Their most common error message. */
+  readonly error?: string | undefined;
+  /** What they're waiting for or, if no process can run them, a hint at why. */
+  readonly reason?: string | undefined;
+}
+
 /**
  * What went wrong. For an issue about jobs, `count` is how many are involved, and `error` is their most common error
- * message. For `failure-rate`, only the latest deaths count.
+ * message.
  */
 export type IssueDetails =
-  /** Due work isn't getting done, and no other kind says why. `reason` lists the limits that it's waiting for. */
-  | {
-      readonly kind: "stalled";
-      readonly cause: StallCause;
-      readonly count: number;
-      readonly reason?: string;
-      readonly error?: string;
-    }
+  /** `badCount` of the last `sampleCount` jobs are late, dead, or missed. */
+  | ({ readonly kind: "failing"; readonly badCount: number; readonly sampleCount: number } & IssueExplanation)
+  /** Some jobs are late. If they're `stuck`, they're waiting, and few or none are succeeding. */
+  | ({ readonly kind: "stuck" | "late" } & IssueExplanation)
   /** The process has crashed `crashCount` times during one run of the job `jobId`. */
   | { readonly kind: "crash-loop"; readonly crashCount: number; readonly jobId: string; readonly runId: string }
   /** A task's dead jobs, `errorCount` of which have `error`. That's 0 if there are too many to compare. */
-  | { readonly kind: "dead-jobs"; readonly count: number; readonly error?: string; readonly errorCount: number }
+  | {
+      readonly kind: "dead-jobs";
+      readonly count: number;
+      readonly error?: string | undefined;
+      readonly errorCount: number;
+    }
   /** Dead jobs that history retention deleted before anyone retried or dismissed them. */
   | { readonly kind: "dead-jobs-dropped"; readonly count: number }
-  | { readonly kind: "dead-timer"; readonly error?: string }
-  /** `rate` is the share of the last `sampleCount` finished jobs that died. `count` jobs are still dead. */
-  | {
-      readonly kind: "failure-rate";
-      readonly count: number;
-      readonly rate: number;
-      readonly sampleCount: number;
-      readonly error?: string;
-    }
-  /**
-   * `rate` is the share of recent jobs that are retrying or dead. `group` is set if all the retrying jobs are in it.
-   */
-  | {
-      readonly kind: "retry-storm";
-      readonly count: number;
-      readonly rate: number;
-      readonly group?: string;
-      readonly error?: string;
-    }
-  /** The oldest of `count` hung attempts started at `sinceMs`, and belongs to the job `jobId`. */
-  | {
-      readonly kind: "hung";
-      readonly count: number;
-      readonly jobId: string;
-      readonly runId: string;
-      /**
-       * What it overran: `expect.within`, `timeout`, or the longest recent success. `none` means that no recent run
-       * succeeded.
-       */
-      readonly limit: "expect" | "timeout" | "longest" | "none";
-      readonly limitMs: number;
-      readonly process?: string;
-    }
-  /**
-   * The oldest waiting job came due at `sinceMs`, and `reason` says why it hasn't started. `drainsInMs` is set if the
-   * backlog is shrinking.
-   */
-  | { readonly kind: "backlog"; readonly count: number; readonly reason?: string; readonly drainsInMs?: number }
+  | { readonly kind: "dead-timer"; readonly error?: string | undefined }
   /** A queue is paused or, without `queue`, everything is. */
   | { readonly kind: "paused"; readonly count: number; readonly reason?: string; readonly by?: string }
   /** `count` of a queue's groups are paused with no end time. `names` lists the first few. */
   | { readonly kind: "groups-paused"; readonly count: number; readonly names: readonly string[] }
-  /**
-   * No process can run the task or timer. `names` lists the unresponsive processes that have the task. `hint` suggests
-   * a similar name.
-   */
-  | { readonly kind: "no-process"; readonly count: number; readonly names: readonly string[]; readonly hint?: string }
-  /** A timer hasn't succeeded within `limitMs` of its due time or, without `expect`, hasn't started. */
-  | { readonly kind: "late"; readonly limitMs?: number }
-  /** A timer's latest `count` occurrences, or `count` of a task's jobs, were missed. */
-  | { readonly kind: "missed"; readonly count: number; readonly reason: "late" | "orphaned" }
+  /** `count` of a task's jobs, or a timer's latest one, never started. */
+  | { readonly kind: "missed"; readonly count: number }
   /** Summarizes `count` more timers that fail the same check. */
   | { readonly kind: "more-timers"; readonly count: number }
   /**
@@ -176,15 +127,28 @@ export type IssueDetails =
   | { readonly kind: "notifications-failing"; readonly rule: number };
 
 /**
- * What a stalled task or timer is doing instead of succeeding:
+ * What jobs are doing instead of succeeding:
  *
- * - `failing`, `snoozing`: every attempt ends that way.
- * - `hanging`: its attempts are taking much longer than usual.
- * - `slots`: its attempts hold the slots that other work needs.
- * - `deadlock`: its attempts are waiting in `finished()` for jobs that need their slots.
- * - `waiting`: its attempts don't start.
+ * - `dying`, `expiring`: they've ended as dead or missed.
+ * - `retrying`, `snoozing`: their attempts keep ending that way.
+ * - `replaced`: later requests keep replacing them.
+ * - `hanging`: an attempt is still running.
+ * - `blocked`: they're waiting for their dependencies.
+ * - `no-process`: no responsive process has their handler.
+ * - `deadlock`: their slots are held by jobs that are waiting for them.
+ * - `waiting`: they're waiting for anything else, such as a slot.
  */
-export type StallCause = "failing" | "snoozing" | "hanging" | "slots" | "deadlock" | "waiting";
+export type IssueCause =
+  | "dying"
+  | "expiring"
+  | "retrying"
+  | "snoozing"
+  | "replaced"
+  | "hanging"
+  | "blocked"
+  | "no-process"
+  | "deadlock"
+  | "waiting";
 
 /**
  * What limits the backlog: the `maxBacklog` option (`payloads`), Node's heap, the machine's or container's memory, or

@@ -134,8 +134,8 @@ export interface AttemptOptions {
   /** How long an attempt has to stop after its signal is aborted. Defaults to 5 seconds. */
   readonly grace?: DurationInput | undefined;
   /**
-   * When `notify` reports the timer as late. By default, a recurring timer is late if its run hasn't started within 15
-   * minutes.
+   * When a job counts as late, for [health checks](docs/operations/health.md) and `late` alerts. By default, health allows
+   * three times the task's usual time, and at least five minutes.
    */
   readonly expect?: ExpectOptions | undefined;
   /**

@@ -154,11 +154,11 @@ export function planPrioritize(priority: number): ChangePlan {
 }
 
 /**
- * Acknowledges a dead or missed job, or a recurring timer's dead, missed, or late run. `by` is the user who dismissed
+ * Acknowledges a dead or missed job, or a recurring timer's dead or missed run. `by` is the user who dismissed
  * it.
  */
 export function planDismiss(by = ""): ChangePlan {
-  return ({ state, nowMs }, timerIndex) => {
+  return ({ state }, timerIndex) => {
     const { timers } = state;
     const status = timers.status.get(timerIndex);
     const record: LogRecord = [Kind.TIMER_DISMISSED, timers.reference(timerIndex), wellFormed(by)];
@@ -168,11 +168,7 @@ export function planDismiss(by = ""): ChangePlan {
     requireUnfinished(state, timerIndex, "dismiss");
 
     const hasFailed = (outcomeOf(timers.lastOutcome.get(timerIndex)) ?? "SUCCEEDED") !== "SUCCEEDED";
-    const nextAtMs = timers.nextAtMs.get(timerIndex);
-    // Lateness has no history row to reset an earlier dismissal, so a timer that may be late can always be dismissed
-    // again.
-    const mayBeLate = timers.expectedMs.get(timerIndex) !== 0 || (nextAtMs !== 0 && nextAtMs < nowMs);
-    return mayBeLate || (hasFailed && timers.dismissedAtMs.get(timerIndex) === 0) ? [record] : [];
+    return hasFailed && timers.dismissedAtMs.get(timerIndex) === 0 ? [record] : [];
   };
 }
 

@@ -43,9 +43,14 @@ export interface Incident {
   readonly holdMs: number;
   /** For a health issue, the highest severity that has been reported. */
   readonly severity?: HealthSeverity;
+  /** Critical issues that began together share this, and with it one alert and one recovery. */
+  readonly outage?: Outage;
   /** Set after a success: the subject to report as recovered, and when. */
   readonly recovery?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };
 }
+
+/** A rule's key and a tenant, and when the first of that tenant's issues began. */
+export type Outage = readonly [scope: string, sinceMs: number];
 
 /** A rule, with hashes that identify its channel and the rule itself. */
 export type ChannelRule = readonly [channel: string, rule: NotifyRule, ruleKey: string];

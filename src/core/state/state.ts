@@ -1,6 +1,7 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
 import { ChurnMap } from "../../primitives/churn-map.ts";
+import type { Tally } from "../health/tally.ts";
 import { noFormat } from "../model/format.ts";
 import type { HistorySink } from "../model/runs/history.ts";
 import { Status } from "../model/runs/outcome.ts";
@@ -49,26 +50,8 @@ export interface StateLimits {
 /** Keeps 10,000 finished timers of each kind. */
 export const defaultStateLimits: StateLimits = { maxEvictable: 10_000 };
 
-/**
- * Consecutive attempts that failed or snoozed. Times are in epoch milliseconds. The property names are stored in
- * snapshots.
- */
-export interface Streak {
-  /** When the first and the latest attempts ended. */
-  readonly sinceMs: number;
-  readonly lastAtMs: number;
-  readonly failureCount: number;
-  readonly snoozeCount: number;
-  /** How many runs had their first setback during the streak. The retries of older runs say nothing about new work. */
-  readonly runCount: number;
-  /** When the latest of those runs started, or 0. */
-  readonly lastRunStartedAtMs: number;
-  /** The reference of the job or timer that made the latest attempt. */
-  readonly lastTimer: number;
-}
-
 /** The `queueKey` of a task, for its jobs, or else a timer's reference. */
-export type StreakKey = string | number;
+export type TallyKey = string | number;
 
 /** The replicated state, as of `appliedIndex`. */
 export class State {
@@ -90,8 +73,8 @@ export class State {
   /** Oldest first. */
   clockCorrections: readonly ClockCorrection[] = [];
   readonly restarts = new Restarts();
-  /** Least recently extended first. Values are replaced rather than mutated, so a checkpoint can hold on to them. */
-  readonly streaks = new ChurnMap<StreakKey, Streak>();
+  /** Least recently used first. See `apply-tally.ts`. */
+  readonly tallies = new ChurnMap<TallyKey, Tally>();
   readonly pauses = new Pauses();
   readonly queues = new QueueTable();
   readonly alerts = new Alerts();

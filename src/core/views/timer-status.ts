@@ -94,7 +94,11 @@ export function isFinishedState(state: TimerState): state is FinishedState {
  * Returns when a run's first attempt came due. A reopened run keeps its original scheduled time, but has only waited
  * since the retry.
  */
-export function waitingSinceMs({ isManual, scheduledAtMs, dueAtMs }: Run): number {
+export function waitingSinceMs({
+  isManual,
+  scheduledAtMs,
+  dueAtMs,
+}: Pick<Run, "isManual" | "scheduledAtMs" | "dueAtMs">): number {
   return isManual ? dueAtMs : Math.min(scheduledAtMs, dueAtMs);
 }
 

@@ -1,8 +1,9 @@
 /**
  * Buffers attempts' log lines and progress on their way to the log.
  *
- * Lines are batched for a second, so a chatty handler produces few records. Progress alone isn't worth a write. Both
- * are proposed ahead of the attempt's result, so that they end up in the history.
+ * Lines are batched for a second, so a chatty handler produces few records. Progress alone is only written
+ * often enough to show the health checks that a long job is moving. Both are proposed ahead of the attempt's result, so
+ * that they end up in the history.
  */
 
 import { Kind, type RunLogged } from "../../core/model/record.ts";
@@ -10,12 +11,14 @@ import { staleCursorError } from "../../core/model/runs/cursor.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/runs/run-details.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import { isEqualData } from "../../core/values/plain-data.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
 import type { LogWriter } from "../log-writer.ts";
 
 const flushIntervalMs = 1_000;
+const progressIntervalMs = 30_000;
 /** An upper bound on the size of a progress value in a record. */
 const maxProgressRecordBytes = 4_200;
 
@@ -31,7 +34,6 @@ export class RunOutput {
   readonly #clock: Clock;
   readonly #backPressure: BackPressure;
   readonly #buffered = new ChurnMap<Run, BufferedOutput>();
-  readonly #progressAtMs = new WeakMap<Run, number>();
   #cancelWait: CancelWait | undefined;
 
   constructor(logWriter: LogWriter, clock: Clock, backPressure: BackPressure) {
@@ -44,13 +46,13 @@ export class RunOutput {
   addLines(run: Run, log: StoredLog): void {
     const previous = this.#buffered.get(run);
     this.#buffered.set(run, { ...previous, log: appendLog(previous?.log, log) });
-    this.#cancelWait ??= this.#clock.wakeAfter(flushIntervalMs, () => this.#flushLines(), false);
+    this.#scheduleFlush();
   }
 
   /** Buffers the current attempt's progress, which must be plain data of at most 4 KiB. */
   setProgress(run: Run, progress: unknown): void {
     this.#buffered.set(run, { ...this.#buffered.get(run), progress });
-    this.#progressAtMs.set(run, this.#clock.nowMs());
+    if (this.#isProgressDue(run, progress)) this.#scheduleFlush();
   }
 
   /**
@@ -67,13 +69,6 @@ export class RunOutput {
       64 + cursor.length,
     );
     if (outcome.kind === "rejected") throw staleCursorError();
-
-    this.#progressAtMs.set(run, this.#clock.nowMs());
-  }
-
-  /** Returns when a running attempt started, or last reported progress or a cursor to this leader. */
-  activeAtMsOf(run: Run): number {
-    return Math.max(run.startedAtMs, this.#progressAtMs.get(run) ?? 0);
   }
 
   /** Returns a run's metadata, including buffered output. */
@@ -112,8 +107,19 @@ export class RunOutput {
     this.#cancelWait = undefined;
   }
 
-  #flushLines(): void {
+  #isProgressDue({ startedAtMs, progressAtMs, metadata }: Run, progress: unknown): boolean {
+    const quietMs = this.#clock.nowMs() - Math.max(startedAtMs, progressAtMs);
+    return quietMs >= progressIntervalMs && !isEqualData(progress, metadata?.progress);
+  }
+
+  #scheduleFlush(): void {
+    this.#cancelWait ??= this.#clock.wakeAfter(flushIntervalMs, () => this.#flush(), false);
+  }
+
+  #flush(): void {
     this.#cancelWait = undefined;
-    for (const [run, { log }] of [...this.#buffered]) if (log !== undefined) this.write(run);
+    for (const [run, { log, progress }] of [...this.#buffered]) {
+      if (log !== undefined || this.#isProgressDue(run, progress)) this.write(run);
+    }
   }
 }

@@ -13,11 +13,12 @@
  *     admin?        see `AdminLists`, or null
  *     queues?       the result of `QueueTable.lists`, or null
  *     sessions?     the result of `SessionTable.lists`, or null
- *     streaks?      [key, streak] for each of `State.streaks`
+ *     tallies?      [key, tally] for each of `State.tallies`
  *
  * List order matters, because it determines what's evicted next.
  */
 
+import { type StoredTally, Tally } from "../../core/health/tally.ts";
 import { encodeTenant } from "../../core/model/ids.ts";
 import type { TaskTags } from "../../core/model/tags.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
@@ -28,7 +29,7 @@ import { type Pause, pauseOf } from "../../core/state/queues/pauses.ts";
 import type { QueueLists } from "../../core/state/queues/queue-table.ts";
 import type { Restart } from "../../core/state/restarts.ts";
 import type { SessionLists } from "../../core/state/session-table.ts";
-import type { AppliedRequest, Starts, State, Streak, StreakKey } from "../../core/state/state.ts";
+import type { AppliedRequest, Starts, State, TallyKey } from "../../core/state/state.ts";
 import {
   buildGroups,
   entryBytes,
@@ -58,7 +59,7 @@ export interface FrozenAuxiliaryState {
   readonly admin: AdminLists | undefined;
   readonly queueLists: QueueLists | undefined;
   readonly sessions: SessionLists | undefined;
-  readonly streaks: readonly (readonly [StreakKey, Streak])[] | undefined;
+  readonly tallies: readonly (readonly [TallyKey, StoredTally])[] | undefined;
 }
 
 /** Copies the auxiliary state for a checkpoint. */
@@ -71,7 +72,8 @@ export function freezeAuxiliaryState(state: State): FrozenAuxiliaryState {
     pauses: pauses.all,
     queueLists: state.queues.lists(),
     sessions: state.sessions.lists(),
-    streaks: state.streaks.size === 0 ? undefined : [...state.streaks],
+    tallies:
+      state.tallies.size === 0 ? undefined : Array.from(state.tallies, ([key, tally]) => [key, tally.toStored()]),
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
     untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
@@ -94,9 +96,9 @@ export function encodeAuxiliaryState({
   admin,
   queueLists,
   sessions,
-  streaks,
+  tallies,
 }: FrozenAuxiliaryState): Uint8Array {
-  const optional = [untrustedClock, admin, queueLists, sessions, streaks];
+  const optional = [untrustedClock, admin, queueLists, sessions, tallies];
   const optionalCount = optional.findLastIndex((list) => list !== undefined) + 1;
 
   const lists = [
@@ -148,7 +150,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
     admin,
     queueLists,
     sessions,
-    streaks,
+    tallies,
   ] = unpackValue(bytes, 0, bytes.length) as [
     WorkerFields[],
     RequestFields[],
@@ -161,7 +163,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
     (AdminLists | null)?,
     (QueueLists | null)?,
     (SessionLists | null)?,
-    [StreakKey, Streak][]?,
+    [TallyKey, StoredTally][]?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
@@ -193,7 +195,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
   if (admin) restoreAdminLists(state, admin);
   if (queueLists) state.queues.restore(queueLists);
   if (sessions) state.sessions.restore(sessions);
-  for (const [key, streak] of streaks ?? []) state.streaks.set(key, streak);
+  for (const [key, tally] of tallies ?? []) state.tallies.set(key, new Tally(tally));
 
   if (!untrustedClock) return;
   const [untilMs, shiftMs, timers, runs] = untrustedClock;

@@ -6,7 +6,7 @@
  *     row    0, generation, position in the free list                                        a free index
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [payload], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
- *     extras [null, retries or null, last error or null?, traceparent or null?,
+ *     extras [failingSinceMs or null, retries or null, last error or null?, traceparent or null?,
  *            run count or null?, dependencies or null?, cursor or null?, requestedAtMs?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
@@ -99,6 +99,7 @@ export class PageEncoder {
     const small = isLarge ? undefined : timers.payloads.get(timerIndex);
 
     const retries = timers.retryNumbers(timerIndex);
+    const failingSinceMs = timers.failingSinceMs.get(timerIndex);
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
     const runCount = timers.runCounts.get(timerIndex);
@@ -110,7 +111,7 @@ export class PageEncoder {
 
     const hasExtras =
       retries.length + liveRuns.length > 0 ||
-      (error ?? traceparent ?? runCount ?? dependent ?? cursor ?? requestedAtMs) !== undefined;
+      (failingSinceMs ?? error ?? traceparent ?? runCount ?? dependent ?? cursor ?? requestedAtMs) !== undefined;
     let flags =
       flag.timer |
       (evictableSince === undefined ? 0 : flag.evictable) |
@@ -136,7 +137,7 @@ export class PageEncoder {
     if (!hasExtras) return;
 
     const extras = [
-      null,
+      failingSinceMs,
       retries.length === 0 ? null : retries,
       error,
       traceparent,
@@ -255,11 +256,13 @@ export class PageDecoder {
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
     const extras = asArray(reader.packed(), reader, 2, 8);
-    const [, retries, error = null, traceparent, runCount, dependent = null, cursor, requestedAtMs] = extras;
+    const [failingSinceMs, retries, error = null, traceparent, runCount, dependent = null, cursor, requestedAtMs] =
+      extras;
     if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
     else if (dependent !== null) throw reader.corrupt("has malformed fields");
 
     if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
+    if (typeof failingSinceMs === "number") timers.failingSinceMs.set(timerIndex, failingSinceMs);
     if (typeof requestedAtMs === "number") timers.requestedAtMs.set(timerIndex, requestedAtMs);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
@@ -274,11 +277,7 @@ export class PageDecoder {
 }
 
 const minRunFields = 12;
-/**
- * The optional fields are `worker`, `interruptions`, `process`, `waitedFor`, `metadata`, `isSnoozed`, and
- * `cancellation`.
- */
-const maxRunFields = 19;
+const maxRunFields = 21;
 
 /** Encodes a live run. The result is valid until the next call. */
 export function packRun(run: Run): Uint8Array {
@@ -302,17 +301,13 @@ function encodeRun(run: Run): unknown[] {
     run.failures === null ? null : [run.failures.text, ...run.failures.attachments],
   ];
 
-  const { process, waitedFor, metadata, isSnoozed, cancellation } = run;
-  if (isSnoozed || cancellation !== undefined) {
-    const coalescedBy = cancellation?.coalescedBy === undefined ? [] : [cancellation.coalescedBy];
-    const cancelled = cancellation === undefined ? null : [cancellation.reason, cancellation.abort, ...coalescedBy];
-    return [...fields, run.worker, run.interruptions, process, waitedFor, metadata ?? null, isSnoozed, cancelled];
-  }
-  if (process !== "" || waitedFor !== 0 || metadata !== undefined) {
-    return [...fields, run.worker, run.interruptions, process, waitedFor, metadata ?? null];
-  }
-  if (run.interruptions !== 0) return [...fields, run.worker, run.interruptions];
-  return run.worker === 0 ? fields : [...fields, run.worker];
+  const { worker, interruptions, process, waitedFor, metadata = null, isSnoozed, cancellation } = run;
+  const coalescedBy = cancellation?.coalescedBy === undefined ? [] : [cancellation.coalescedBy];
+  const cancelled = cancellation === undefined ? null : [cancellation.reason, cancellation.abort, ...coalescedBy];
+  const clocks = [run.triedSinceMs, run.progressAtMs];
+
+  const optional = [worker, interruptions, process, waitedFor, metadata, isSnoozed, cancelled, ...clocks];
+  return [...fields, ...optional.slice(0, optional.findLastIndex(Boolean) + 1)];
 }
 
 function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
@@ -335,6 +330,8 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
     token: fields[8] as number,
     worker: (fields[12] as number | undefined) ?? 0,
     startedAtMs: fields[9] as number,
+    triedSinceMs: (fields[19] as number | undefined) ?? 0,
+    progressAtMs: (fields[20] as number | undefined) ?? 0,
     retryAtMs: fields[10] as number,
     interruptions: (fields[13] as number | undefined) ?? 0,
     failures: fields[11] === null ? null : decodeFailures(fields[11], reader),

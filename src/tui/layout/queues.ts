@@ -178,7 +178,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
       [queue.override === undefined ? "" : " (overridden)", "warn"],
       ["  processes ", "dim"],
       formatCount(queue.processCount),
-      ...(drain.label === "" || issue?.kind === "backlog"
+      ...(drain.label === ""
         ? []
         : ([
             [drainTitle, "dim"],

@@ -119,7 +119,7 @@ const isCritical = ({ severity }: HealthIssue): boolean => severity === "critica
 
 for (const workload of workloads) {
   for (const fault of faults) {
-    test(`${workload.name} work, ${fault}: one issue within five minutes, until it's fixed`, async () => {
+    test(`${workload.name} work, ${fault}: one issue within 15 minutes, until it's fixed`, async () => {
       const app = new App([workload]);
       try {
         await app.deploy();
@@ -129,18 +129,18 @@ for (const workload of workloads) {
         app.fault = fault;
         await app.deploy();
 
-        // Snoozing may be deliberate, so it starts as a warning.
-        const isReported = (issue: HealthIssue): boolean => fault === "snoozing" || isCritical(issue);
+        // A crash loop is also reported on its own.
+        const isReported = (issue: HealthIssue): boolean => isCritical(issue) && issue.kind !== "crash-loop";
         // One crash could have any cause, so there's no outage to report until the jobs have been allowed to start
         // again.
         const delayMs = fault === "crashing" ? (workload.restartDelayMs ?? 0) : 0;
         let hasBeenReported = false;
-        for (let elapsedMs = 30_000; elapsedMs <= delayMs + 8 * minuteMs; elapsedMs += 30_000) {
+        for (let elapsedMs = 30_000; elapsedMs <= delayMs + 18 * minuteMs; elapsedMs += 30_000) {
           const issues = (await app.step(30_000)).filter(isReported);
-          hasBeenReported ||= issues.length > 0 || elapsedMs >= delayMs + 5 * minuteMs;
+          hasBeenReported ||= issues.length > 0 || elapsedMs >= delayMs + 15 * minuteMs;
           if (!hasBeenReported) continue;
 
-          const key = `progress::${workload.cron ? "timer/" : ""}${workload.name}`;
+          const key = `jobs::${workload.cron ? "timer/" : ""}${workload.name}`;
           assert.equal(
             issues.map((issue) => issue.key),
             [key],
@@ -156,7 +156,7 @@ for (const workload of workloads) {
         await app.deploy();
         await app.kron.jobs.retry({ task: workload.name, state: ["dead"] });
         await app.step(workload.limits === undefined ? 15 * minuteMs : hourMs);
-        assert.equal(await app.step(0).then((issues) => issues.filter(({ kind }) => kind !== "backlog")), []);
+        assert.equal(await app.step(0).then((issues) => issues.filter(({ kind }) => kind !== "late")), []);
       } finally {
         await app.stop();
       }
@@ -181,7 +181,7 @@ test("a week with deploys, crashes, and occasional failures raises nothing criti
       await app.clock.advance(stepMs - firstMs);
     }
 
-    assert.ok(kinds.has("dead-jobs") && kinds.has("backlog"));
+    assert.ok(kinds.has("dead-jobs") && kinds.has("late"));
   } finally {
     await app.stop();
   }

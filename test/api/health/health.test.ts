@@ -47,10 +47,11 @@ test.slow("a failed timer is an issue until it succeeds, even while its next run
   withLab(async ({ kron, clock, expect }) => {
     let count = 0;
     await kron.schedule("import", { every: "10m", overlap: "skip", retry: false, timeout: "1h" }, async () => {
-      if (++count === 1) throw new Error("No space\nleft");
+      if (++count === 1) return;
+      if (count === 2) throw new Error("No space\nleft");
       await new Promise<void>((resolve) => clock.wakeAfter(25 * 60_000, resolve));
     });
-    await clock.advance("10m");
+    await clock.advance("20m");
     assertHas(await expect("warning dead-timer import"), { error: "No space left" });
     await clock.advance("25m");
     await expect("warning dead-timer import");
@@ -78,22 +79,21 @@ test("an outage shows its most common error, not its latest", () =>
     for (const message of [...Array<string>(10).fill("No route"), "Bounced"]) await kron.enqueue("mail", message);
     await clock.advance("1m");
 
-    assertHas(await expect("critical failure-rate mail"), { error: "No route" });
+    assertHas(await expect("critical failing mail"), { error: "No route" });
   }));
 
-test("without expect or timeout, a job counts as hung at twice its task's longest successful run", () =>
+test("without expect or timeout, a job is late at three times its task's usual time", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<number>("render", ({ payload }) => new Promise<void>((done) => clock.wakeAfter(payload * 60_000, done)));
     await kron.enqueue("render", 5);
     await clock.advance("5m");
-    const { id } = await kron.enqueue("render", 12);
-    await clock.advance("9m");
+    const { id } = await kron.enqueue("render", 17);
+    await clock.advance("14m");
     await kron.enqueue("render", 3);
     await expect();
     await clock.advance("90s");
-    const issue = await expect("warning hung render");
-    assertHas(issue, { count: 1, jobId: id, limit: "longest" });
-    assert.equal(issue.filter?.ids, [id]);
+    const issue = await expect("warning late render");
+    assertHas(issue, { count: 1, jobId: id, cause: "hanging" });
     await clock.advance("2m");
     await expect();
   }));
@@ -106,12 +106,12 @@ test("a slow job that reports progress isn't hung until it stops reporting", () 
         await new Promise<void>((done) => clock.wakeAfter(60_000, done));
       }
     });
-    await kron.enqueueMany([1, 12, 1].map((payload) => ({ task: "render", payload })));
+    await kron.enqueueMany([1, 20].map((payload) => ({ task: "render", payload })));
     await clock.advance("9m");
     await expect();
-    await clock.advance("3m");
-    await expect("critical hung render");
-    await clock.advance("3m");
+    await clock.advance("5m");
+    await expect("warning late render");
+    await clock.advance("7m");
     await expect();
   }));
 
@@ -135,7 +135,7 @@ test("retrying the dead jobs ends an outage, and one more death doesn't bring it
     kron.task("mail", { maxAttempts: 1 }, mail.handler);
     await kron.enqueueMany(jobs("mail", 20));
     await clock.advance("1m");
-    await expect("critical failure-rate mail");
+    await expect("critical failing mail");
 
     mail.isFixed = true;
     await kron.jobs.retry({ task: "mail", state: ["dead"] });
@@ -148,7 +148,7 @@ test("retrying the dead jobs ends an outage, and one more death doesn't bring it
     await expect("warning dead-jobs mail");
   }));
 
-test.slow("snoozing is an issue once it holds back a timer, but not if it's how a task always works", () =>
+test.slow("endless snoozing is an issue, but not if it's how a task always works", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<number>("poll", ({ payload: readyAtMs }) => {
       if (clock.nowMs() < readyAtMs) throw new SnoozeError("5m");
@@ -161,19 +161,34 @@ test.slow("snoozing is an issue once it holds back a timer, but not if it's how 
       await clock.advance("30m");
     }
     await clock.advance("1h");
-    assertHas(await expect("critical stalled import"), { cause: "snoozing" });
+    assertHas(await expect("critical failing import"), { cause: "snoozing" });
   }),
 );
 
-test("a timer has stalled once two runs have failed, and the second holds back a third", () =>
+test("a timer's jobs count with their task", () =>
   withLab(async ({ kron, clock, expect }) => {
-    // With its retries, each run takes 150 seconds. They start after one, four, and seven minutes.
-    await kron.schedule("sync", { cron: "* * * * *", maxAttempts: 3 }, async () => {
-      await new Promise<void>((resolve) => clock.wakeAfter(20_000, resolve));
-      throw new Error("Timed out");
-    });
-    await clock.advance("330s");
-    await expect("critical dead-timer sync");
+    const report = kron.task("report", { retry: false }, brokenHandler("Warehouse is down").handler);
+    await Promise.all(Array.from({ length: 30 }, (_, n) => report.schedule(`report:${n}`, { cron: "0 2 * * *" })));
+    await clock.advance("2d");
+    assertHas(await expect("critical failing report"), { count: 60, error: "Warehouse is down" });
+
+    await report.jobs.dismiss({ state: "dead" });
+    await expect();
+  }));
+
+test("jobs that wait or die behind a dependency count, and so do expired ones", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task("review", { retry: false }, brokenHandler("Rejected").handler);
+    kron.task("payout", { expect: { within: "10m" } }, () => undefined);
+    const review = await kron.enqueue("review", null, { after: "1h" });
+    await kron.enqueue("payout", null, { dependsOn: [review] });
+    await clock.advance("11m");
+    assertHas(await expect("warning late payout"), { cause: "blocked" });
+
+    await kron.enqueue("code", null, { expireAfter: "2m" });
+    await clock.advance("1h");
+    await kron.jobs.dismiss(review.id);
+    assertHas(await expect("critical failing code", "critical failing payout"), { cause: "expiring" });
   }));
 
 test("a deadlocked queue is critical", () =>
@@ -186,16 +201,17 @@ test("a deadlocked queue is critical", () =>
       async () => void (await kron.jobs.finished((await kron.enqueue("child")).id)),
     );
     await kron.enqueue("parent");
-    await clock.advance("4m");
-    assertHas(await expect("critical stalled parent"), { cause: "deadlock" });
+    await clock.advance("6m");
+    assertHas(await expect("critical stuck child"), { cause: "deadlock" });
   }));
 
-test("an hourly rate limit's backlog is a warning, with an estimate that respects the limit", () =>
+test("waiting for a task's own rate isn't an issue", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task("geocode", { rate: "10/1h" }, () => undefined);
-    await kron.enqueueMany(jobs("geocode", 30));
-    await clock.advance("61m");
-    assertHas(await expect("warning backlog geocode"), { drainsInMs: 3_600_000 });
+    kron.task("crawl", { groupRate: "10/1h" }, () => undefined);
+    await kron.enqueueMany([...jobs("geocode", 30), ...jobs("crawl", 30).map((job) => ({ ...job, group: "acme" }))]);
+    await clock.advance("90m");
+    await expect();
   }));
 
 test("the severity option overrides an issue's own", () =>
@@ -206,7 +222,7 @@ test("the severity option overrides an issue's own", () =>
     await kron.schedule("tidy", { every: "2h", maxAttempts: 1, severity: "warning" }, handler);
     await kron.enqueueMany([...jobs("payout", 1), ...jobs("preview", 20)]);
     await clock.advance("2h");
-    await expect("critical dead-jobs payout", "warning failure-rate preview", "warning dead-timer tidy");
+    await expect("critical failing payout", "warning failing preview", "warning dead-timer tidy");
   }));
 
 test("a failing timer's issue dates from its first failure, across restarts", async () => {
@@ -237,9 +253,9 @@ test("occurrences missed during a pause aren't an issue", () =>
 
 test.slow("hundreds of failing timers collapse into ten issues and a summary", () =>
   withLab(async ({ kron, clock }) => {
-    kron.task("renew", { maxAttempts: 1 }, brokenHandler("Declined").handler);
+    const { handler } = brokenHandler("Declined");
     await Promise.all(
-      Array.from({ length: 250 }, (_, n) => kron.schedule(`renew:${n}`, { task: "renew", every: "1d" })),
+      Array.from({ length: 250 }, (_, n) => kron.schedule(`renew:${n}`, { every: "1d", maxAttempts: 1 }, handler)),
     );
     await clock.advance("1d");
     const { issues, checks, unhealthyTimerCount } = await kron.health();
@@ -260,7 +276,7 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
     const seenBy = async (scope: Pick<Kron, "health">) =>
       (await scope.health()).issues.map((issue) => [issue.kind, issue.tenant, "count" in issue && issue.count]);
     assert.equal(await seenBy(kron), [
-      ["dead-jobs", "acme", 1],
+      ["failing", "acme", 1],
       ["paused", null, 7],
     ]);
     assert.equal(await seenBy(globex), [["paused", null, 2]]);
@@ -268,15 +284,19 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 
-test("issues survive a restart, and checks that need a runtime stay pending while Kron is stopped", async () => {
+test("issues survive a restart, and no job is late while Kron is stopped", async () => {
   const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
   const open = (): Lab => {
     const lab = openLab({ dataDir }, clock);
     lab.kron.task("backup", { maxAttempts: 1 }, brokenHandler("Access denied").handler);
-    lab.kron.task("charge", { retry: { maxAttempts: 10, base: "1h" } }, brokenHandler("503").handler);
+    lab.kron.task(
+      "charge",
+      { retry: { maxAttempts: 10, base: "1h" }, expect: { within: "1m" } },
+      brokenHandler("503").handler,
+    );
     return lab;
   };
-  const issues = ["critical failure-rate backup", "critical retry-storm charge"];
+  const issues = ["critical failing backup", "critical failing charge"];
   await withLab(async ({ kron, expect }) => {
     await kron.enqueueMany([...jobs("backup", 5), ...jobs("charge", 10)]);
     await clock.advance("2m");
@@ -285,11 +305,7 @@ test("issues survive a restart, and checks that need a runtime stay pending whil
   const stoppedAtMs = clock.nowMs();
   await clock.advance("20m");
   const lab = open();
-  assertHas(await lab.expect("critical stopped", ...issues), { sinceMs: stoppedAtMs });
-  assert.equal(
-    (await lab.kron.health()).checks.flatMap(({ name, status }) => (status === "pending" ? name : [])),
-    ["hung-runs", "backlog-age", "task-coverage", "missed-runs"],
-  );
+  assertHas(await lab.expect("critical stopped", "critical failing backup"), { sinceMs: stoppedAtMs });
   await withLab(async ({ expect }) => void (await expect(...issues)), lab);
 });
 

@@ -28,7 +28,8 @@ for (const mode of modes) {
     test(name, async () => {
       const { kron, cliFlags, close } = await deploy(mode);
       try {
-        kron.task("mail", { maxAttempts: 1, severity: "critical" }, bounce);
+        kron.task("mail", { maxAttempts: 1, severity: "critical" }, ({ payload }) => payload ?? bounce());
+        await (await kron.enqueue("mail", "good")).finished();
         const job = await kron.enqueue("mail");
         await job.finished();
         assert.equal(await runHealth(cliFlags), [8, ["critical dead-jobs mail"]]);

@@ -58,7 +58,7 @@ test.slow("an outage is reported once, and so is its recovery, however often the
   await using app = new App();
   let kron = await app.start();
   await kron.tenant("acme").enqueue("mail", null, { after: "3d" });
-  await app.clock.advance("3d3m");
+  await app.clock.advance("3d8m");
   assert.equal(app.alerts, ["critical mail"]);
   assert.is(app.notifications[0]?.url, "https://shop.example/kron#/queue/mail?state=waiting&tenant=acme");
 
@@ -69,7 +69,7 @@ test.slow("an outage is reported once, and so is its recovery, however often the
   }
   kron = await app.start();
   kron.task("mail", () => undefined);
-  await app.clock.advance("3m");
+  await app.clock.advance("17m");
 
   assert.equal([app.events, app.logged, app.alerts], [outage, outage, ["critical mail", "recovered mail"]]);
 });
@@ -82,7 +82,7 @@ test.slow("jobs that retry and then die are one outage", async () => {
     if (isBroken) throw new Error("Cannot reach https://shop:s3cret@pay.example");
   });
 
-  for (let minute = 0; minute < 60; minute += 2) {
+  for (let minute = 0; minute < 70; minute += 2) {
     isBroken = minute < 30;
     await kron.enqueueMany(jobs("charge", 5));
     await app.clock.advance("2m");
@@ -116,7 +116,7 @@ test.slow("a critical task's dead job and the outage that follows are one issue"
   }
 
   await kron.jobs.retry({ task: "payout", state: ["dead"] });
-  await app.clock.advance("5m");
+  await app.clock.advance("17m");
   assert.equal([app.events, app.alerts], [outage, ["critical payout", "recovered payout"]]);
 });
 
@@ -127,6 +127,8 @@ test("a healthy critical job doesn't make another job's death critical", async (
     if (payload === "bad") throw new Error("Bounced");
     await new Promise<void>((resolve) => app.clock.wakeAfter(50_000, resolve));
   });
+  await kron.enqueue("mail", "good");
+  await app.clock.advance("1m");
   await kron.enqueue("mail", "bad");
   await kron.enqueue("mail", "good", { severity: "critical" });
   await app.clock.advance("5m");
@@ -146,26 +148,26 @@ test("a task keeps its severity after its dead jobs are removed", async () => {
   assert.equal(app.alerts, []);
 });
 
-test("work that doesn't start, for no known reason, is reported within five minutes", async () => {
+test("work that doesn't start, for no known reason, is reported", async () => {
   await using app = new App();
   const kron = await app.start();
   kron.task("mail", () => undefined);
   mock.method(Starter.prototype, "startAll", () => true);
   await kron.enqueue("mail", null, { after: "1s" });
-  await app.clock.advance("5m");
+  await app.clock.advance("7m");
   assert.equal(app.events, ["ISSUE_OPENED"]);
-  assertHas((await kron.health()).issues[0] ?? {}, { severity: "critical", kind: "stalled", cause: "waiting" });
+  assertHas((await kron.health()).issues[0] ?? {}, { severity: "critical", kind: "stuck", cause: "waiting" });
 
   mock.reset();
-  await app.clock.advance("5m");
+  await app.clock.advance("20m");
   assert.equal(app.alerts, ["critical mail", "recovered mail"]);
 });
 
 /** Schedules more failing daily timers than health lists individually. */
 async function scheduleCrowd(kron: Kron, options: { readonly severity?: "warning" } = {}) {
   const renew = brokenHandler("Declined");
-  kron.task("renew", { maxAttempts: 1, ...options }, renew.handler);
-  await Promise.all(Array.from({ length: 210 }, (_, n) => kron.schedule(`renew:${n}`, { task: "renew", every: "1d" })));
+  const daily = { every: "1d", maxAttempts: 1, ...options };
+  await Promise.all(Array.from({ length: 210 }, (_, n) => kron.schedule(`renew:${n}`, daily, renew.handler)));
   return renew;
 }
 
@@ -199,9 +201,50 @@ test.slow("the timers beyond the limit share an alert, and don't displace an ope
 
   await app.clock.advance("1d5m");
   renew.isFixed = true;
-  await app.clock.advance("1d");
+  await app.clock.advance("1d15m");
 
   assert.equal([eventsOf("backup"), eventsOf("more-timers")], [["critical"], ["critical", "recovered"]]);
+});
+
+/** Enqueues a job that dies, and lets some time pass. */
+async function failFor(app: App, kron: Pick<Kron, "enqueue">, task: string, duration: string): Promise<void> {
+  await kron.enqueue(task, null, { maxAttempts: 1 });
+  await app.clock.advance(duration);
+}
+
+async function startBroken(app: App, options?: KronOptions): Promise<Kron> {
+  const kron = await app.start(options);
+  for (const task of ["mail", "index", "sync"]) kron.task(task, brokenHandler("ECONNREFUSED").handler);
+  return kron;
+}
+
+test("issues that begin together share an alert, even across a restart, and the recovery names them all", async () => {
+  await using app = new App();
+  await failFor(app, await startBroken(app), "mail", "10m");
+  const kron = await startBroken(app);
+  await failFor(app, kron, "index", "10m");
+  await failFor(app, kron, "sync", "1m");
+  assert.equal([app.alerts, (await kron.health()).issueCount], [["critical mail", "critical sync"], 3]);
+
+  for (const task of ["mail", "index"]) {
+    assert.is(app.alerts.length, 2);
+    await kron.jobs.dismiss({ task });
+    await app.clock.advance("17m");
+  }
+  assert.equal(app.alerts.slice(2), ["recovered mail,index"]);
+});
+
+test("an open outage silences neither another tenant nor a task that has recovered from it", async () => {
+  await using app = new App();
+  const kron = await startBroken(app, { notify: [{ task: "page", on: ["critical"] }] });
+  await failFor(app, kron.tenant("acme"), "sync", "1m");
+  await failFor(app, kron, "mail", "1m");
+  await failFor(app, kron, "index", "1m");
+  await kron.jobs.dismiss({ task: "index" });
+  await app.clock.advance("1h");
+  await failFor(app, kron, "index", "1m");
+
+  assert.equal(app.alerts, ["critical sync", "critical mail", "critical index"]);
 });
 
 test("a new rule hears about the issues that are already open", async () => {
@@ -229,12 +272,12 @@ test("an idle leader rests, and an unchanged verdict writes nothing", async () =
   const kron = await app.start();
   await kron.schedule("report", { every: "30d" }, () => undefined);
   await app.clock.advance("5m");
-  const scans = mock.method(WorkloadScan.prototype, "finish");
+  const scans = mock.method(WorkloadScan.prototype, "run");
   await app.clock.advance("7d");
   assert.is(scans.mock.callCount(), 0);
 
   await kron.enqueue("mail");
-  await app.clock.advance("5m");
+  await app.clock.advance("8m");
   const writes = mock.method(LogWriter.prototype, "propose");
   await app.clock.advance("12h");
   assert.is(writes.mock.callCount(), 0);
@@ -243,8 +286,8 @@ test("an idle leader rests, and an unchanged verdict writes nothing", async () =
 test("the checks continue after a round fails", async () => {
   await using app = new App();
   await (await app.start()).enqueue("mail");
-  mock.method(WorkloadScan.prototype, "finish", () => assert.unreachable(), { times: 3 });
-  await app.clock.advance("5m");
+  mock.method(WorkloadScan.prototype, "run", () => assert.unreachable(), { times: 3 });
+  await app.clock.advance("8m");
 
   assert.equal(app.alerts, ["critical mail"]);
 });

@@ -55,12 +55,12 @@ export function assertHas(issue: object, expected: Readonly<Record<string, unkno
   assert.equal(Object.fromEntries(actual), expected);
 }
 
-const [minute, hour] = [60_000, 3_600_000];
+const minute = 60_000;
 
-/** One scenario per health check. */
+/** One scenario per kind of issue. */
 export const scenarios: readonly Scenario[] = [
   {
-    name: "progress: a new task holds every slot",
+    name: "a new task holds every slot",
     options: { concurrency: 2 },
     async play({ kron, clock, expect }) {
       const stuck = new EventTarget();
@@ -71,14 +71,16 @@ export const scenarios: readonly Scenario[] = [
       await expect();
       await kron.enqueue("password-reset");
       await clock.advance("20m");
-      assertHas(await expect("critical stalled scrape"), { cause: "slots", count: 2 });
+      assertHas(await expect("critical stuck password-reset"), {
+        reason: "all slots are busy; scrape holds the most slots",
+      });
       stuck.dispatchEvent(new Event("release"));
       await clock.settle();
       await expect();
     },
   },
   {
-    name: "failure rate: a task's jobs have all died for eight days",
+    name: "a task's jobs have all died for eight days",
     async play({ kron, clock, expect }) {
       const backup = brokenHandler("Access denied");
       kron.task("backup", { maxAttempts: 1 }, backup.handler);
@@ -86,8 +88,8 @@ export const scenarios: readonly Scenario[] = [
         await kron.enqueueMany(jobs("backup", 20));
         await clock.advance("24h");
       }
-      const issue = await expect("critical failure-rate backup");
-      assertHas(issue, { rate: 1, count: 160, error: "Access denied" });
+      const issue = await expect("critical failing backup");
+      assertHas(issue, { badCount: 20, sampleCount: 20, count: 160, error: "Access denied" });
       assert.equal(issue.filter, { queue: "backup", state: "dead", task: "backup" });
       backup.isFixed = true;
       await kron.enqueue("backup");
@@ -98,14 +100,14 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "dead jobs: Friday's jobs are still dead on Monday",
+    name: "Friday's jobs are still dead on Monday",
     async play({ kron, clock, expect }) {
       const invoice = brokenHandler("No template");
       const fridayMs = clock.nowMs();
       kron.task("invoice", { maxAttempts: 1 }, invoice.handler);
       await kron.enqueueMany(jobs("invoice", 20));
       await clock.advance("60h");
-      await expect("critical failure-rate invoice");
+      await expect("critical failing invoice");
       invoice.isFixed = true;
       await kron.enqueue("invoice");
       await clock.settle();
@@ -117,20 +119,20 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "retry storms: 200 jobs have been failing for an hour",
+    name: "200 jobs have been failing for an hour",
     async play({ kron, clock, expect }) {
       const charge = brokenHandler("503 from the bank");
       kron.task("charge", { retry: { maxAttempts: 10, base: "10m" } }, charge.handler);
       await kron.enqueueMany(jobs("charge", 200));
-      await clock.advance("1h");
-      assertHas(await expect("critical retry-storm charge"), { count: 200, rate: 1, error: "503 from the bank" });
+      await clock.advance("61m");
+      assertHas(await expect("critical failing charge"), { count: 200, cause: "retrying", error: "503 from the bank" });
       charge.isFixed = true;
       await clock.advance("1h");
       await expect();
     },
   },
   {
-    name: "hung runs: a timer has hung for five hours",
+    name: "a timer has hung for five hours",
     async play({ kron, clock, expect }) {
       const stuck = new EventTarget();
       let count = 0;
@@ -139,27 +141,23 @@ export const scenarios: readonly Scenario[] = [
       await clock.advance("74m");
       await expect();
       await clock.advance("286m");
-      const issue = await expect("critical hung sync");
-      assertHas(issue, { limit: "expect", limitMs: 15 * minute, sinceMs: clock.nowMs() - 5 * hour });
+      const issue = await expect("critical stuck sync");
+      assertHas(issue, { cause: "hanging", limitMs: 15 * minute });
       stuck.dispatchEvent(new Event("release"));
       await clock.settle();
       await expect();
     },
   },
   {
-    name: "backlog age",
+    name: "a backlog that's draining",
     async play({ kron, clock, expect }) {
-      const media = kron.queue("media", { rate: "1/1m" });
-      kron.task("resize", { queue: "media" }, () => undefined);
-      await kron.enqueueMany(jobs("resize", 30));
-      await clock.advance("14m");
+      kron.task("resize", { concurrency: 1 }, () => new Promise<void>((done) => clock.wakeAfter(minute, done)));
+      await kron.enqueueMany(jobs("resize", 10));
+      await clock.advance("5m");
       await expect();
       await clock.advance("90s");
-      assertHas(await expect("warning backlog media"), { count: 14, drainsInMs: 14 * minute });
-      await kron.enqueueMany(jobs("resize", 10));
-      assertHas(await expect("warning backlog media"), { count: 24, drainsInMs: undefined });
-      await media.update({ rate: "100/1m" });
-      await clock.settle();
+      assertHas(await expect("warning late resize"), { cause: "waiting", count: 3, reason: "concurrency" });
+      await clock.advance("5m");
       await expect();
     },
   },
@@ -179,13 +177,13 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "task coverage",
+    name: "a missing handler",
     async play({ kron, clock, expect }) {
       await kron.enqueueMany(jobs("erp-order", 2));
-      await clock.advance("59s");
+      await clock.advance("5m");
       await expect();
       await clock.advance("20m");
-      assertHas(await expect("critical no-process erp-order"), { count: 2 });
+      assertHas(await expect("critical stuck erp-order"), { cause: "no-process", count: 2 });
       kron.task("erp-order", () => undefined);
       await clock.advance("1s");
       await expect();
@@ -195,9 +193,10 @@ export const scenarios: readonly Scenario[] = [
     name: "missed runs",
     async play({ kron, clock, expect }) {
       await kron.schedule("report", { cron: "0 * * * *", misfire: "skip" }, () => undefined);
+      await clock.advance("1h");
       clock.suspend("150m");
       await clock.advance("10m");
-      assertHas(await expect("warning missed report"), { count: 2, reason: "late" });
+      await expect("warning missed report");
       await clock.advance("20m");
       await expect();
     },

@@ -2,7 +2,7 @@
 
 import { equal, is, match, ok } from "uvu/assert";
 import { selectTimers } from "../../../src/admin/export.ts";
-import { lateAtMs, latenessOf } from "../../../src/core/apply/apply-alerts.ts";
+import { lateAtMs } from "../../../src/core/apply/apply-alerts.ts";
 import { checkDependencies } from "../../../src/core/apply/apply-dependencies.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -27,10 +27,10 @@ test("a blocked job can't start, be missed, or be late", () => {
   const { lab, state, head, tail, tailIndex } = createChain();
   is(lab.do([Kind.RUN_DUE, tail, dueMs, 0, 0, 1]).kind, "rejected");
   is(lab.do([Kind.RUN_MISSED, tail, dueMs, dueMs, 1, 0, "late"]).kind, "rejected");
-  equal([lateAtMs(state, tailIndex), latenessOf(state, tailIndex, 10 * dueMs)], [Number.POSITIVE_INFINITY, undefined]);
+  is(lateAtMs(state, tailIndex), Number.POSITIVE_INFINITY);
 
   lab.succeed(lab.due(head, dueMs, 0));
-  ok(latenessOf(state, tailIndex, 10 * dueMs));
+  ok(lateAtMs(state, tailIndex) < 10 * dueMs);
 });
 
 test("a retry that beats the dependent's death to the log saves it", () => {

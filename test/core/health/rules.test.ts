@@ -1,8 +1,10 @@
-/** The health rules' thresholds, hysteresis, and merging, tested with handwritten facts. */
+/** The health rules, tested with handwritten facts. */
 
 import * as assert from "uvu/assert";
 import { assessHealth, noTrackedIssues, updateTrackedIssues } from "../../../src/core/health/assess.ts";
-import type { HealthFacts, RecentRuns, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
+import type { HealthFacts, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
+import { allowanceMsOf, findOutage } from "../../../src/core/health/judge.ts";
+import { Tally } from "../../../src/core/health/tally.ts";
 import { summarize } from "../../api/health/scenarios.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -11,90 +13,85 @@ const minute = 60_000;
 const nowMs = Date.parse("2026-01-01T00:00:00Z");
 
 function factsOf(task: Partial<Workload>, runtime: Partial<RuntimeFacts> = {}): HealthFacts {
-  const identity = { tenant: null, queue: "mail", task: "mail", isPaused: false, hasProcess: true };
   const healthy = { role: "leading", sinceMs: 1, isDiskFull: false } as const;
   return {
     nowMs,
     runtime: { ...healthy, downNodes: [], unresponsive: [], failingRules: [], ...runtime },
-    workloads: [{ ...identity, lastActiveMs: 0, lastSuccessMs: 0, lastDeathMs: 0, ...task }],
+    workloads: [{ tenant: null, queue: "mail", task: "mail", waitingCount: 0, deadCount: 0, ...task }],
     pauses: [],
-    areDeathsKnown: true,
     tenants: [],
     queues: [],
   };
 }
 
-/** `count` jobs that have just finished, the first `deadCount` of them dead. */
-function recentRuns(count: number, deadCount = 0): RecentRuns {
-  const times = { scheduledAtMs: nowMs, startedAtMs: nowMs, finishedAtMs: nowMs };
-  const runs = Array.from({ length: count }, (_, n) => ({
-    ...times,
-    isJob: true,
-    isDead: n < deadCount,
-    failedAtMs: [],
-  }));
-  return { runs, longestMs: 1, error: undefined };
+/** Each character is a job, oldest first: `.` succeeded, `x` is dead, `L` is late, and `?` still has time. */
+function isFailing(jobs: string, { apartMs = 10 * minute, unresolvedCount = jobs.length } = {}): boolean {
+  const counters = { ".": "succeeded", x: "lost", L: "late", "?": "open" } as const;
+  const tally = new Tally();
+  for (const [n, job] of [...jobs].entries()) tally.add(counters[job as "."], nowMs - (jobs.length - n) * apartMs);
+  return findOutage({ slots: tally.slots, unresolvedCount }, nowMs) !== undefined;
 }
 
-function waitingFor(minutes: number): Partial<Workload> {
-  const waiting = { count: 1, sinceMs: nowMs - minutes * minute, arrivedCount: 0, drainedCount: 1 };
-  return { waiting, recent: recentRuns(0) };
-}
-
-/** Assesses each set of facts in turn, and returns how many issues were open and resolved after each. */
-function play(...steps: readonly HealthFacts[]): string[] {
-  let tracked = noTrackedIssues;
-  return steps.map((facts) => {
-    tracked = updateTrackedIssues(facts, tracked);
-    const { issueCount, resolved } = assessHealth(facts, tracked);
-    return `${issueCount}/${resolved.length}`;
-  });
-}
-
-test("a failure-rate issue opens at 10% and 3 dead jobs, and clears below 5%", () => {
-  const dying = (count: number, deadCount: number) =>
-    factsOf({ lastDeathMs: nowMs, recent: recentRuns(count, deadCount) });
-  assert.equal(play(dying(3, 3)), ["1/0"]);
-  assert.equal(play(dying(2, 2), dying(100, 9), dying(100, 10), dying(100, 5), dying(100, 4)), [
-    ...["0/0", "0/0", "1/0", "1/0", "0/1"],
-  ]);
+test("a task is failing if its last 5 jobs, or half of its last 20, are bad", () => {
+  for (const jobs of [".xxLxL", ".xxxxx??", "x.".repeat(10), "x"]) assert.ok(isFailing(jobs), jobs);
+  for (const jobs of [".xxxx", "xxxxx.", `..${"x.".repeat(9)}`, "x.x.x.", "?", ""]) assert.not(isFailing(jobs), jobs);
 });
 
-test("a retry-storm issue opens at 25% of recent jobs and 10 jobs, and clears below 10%", () => {
-  const retrying = (count: number, successCount: number) => {
-    const failedAtMs = Array.from({ length: count }, () => nowMs);
-    const facts = { count, unfinishedCount: count, sinceMs: nowMs, stuckSinceMs: 0, failedAtMs };
-    return factsOf({ retrying: facts, recent: recentRuns(successCount) });
+test("a sample covers five minutes, but not the previous day or the jobs that were dismissed", () => {
+  assert.not(isFailing(`${".".repeat(200)}${"x".repeat(40)}`, { apartMs: 1_000 }));
+  assert.ok(isFailing("....x", { apartMs: 1_440 * minute }));
+  assert.not(isFailing(".xxxxx", { unresolvedCount: 1 }));
+});
+
+test("a late backlog is stuck only while jobs keep arriving twice as fast as they succeed", () => {
+  const isStuck = (...halves: (readonly [due: number, done: number])[]): boolean => {
+    const tally = new Tally();
+    for (const [half, [due, done]] of halves.entries()) {
+      for (let n = 0; n < due + done; n++) tally.add(n < due ? "due" : "done", nowMs - (half === 0 ? 4 : 1) * minute);
+    }
+    const waiting = { sinceMs: 1, limitMs: 5 * minute };
+    return findOutage({ slots: tally.slots, unresolvedCount: 0, waiting }, nowMs) !== undefined;
   };
-  assert.equal(play(retrying(9, 0), retrying(10, 31), retrying(10, 30), retrying(10, 90), retrying(10, 91)), [
-    ...["0/0", "0/0", "1/0", "1/0", "0/1"],
-  ]);
+  assert.equal(
+    [isStuck(), isStuck([4, 2], [4, 2]), isStuck([4, 2], [3, 2]), isStuck([99, 2], [0, 2])],
+    [true, true, false, false],
+  );
 });
 
-test("a backlog issue opens at 15 minutes, and clears below half of that", () => {
-  assert.equal(play(...[14, 15, 8, 7].map((age) => factsOf(waitingFor(age)))), ["0/0", "1/0", "1/0", "0/1"]);
+test("a job's allowance follows expect.within, the usual time, and the timeout", () => {
+  const minutesOf = (options: object, usualMs?: number, isUnderWay = true): number =>
+    allowanceMsOf({ timeoutMs: 0, ...options }, { usualMs, isUnderWay }) / minute;
+  assert.equal(
+    [minutesOf({}), minutesOf({}, undefined, false), minutesOf({}, 1), minutesOf({}, 4 * minute)],
+    [60, 5, 5, 12],
+  );
+  assert.equal([minutesOf({ timeoutMs: 9 * minute }), minutesOf({ expectMs: minute, timeoutMs: 9 * minute })], [9, 1]);
 });
 
-test("an issue isn't reported as resolved just because its task is paused or can't be measured", () => {
-  const behind = factsOf(waitingFor(20));
-  const paused = factsOf({ ...waitingFor(20), isPaused: true });
-  const unscanned = { ...behind, workloads: undefined };
-  assert.equal(play(behind, paused, unscanned, factsOf({})), ["1/0", "0/0", "0/0", "0/1"]);
-  assert.is(assessHealth(unscanned, noTrackedIssues).status, "unknown");
+test("a tally stays small without forgetting a job, and survives a snapshot", () => {
+  const tally = new Tally();
+  for (let n = 0; n < 2_000; n++) tally.addSuccess(nowMs + (n - (n % 7)) * minute, nowMs + n * minute);
+
+  assert.is(tally.slots.length, 32);
+  assert.is(
+    tally.slots.reduce((total, { succeeded }) => total + succeeded, 0),
+    2_000,
+  );
+  const restored = new Tally(tally.toStored());
+  assert.equal([restored.slots, restored.usualMs], [tally.slots, tally.usualMs]);
+
+  tally.forgetAfter(nowMs - minute);
+  assert.equal(tally.slots, []);
 });
 
-test("a check is pending until the history that it needs has been read", () => {
-  const { status, checks } = assessHealth(factsOf({ lastDeathMs: nowMs }), noTrackedIssues);
-  assert.equal([status, checks[2]], ["unknown", { name: "failure-rate", status: "pending" }]);
-});
+test("an issue isn't resolved just because it can't be measured", () => {
+  const finding = { kind: "missed", tenant: null, task: "mail", count: 1, severity: "warning", sinceMs: 1 } as const;
+  const tracked = updateTrackedIssues(factsOf({ finding }), noTrackedIssues);
+  const unscanned = { ...factsOf({}), workloads: undefined };
 
-test("a no-process issue replaces the task's backlog and unresponsive-worker issues, and isn't raised during a deploy", () => {
-  const unresponsive = [{ tenant: null, name: "worker-3", tasks: ["mail"], sinceMs: nowMs - 5 * minute }];
-  const stranded = { ...waitingFor(20), hasProcess: false };
-  const issuesOf = (facts: HealthFacts) => summarize(assessHealth(facts, noTrackedIssues));
-  assert.equal(issuesOf(factsOf(stranded, { unresponsive })), ["critical no-process mail"]);
-  assert.equal(issuesOf(factsOf({}, { unresponsive })), ["warning process-unresponsive"]);
-  assert.equal(issuesOf(factsOf({ ...stranded, lastActiveMs: nowMs - 5_000 })), []);
+  assert.is(updateTrackedIssues(unscanned, tracked).open.length, 1);
+  assert.is(assessHealth(unscanned, tracked).status, "unknown");
+  assert.is(updateTrackedIssues(factsOf({}), tracked).resolved.length, 1);
 });
 
 test("no checks pass on a node without a leader, and a tenant sees only that Kron is down", () => {

@@ -10,7 +10,7 @@ const test = suite("untrusted text in notifications");
 
 const context = { zoneOf: () => undefined, queueOf: (task: string) => task } as unknown as NotificationContext;
 const job = { timerId: "sync:1", task: "sync", isTask: true, runId: "run_1", sinceMs: 0 };
-const issue = { key: "k", check: "progress", kind: "stalled", severity: "critical", tenant: null, sinceMs: 0 };
+const issue = { key: "k", check: "progress", kind: "stuck", severity: "critical", tenant: null, sinceMs: 0 };
 const hostile = "Timeout\nRetry: echo forged\r\u2028\u0085\u202e\u001b[2J";
 
 function render(event: string, timers: readonly object[], error?: object): Notification {

@@ -479,7 +479,7 @@ test("health counts dead and missed jobs after they're evicted, with or without 
   const { checks } = await shop.call("health", {});
 
   equal(
-    ["dead-jobs", "missed-runs"].map((check) => checks.find(({ name }) => name === check)?.value),
+    ["dead-jobs", "progress"].map((check) => checks.find(({ name }) => name === check)?.value),
     [1, 2],
   );
 });

@@ -56,6 +56,13 @@ export interface Run {
   /** The number of the worker that holds or held this attempt's lease, or 0 for the runtime itself. */
   worker: number;
   startedAtMs: number;
+  /**
+   * When its first attempt started, or 0 before that. The first interruption resets it, because a deploy says nothing
+   * about the job.
+   */
+  triedSinceMs: number;
+  /** When its progress or cursor last changed, or 0. */
+  progressAtMs: number;
   /** When the next attempt is due, while `retrying`. */
   retryAtMs: number;
   /** How many attempts were interrupted. These don't count toward `maxAttempts`. */

@@ -117,6 +117,8 @@ export class TimerTable {
   readonly payloads: PayloadTable;
   /** The most recent error from each timer's finished runs. Cleared when a run succeeds on its first attempt. */
   readonly lastErrors = new Map<number, LoggedError>();
+  /** When a recurring timer's jobs began to die or be missed. Cleared by a success or a dismissal. */
+  readonly failingSinceMs = new Map<number, number>();
   /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
   readonly traceparents = new Map<number, string>();
   /** For timers with `times`, how many runs their current schedule has created. Absent if none. */
@@ -229,6 +231,7 @@ export class TimerTable {
     if (this.#retries.size > 0) this.#retries.delete(timerIndex);
     if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
     this.setReopenCursor(timerIndex, undefined);
+    if (this.failingSinceMs.size > 0) this.failingSinceMs.delete(timerIndex);
     if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
     if (this.requestedAtMs.size > 0) this.requestedAtMs.delete(timerIndex);
     if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);

@@ -1,0 +1,73 @@
+import type { IssueExplanation, IssueSubject } from "../../core/health/health.ts";
+import { splitScopedId } from "../../core/model/ids.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { closedProcessGates, findDeadlocks } from "../../engine/scheduling/delay-reasons.ts";
+import type { Lane } from "../../engine/scheduling/lanes.ts";
+import { didYouMean } from "../../primitives/suggest.ts";
+import { formatList } from "../../text/prose.ts";
+import { increment } from "../dashboard/aggregates.ts";
+import type { listTaskProcesses } from "./runtime-facts.ts";
+
+export type Cause = Pick<IssueExplanation, "cause" | "reason">;
+type Processes = ReturnType<typeof listTaskProcesses>;
+
+const maxNames = 10;
+
+/** Says why a late job hasn't started. This only affects what an issue says, and not whether there is one. */
+export function explainWait(engine: Engine, processes: Processes, subject: IssueSubject, timer = -1): Cause {
+  const { scheduler, state } = engine;
+  const timerIndex = state.timers.resolve(timer);
+  if (timerIndex === undefined) return { cause: "waiting" };
+  if (subject.task === undefined && !engine.canRun(timerIndex)) return { cause: "no-process" };
+
+  const missing = explainMissingHandler(engine, processes, subject);
+  if (missing !== undefined) return missing;
+
+  const lane = scheduler.dueLaneOf(timerIndex);
+  if (lane !== undefined && findDeadlocks(scheduler, state).has(lane.groupState.queue)) return { cause: "deadlock" };
+
+  const isBehindItself = lane === undefined && state.timers.liveRuns.get(timerIndex) > 0;
+  const delay = isBehindItself ? "the previous job hasn't finished" : scheduler.delayedBy(timerIndex);
+  const holder = lane && findSlotHolder(engine, lane);
+  const rival = holder === undefined || holder === subject.task ? [] : `${holder} holds the most slots`;
+  const reason = [delay ?? [], rival].flat().join("; ");
+  return { cause: "waiting", ...(reason && { reason }) };
+}
+
+function explainMissingHandler(
+  { scheduler: { router } }: Engine,
+  processes: Processes,
+  { tenant, task }: IssueSubject,
+): Cause | undefined {
+  if (task === undefined) return undefined;
+
+  // An unresponsive app stays registered until its lease expires.
+  const holders = processes.filter((each) => (each.tenant ?? tenant) === tenant && each.tasks.includes(task));
+  const areAllSilent = holders.length > 0 && holders.every(({ state }) => state === "unresponsive");
+  if (router.hasProcessFor(task, tenant) && !areAllSilent) return undefined;
+
+  // A tenant mustn't learn the names of other tenants' processes or tasks.
+  const names = holders.flatMap((each) => (each.tenant === tenant ? each.name : [])).slice(0, maxNames);
+  if (areAllSilent && names.length > 0)
+    return { cause: "no-process", reason: `${formatList(names)} stopped responding.` };
+
+  const isUnknown = tenant === null && !router.hasProcessFor(task);
+  const reason = isUnknown ? didYouMean(task, router.knownTasks(), (name) => `"${name}"`) : undefined;
+  return { cause: "no-process", ...(reason && { reason }) };
+}
+
+/** Returns the task or timer that holds the most of the slots that a lane needs, unless it's another tenant's. */
+function findSlotHolder({ scheduler, state }: Engine, lane: Lane): string | undefined {
+  const { queue } = lane.groupState;
+  const needsSharedSlot = closedProcessGates(scheduler, queue, lane).includes("slots");
+
+  const counts = new Map<string, number>();
+  for (const { run, group, shared } of scheduler.slots.values()) {
+    const isRival = group?.queue === queue || (needsSharedSlot && shared !== undefined);
+    if (run === undefined || !isRival) continue;
+
+    const { tenant, name } = splitScopedId(state.timers.idOf(run.timerIndex) ?? "");
+    if (tenant === lane.tenant) increment(counts, scheduler.router.taskOf(run.timerIndex) ?? name);
+  }
+  return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
+}

@@ -1,0 +1,136 @@
+import type { Finding, Workload } from "../../core/health/facts.ts";
+import type { HealthSeverity, IssueCause, IssueDetails, IssueFilter, IssueSubject } from "../../core/health/health.ts";
+import { findOutage, type Outage } from "../../core/health/judge.ts";
+import { Tally } from "../../core/health/tally.ts";
+import { getOrCreate } from "../dashboard/aggregates.ts";
+import { ErrorTally } from "../queues/error-tally.ts";
+import type { Cause } from "./explain-wait.ts";
+
+/** Jobs that are late, dead, or missed in the same way. The other fields describe the oldest. */
+export interface BadJobs {
+  count: number;
+  readonly errors: ErrorTally;
+  sinceMs: number;
+  limitMs: number | undefined;
+  /** Its timer's reference. */
+  timer: number | undefined;
+  jobId: string | undefined;
+}
+
+interface BadJob extends Partial<Omit<BadJobs, "errors">> {
+  readonly sinceMs: number;
+  /** Its `severity` option. */
+  readonly severity: HealthSeverity | undefined;
+}
+
+interface Circumstances {
+  /** Whether the leader has had time to show that it can't keep up. */
+  readonly canBeStuck: boolean;
+  explainWait(timer: number | undefined): Cause;
+}
+
+/** The state that lists each cause's jobs. */
+const jobStates: Readonly<Partial<Record<IssueCause, IssueFilter["state"]>>> = {
+  dying: "dead",
+  expiring: "missed",
+  retrying: "retrying",
+  snoozing: "scheduled",
+  hanging: "running",
+  blocked: "blocked",
+  waiting: "waiting",
+};
+
+/** Which cause explains each verdict best, if there are several. */
+const causesByVerdict = {
+  failing: ["hanging", "retrying", "snoozing", "dying", "expiring", "replaced"],
+  stuck: ["hanging", "waiting"],
+  none: ["hanging", "waiting", "retrying", "snoozing", "blocked", "dying", "expiring"],
+} as const;
+
+/** What one scan finds out about a task's jobs, or those of a timer without a task, and the verdict that follows. */
+export class WorkloadCheck {
+  readonly subject: IssueSubject;
+  /** A copy, to which the scan adds the unfinished jobs. */
+  readonly tally: Tally;
+  readonly usualMs: number | undefined;
+  readonly bad = new Map<IssueCause, BadJobs>();
+  isUnderWay = false;
+  waitingCount = 0;
+  /** How many of the waiting jobs are held by a pause or by the task's own rate. */
+  heldCount = 0;
+  /** See `Symptoms`. */
+  unresolvedCount = 0;
+  crashLoop: Finding | undefined;
+  readonly #nowMs: number;
+  readonly #severities = new Set<HealthSeverity | undefined>();
+
+  constructor(subject: IssueSubject, tally: Tally | undefined, nowMs: number) {
+    this.subject = subject;
+    this.tally = new Tally(tally?.toStored());
+    this.tally.forgetAfter(nowMs);
+    this.usualMs = this.tally.usualMs;
+    this.#nowMs = nowMs;
+  }
+
+  addBad(cause: IssueCause, { count = 1, sinceMs, limitMs, timer, jobId, severity }: BadJob): BadJobs {
+    const jobs = getOrCreate(this.bad, cause, () => {
+      return { count: 0, errors: new ErrorTally(), sinceMs, limitMs, timer, jobId };
+    });
+    jobs.count += count;
+    if (sinceMs < jobs.sinceMs) Object.assign(jobs, { sinceMs, limitMs, timer, jobId });
+
+    this.#severities.add(severity);
+    return jobs;
+  }
+
+  finish(circumstances: Circumstances): Workload {
+    const { subject, waitingCount, crashLoop } = this;
+    const deadCount = this.bad.get("dying")?.count ?? 0;
+    return { ...subject, waitingCount, deadCount, crashLoop, finding: this.#judge(circumstances) };
+  }
+
+  #judge({ canBeStuck, explainWait }: Circumstances): Finding | undefined {
+    const { subject, tally, unresolvedCount } = this;
+    const late = canBeStuck ? this.bad.get("waiting") : undefined;
+    const waiting = late && { sinceMs: late.sinceMs, limitMs: late.limitMs ?? 0 };
+    const outage = findOutage({ slots: tally.slots, unresolvedCount, waiting }, this.#nowMs);
+
+    const cause = causesByVerdict[outage?.kind ?? "none"].find((each) => this.bad.has(each));
+    if (cause === undefined) return undefined;
+
+    const jobs = this.bad.get(cause) as BadJobs;
+    const { queue, task } = subject;
+    const state = jobStates[cause];
+    return {
+      ...subject,
+      ...this.#detailsOf(outage, cause === "waiting" ? explainWait(jobs.timer) : { cause }, jobs),
+      ...(queue && state && { filter: { queue, state, task } }),
+      severity: this.#severityOf(outage),
+      sinceMs: outage?.sinceMs ?? jobs.sinceMs,
+    };
+  }
+
+  #detailsOf(outage: Outage | undefined, why: Cause, { count, errors, limitMs, jobId }: BadJobs): IssueDetails {
+    const { cause } = why;
+    const { error, errorCount = 0 } = errors.mostCommon ?? {};
+    const isTimer = this.subject.timerId !== undefined;
+    if (cause === "dying" && isTimer) return { kind: "dead-timer", error };
+    if (cause === "dying" && !outage) return { kind: "dead-jobs", count, ...(error && { error }), errorCount };
+    if (cause === "expiring" && (isTimer || !outage)) return { kind: "missed", count };
+
+    const explanation = {
+      ...why,
+      count,
+      ...(limitMs && { limitMs }),
+      ...(jobId && { jobId }),
+      ...(error && { error }),
+    };
+    return { ...(outage ?? { kind: "late" }), ...explanation };
+  }
+
+  /** If the jobs disagree about `severity`, the one that reports the most wins. */
+  #severityOf(outage: Outage | undefined): HealthSeverity {
+    const isCritical = this.#severities.has("critical") || (outage !== undefined && this.#severities.has(undefined));
+    return isCritical ? "critical" : "warning";
+  }
+}
