@@ -94,4 +94,21 @@ test("it replaces a job's misfire, and can't be combined with a timer's cutoff",
   await assert.rejects(kron.schedule("send", options), { code: "KRON_OPTION_INVALID" });
 });
 
+test("a job or timer can be given a deadline, updated, and copied from its options", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const job = await kron.enqueue("send", 1);
+  await kron.jobs.update(job.id, { expireAfter: "1m" });
+  await kron.clock.advance("50s");
+  await kron.jobs.update(job.id, { payload: 2 });
+  await kron.clock.advance("11s");
+  assert.equal((await job.get())?.state, "missed");
+
+  await kron.schedule("hourly", { task: "send", every: "1h", expireAfter: "1m" });
+  await kron.timers.update("hourly", { every: "2h" });
+  // An export has the same options.
+  const options = (await kron.timers.get("hourly"))?.options;
+  assert.ok(options?.expireAfter === "1m");
+  await kron.schedule("copy", options as never);
+});
+
 test.run();

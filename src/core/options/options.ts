@@ -10,8 +10,10 @@ import { parseTags } from "../model/tags.ts";
 import {
   type CronSpec,
   dayMatches,
+  defaultMisfire,
   dstPolicies,
   isOneTimeSchedule,
+  oneShotMisfire,
   type ScheduleSpec,
 } from "../model/timers/definition.ts";
 import { ownDefinition } from "../model/timers/definition-codec.ts";
@@ -86,11 +88,6 @@ export function parseScheduleOptions(
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
   const raw = validateOptions(options, "the options", "", timerOptionNames);
 
-  if (raw.expireAfter !== undefined && isPlainObject(raw.misfire) && raw.misfire.within !== undefined) {
-    const message = `Pass either ${labelFor("expireAfter")} or ${labelFor("misfire.within")}, not both`;
-    throw optionError("expireAfter", message, `${labelFor("expireAfter")} also covers retries`);
-  }
-
   const atMs = raw.at === undefined ? undefined : instant.parse(raw.at, "at", labelFor);
   const schedule = parseSchedule(raw, labelFor);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
@@ -105,6 +102,15 @@ export function parseScheduleOptions(
 
   // Every required field has a row with a default or a parser.
   const definition = fields as unknown as TimerDefinition;
+
+  // Updates and exports spell out the default cutoffs, so those don't conflict.
+  const { withinMs } = definition.misfire;
+  const hasOwnCutoff = withinMs !== defaultMisfire.withinMs && withinMs !== oneShotMisfire.withinMs;
+  if (raw.expireAfter !== undefined && hasOwnCutoff) {
+    const message = `Pass either ${labelFor("expireAfter")} or ${labelFor("misfire.within")}, not both`;
+    throw optionError("expireAfter", message, `${labelFor("expireAfter")} also covers retries`);
+  }
+
   const payload = encodePayload(raw.payload, labelFor("payload"));
   const request = { id: timerId, definition, atMs, payload };
   if (raw.tags === undefined && raw.group === undefined) return request;
