@@ -109,4 +109,14 @@ test("a release that orders a queue respects the jobs that are already retrying"
   assert.deepEqual(calls, ["first", "first", "second"]);
 });
 
+test("a definition's group applies even if the handler was registered by name", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.task("fetch", noop);
+  const task = defineTask<string>("fetch", { group: (host) => host });
+
+  const job = await kron.enqueue(task, "a.test");
+  await kron.schedule("daily", { task, every: "1d", payload: "b.test" });
+  assert.deepEqual([(await job.get())?.group, (await kron.timers.get("daily"))?.group], ["a.test", "b.test"]);
+});
+
 test.run();

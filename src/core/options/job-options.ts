@@ -270,7 +270,10 @@ export function resolveTask(
 
   const definition = definitionOf(options.task);
   const named = definition === undefined ? options : { ...options, task: definition.name };
-  return { options: withKnownTask(named, findTask?.(named.task as string) ?? definition), schema: definition?.schema };
+  return {
+    options: withKnownTask(named, combineKnown(findTask?.(named.task as string), definition)),
+    schema: definition?.schema,
+  };
 }
 
 /**
@@ -284,11 +287,17 @@ export function parseEnqueueCall(call: EnqueueCall, random: RandomBytes, findTas
   const jobs =
     "jobs" in call ? parseJobs(call.jobs, random) : [parseJob(call.task, call.payload, call.options, random)];
   return jobs.map(({ id, options }, index) => {
-    const task = findTask?.(options.task) ?? definitionOfJob(call, index);
+    const task = combineKnown(findTask?.(options.task), definitionOfJob(call, index));
     // The caller is about to validate it.
     if (task?.schema !== undefined) Object.assign(options, { isValidated: true });
     return { id, options: withKnownTask(options, task) };
   });
+}
+
+/** A handler that was registered by name doesn't know its definition's `group`. */
+function combineKnown(registered: KnownTask | undefined, definition: KnownTask | undefined): KnownTask | undefined {
+  if (definition?.group === undefined || registered?.group !== undefined) return registered ?? definition;
+  return { ...definition, isOrdered: registered?.isOrdered };
 }
 
 function withKnownTask<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
