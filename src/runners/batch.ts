@@ -12,6 +12,7 @@ import { maxQueueLimit, type QueueLimits } from "../core/policy/queue.ts";
 import { type DurationInput, formatDuration, parseDuration } from "../core/time/duration.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import { withCallerStack } from "../system/caller-stack.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
@@ -183,7 +184,8 @@ export class BatchCollector {
 
 /** Calls the handler, and settles each member. Never rejects. */
 async function call({ handler }: Batch, members: readonly Member[]): Promise<void> {
-  const jobs = members.map(({ job }) => job);
+  // Results are matched by position, so sorting these in place would mix them up.
+  const jobs = Object.freeze(members.map(({ job }) => job));
   const controller = new AbortController();
   let liveCount = jobs.length;
   for (const { signal } of jobs)
@@ -201,6 +203,7 @@ async function call({ handler }: Batch, members: readonly Member[]): Promise<voi
     for (const [index, { resolve, reject }] of members.entries()) {
       const result: unknown = results?.[index];
       if (isError(result)) reject(result);
+      else if (isPlainObject(result) && result.status === "rejected" && isError(result.reason)) reject(result.reason);
       else resolve(result);
     }
   } catch (error) {

@@ -38,6 +38,13 @@ test("one job fails, dies, or snoozes without the others", async () => {
   assert.deepEqual(await app.states(), ["completed", "retrying", "dead", "scheduled"]);
 });
 
+test("a rejection from Promise.allSettled fails its job", async () => {
+  await using app = await start(4, (jobs) =>
+    Promise.allSettled(jobs.map(async ({ payload }) => assert.notEqual(payload, 2))),
+  );
+  assert.deepEqual(await app.states(), ["completed", "completed", "retrying", "completed"]);
+});
+
 test("a payload that makes the call throw only kills its own job", async () => {
   await using app = await start(4, (jobs) => assert.ok(jobs.every(({ payload }) => payload !== 2)));
   await app.kron.clock.advance("1h");
@@ -76,6 +83,11 @@ test("options that would keep it from filling or finishing are rejected", async 
   kron.queue("shared", {});
   for (const options of [{ queue: "shared" }, { rate: "1/1s" }, { concurrency: 3 }, { timeout: "1s" }])
     assert.throws(() => kron.task("track", options, batch({ size: 4 }, noop)), { code: "KRON_OPTION_INVALID" });
+});
+
+test("a handler can't reorder its jobs in place, which would give them each other's results", async () => {
+  await using app = await start(4, (jobs) => Array.prototype.reverse.call(jobs).map(({ payload }) => payload));
+  assert.deepEqual(await app.states(), ["retrying", "retrying", "retrying", "retrying"]);
 });
 
 test.run();
