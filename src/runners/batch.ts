@@ -13,6 +13,7 @@ import { type DurationInput, formatDuration, parseDuration } from "../core/time/
 import type { CancelWait, Clock } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { isPlainObject } from "../primitives/guards.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { withCallerStack } from "../system/caller-stack.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
@@ -101,6 +102,7 @@ export class BatchCollector {
   readonly #batch: Batch;
   readonly #clockOf: () => Clock;
   readonly #byTenant = new Map<string | null, Collection>();
+  #isDraining = false;
 
   /** Returns undefined unless `callback` came from `batch`. */
   static of(callback: unknown, clockOf: () => Clock): BatchCollector | undefined {
@@ -155,9 +157,14 @@ export class BatchCollector {
       if (members.size === this.size) this.#flush(tenant);
     });
 
-  /** Calls the handler with the jobs that it has so far. Call it when a drain starts. */
-  flushAll(): void {
+  /** Calls the handler with the jobs that it has so far, and stops waiting for batches to fill until `resume`. */
+  drain(): void {
+    this.#isDraining = true;
     for (const tenant of [...this.#byTenant.keys()]) this.#flush(tenant);
+  }
+
+  resume(): void {
+    this.#isDraining = false;
   }
 
   #open(tenant: string | null): Collection {
@@ -168,6 +175,8 @@ export class BatchCollector {
       call: AsyncResource.bind(call),
     };
     this.#byTenant.set(tenant, collection);
+    // A job may have been on its way when the drain began.
+    if (this.#isDraining) inMicrotask(() => this.drain());
     return collection;
   }
 

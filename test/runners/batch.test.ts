@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { type BatchHandler, batch, NonRetriableError, SnoozeError, type TaskOptions } from "../../src/index.ts";
 import { createTestKron, runTask } from "../../src/testing.ts";
 import { noop } from "../support/runtimes.ts";
@@ -76,6 +76,21 @@ test("a drain doesn't wait for the batch to fill", async () => {
   await using app = await start(2, noop);
   await app.task.stop();
   assert.deepEqual(await app.states(), ["completed", "completed"]);
+});
+
+test("nor does it wait for a job that reaches the batch after the drain began", async () => {
+  const gate = new EventEmitter();
+  await using kron = await createTestKron({ logger: false, middleware: [(_, next) => once(gate, "open").then(next)] });
+  const task = kron.task("track", { retry: false }, batch({ size: 4, wait: "1m" }, noop));
+  const job = await task.enqueue();
+  await kron.clock.advance(0);
+
+  const stopped = task.stop({ drain: "10s" });
+  await kron.clock.advance("1s");
+  gate.emit("open");
+  await kron.clock.advance("20s");
+  await stopped;
+  assert.equal((await job.get())?.state, "completed");
 });
 
 test("options that would keep it from filling or finishing are rejected", async () => {
