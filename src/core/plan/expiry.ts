@@ -1,6 +1,6 @@
 /**
  * When `expireAfter` starts counting: once the work first comes due. A job's clock restarts when it's retried manually,
- * moved, released by its dependencies, or merged with a later request.
+ * moved before it starts, released by its dependencies, or merged with a later request.
  */
 
 import type { Run } from "../model/runs/run.ts";
