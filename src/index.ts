@@ -35,7 +35,8 @@ export type {
   QueueView,
 } from "./api/contract/schemas/queue-schemas.ts";
 export type { DrainOptions, ShutdownOptions, StartOptions } from "./app/call-arguments.ts";
-export type { Transaction, WithinTransaction } from "./app/outbox/outbox.ts";
+export type { WithinTransaction } from "./app/outbox/outbox.ts";
+export type { Transaction } from "./app/outbox/transaction.ts";
 export type { Task } from "./app/tasks.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";

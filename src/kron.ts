@@ -43,7 +43,8 @@ import { readInstanceMetrics, readInstanceStats } from "./app/instance-stats.ts"
 import { registerInternals } from "./app/kron-internals.ts";
 import { Lifecycle } from "./app/lifecycle.ts";
 import { createListenerSink } from "./app/listener-sink.ts";
-import { Outbox, type Transaction, type WithinTransaction } from "./app/outbox/outbox.ts";
+import { Outbox, type WithinTransaction } from "./app/outbox/outbox.ts";
+import type { Transaction } from "./app/outbox/transaction.ts";
 import { ScheduleWarnings } from "./app/schedule-warnings.ts";
 import { bindToTask, type Task, Tasks } from "./app/tasks.ts";
 import { TenantCalls } from "./app/tenant-calls.ts";
@@ -554,10 +555,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       recurrences: this.#recurrences,
       call: (request) => this.#calls.call(request),
       jobsOf: (tenant) => (tenant === null ? this.jobs : createJobsHandle(this.#callsFor(tenant))),
+      reachLeader: () => this.#lifecycle.requireRuntime().stats(),
       starting: () => this.#lifecycle.starting,
       earlierChanges: (scope) => this.#calls.earlierChanges(scope),
-      isPrimaryPoller: () =>
-        store === undefined || (!settings.isOutboxInStore && this.#lifecycle.runtime?.hasEngine === true),
+      isPrimaryPoller: () => store === undefined || this.#lifecycle.runtime?.hasEngine === true,
     });
   }
 

@@ -55,6 +55,12 @@ app.get("/receipts/:id", async (request, response) => {
   else response.sendStatus(404);
 });
 
+// While the workers are scaled to zero, only the jobs that are waiting for them can be looked up.
+app.use((error, _request, response, next) => {
+  if (error.code === "KRON_UNREACHABLE") response.status(503).send(error.message);
+  else next(error);
+});
+
 // Listen first, so that the liveness probe passes while Kron loads a backlog or waits for its peers.
 app.listen(Number(PORT), HOST, (error) => {
   if (error) throw error;

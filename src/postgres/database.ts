@@ -296,15 +296,23 @@ export class Database {
   }
 
   /** Runs `work` in a transaction. If `work` or the database fails, rolls back and rejects with that error. */
-  async transaction<Result>(work: (query: Query) => Promise<Result>): Promise<Result> {
-    const client = await this.#begin().catch((error) =>
-      isConnectionLost(error) ? this.#begin() : Promise.reject(error),
+  transaction<Result>(work: (query: Query) => Promise<Result>): Promise<Result> {
+    return this.transactionFrom([], work);
+  }
+
+  /** Like `transaction`, but sends `statements` in the same round trip as `begin`, and passes on the last one's result. */
+  async transactionFrom<Result>(
+    statements: readonly string[],
+    work: (query: Query, result: PgResult) => Promise<Result>,
+  ): Promise<Result> {
+    const { client, last } = await this.#begin(statements).catch((error) =>
+      isConnectionLost(error) ? this.#begin(statements) : Promise.reject(error),
     );
     const query: Query = (text, values = []) => this.#withTimeout(client.query(text, [...values]));
 
     let failure: Error | undefined;
     try {
-      const result = await work(query);
+      const result = await work(query, last);
       await rejectIfUnreplicated(client, () => query("commit"));
       return result;
     } catch (error) {
@@ -327,15 +335,19 @@ export class Database {
    * Opens a transaction. The isolation level is explicit because a stricter server default would make concurrent writes
    * fail.
    */
-  async #begin(): Promise<Client> {
+  async #begin(statements: readonly string[]): Promise<{ readonly client: Client; readonly last: PgResult }> {
     const client = await this.#connect();
     client.on?.("error", ignore);
 
     try {
       // The driver only accepts multiple statements in one request if there are no parameters.
       const text = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${idleTransactionTimeoutMs}`;
-      await this.#withTimeout(client.query(text));
-      return client;
+      // A caller's pool may not return each one's result.
+      const requests = this.#ownPool === undefined ? [text, ...statements] : [[text, ...statements].join("; ")];
+
+      const results: PgResult[] = [];
+      for (const request of requests) results.push(await this.#withTimeout(client.query(request)));
+      return { client, last: results.flat().at(-1) as PgResult };
     } catch (error) {
       client.release(error instanceof Error ? error : new Error(String(error)));
       client.off?.("error", ignore);
@@ -509,6 +521,13 @@ export function isTransient(error: unknown): boolean {
   if (typeof code !== "string" || !/^(?=.*\d)[0-9A-Z]{5}$/.test(code)) return true;
   // Connection, rollback, resource, shutdown and system errors. A full disk (53100) is unlikely to clear up soon.
   return /^(08|40|53|57|58)/.test(code) && code !== "53100";
+}
+
+/** Whether a statement may have taken effect despite this error, as opposed to being refused or never sent. */
+export function mayHaveExecuted(error: unknown): boolean {
+  const wasRefused =
+    isReadOnly(error) || /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|53300|55P03|57P03)$/.test(String(codeOf(error)));
+  return isTransient(error) && !wasRefused && !isTlsError(error);
 }
 
 /** Whether an error from `throwStoreError` means the server is temporarily unavailable, as opposed to misconfigured. */

@@ -67,6 +67,9 @@ const inTransaction = async (end: "commit" | "rollback", work: (tx: PgPool) => P
   client.release();
 };
 
+/** Runs each statement in a transaction of its own. */
+const autocommit = (statement: string) => pool.query(statement);
+
 const listTables = async (database: PgPool): Promise<string[]> => {
   const text = "select schemaname || '.' || tablename as name from pg_tables where schemaname !~ '^(pg_|information)'";
   return (await database.query(text)).rows.map(({ name }) => String(name)).sort();
@@ -101,7 +104,7 @@ test("a job waits for a dependency whose row is locked by a suspended reader", a
   const options = { outbox: { url: server.url, schema } };
   await (await start(options)).kron.shutdown();
   await createKron(options)
-    .within(pool)
+    .within(autocommit)
     .enqueueMany([
       { task: "note", id: "first", payload: "first" },
       { task: "note", payload: "second", dependsOn: ["first"] },
@@ -401,7 +404,7 @@ test("every process finds a job as soon as its transaction has committed", async
 test("a bulk change by ID finds a job that another process has just committed", async () => {
   const options = { outbox: { url: server.url, schema: newSchema() } };
   const { kron } = await start(options);
-  const writer = createKron(options).within(pool);
+  const writer = createKron(options).within(autocommit);
 
   for (const action of ["cancel", "pause", "trigger", "remove"] as const) {
     const { id } = await writer.enqueue("note", null, { after: "1h" });
@@ -487,10 +490,10 @@ for (const [call, scenario] of Object.entries(callsAfterCommit)) {
 
 test("a transaction doesn't overtake a change that's waiting for the outbox", async () => {
   const { kron } = await start({ outbox: { url: server.url, schema: newSchema() } });
-  await kron.within(pool).schedule("due", { task: "note", at: otherAt });
+  await kron.within(autocommit).schedule("due", { task: "note", at: otherAt });
 
   const cancelled = kron.timers.cancel("due");
-  await kron.within(pool).schedule("due", { task: "note", at: committedAt });
+  await kron.within(autocommit).schedule("due", { task: "note", at: committedAt });
   await cancelled;
 
   is((await kron.status("due"))?.nextRunAtMs, committedAt.getTime());
@@ -654,7 +657,7 @@ test("a row that's too complex to parse is rejected, but the most complex payloa
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
   const largest = Array.from({ length: 2 ** 18 - 1 }, () => ({ $bytes: 0 }));
-  await kron.within(pool).enqueue("note", largest);
+  await kron.within(autocommit).enqueue("note", largest);
 
   const errors = await insertAndGetErrors(pool, schema, [{ task: "note", payload: Array(500_000).fill([]) }]);
   match(errors.join("\n"), /^.*300,000 arrays and objects.*$/);
@@ -677,7 +680,7 @@ test("a row can't take a reserved ID, and gets a valid one whatever its task is 
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
   const reserved = { task: "note", id: "kron:notify:1-0" };
-  is(await codeOf(() => kron.within(pool).enqueueMany([reserved])), "KRON_ID_INVALID");
+  is(await codeOf(() => kron.within(autocommit).enqueueMany([reserved])), "KRON_ID_INVALID");
   const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
   is((await insertAndGetErrors(pool, schema, rows)).length, 2);
   is((await listAll(kron, { prefix: "job:" })).length, 2);
@@ -695,7 +698,7 @@ test("a row can only target a task, not a command, module, HTTP request or callb
     jobs.map(() => true),
   );
   equal(await kron.list(), []);
-  const scheduleCommand = () => kron.within(pool).schedule("x", { after: "1h", command: ["true"] } as never);
+  const scheduleCommand = () => kron.within(autocommit).schedule("x", { after: "1h", command: ["true"] } as never);
   is(await codeOf(scheduleCommand), "KRON_OPTION_INVALID");
   await kron.shutdown();
 });
@@ -730,7 +733,10 @@ test("a row can only update jobs of its own task, whichever process picks it up"
         ["weekly", undefined],
       ],
     );
-    is(await codeOf(() => consumer.within(pool).schedule("weekly", { task: "note", every: "1d" })), "KRON_FORBIDDEN");
+    is(
+      await codeOf(() => consumer.within(autocommit).schedule("weekly", { task: "note", every: "1d" })),
+      "KRON_FORBIDDEN",
+    );
     await consumer.shutdown();
     await kron.shutdown();
   }
@@ -741,7 +747,7 @@ test("each schedule() call creates a run, even within the same millisecond", asy
   const clock = new VirtualClock();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema }, clock });
   for (let count = 1; count <= 2; count++) {
-    await kron.within(pool).schedule("page", { task: "note", after: 0 });
+    await kron.within(autocommit).schedule("page", { task: "note", after: 0 });
     await untilEmpty(schema);
     await clock.advance(count - 1);
   }
@@ -753,7 +759,7 @@ test("another task's ID is rejected in the transaction, and a row that uses it i
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
   await kron.enqueue("note", 1, { id: "42" });
-  const tx = kron.within(pool);
+  const tx = kron.within(autocommit);
   is(await codeOf(() => tx.enqueue("invoice", 1, { id: "42" })), "KRON_ID_TAKEN");
   is(await codeOf(() => tx.enqueueMany([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
   is(await codeOf(() => tx.schedule("42", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
@@ -801,7 +807,7 @@ test("the `after` delay is measured from the call, regardless of clock skew betw
   const { kron } = await start({ outbox, clock });
   const beforeMs = clock.nowMs();
   await createKron({ outbox, clock: skewedClock(86_400_000) })
-    .within(pool)
+    .within(autocommit)
     .schedule("later", { task: "note", after: "1h" });
   const calledAtMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
   ok(calledAtMs >= beforeMs - 1 && calledAtMs <= clock.nowMs(), `${calledAtMs - beforeMs}`);
@@ -823,7 +829,7 @@ test("within() rejects invalid jobs before writing a row", async () => {
   match(statements[0] ?? "", /^insert into "kron"\.outbox/);
   const prisma = { $executeRawUnsafe: () => Promise.reject(new Error("Raw query failed. Code: `42P01`.")) };
   is(await codeOf(() => kron.within(prisma).enqueue("note")), "KRON_STORE_UNUSABLE");
-  is(await codeOf(() => createKron({}).within(pool)), "KRON_OPTION_INVALID");
+  is(await codeOf(() => createKron({}).within(autocommit)), "KRON_OPTION_INVALID");
   is(await codeOf(() => kron.within(5 as never)), "KRON_OPTION_INVALID");
 });
 
@@ -846,6 +852,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     recurrences: new Recurrences(systemZones()),
     tasks: { check: () => undefined, find: () => undefined },
     jobsOf: () => ({}) as never,
+    reachLeader: async () => undefined,
     starting: () => undefined,
     earlierChanges: () => undefined,
     isPrimaryPoller: () => true,
@@ -853,7 +860,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
   });
   await consumer.open();
   consumer.start();
-  await consumer.within(pool, null).enqueue("note");
+  await consumer.within(autocommit, null).enqueue("note");
   await until(() => logged.length === 2, "the warning and the recovery message");
   is(tries, 4);
   equal(logged, ["Cannot read jobs from the outbox table", "The outbox table is readable again"]);
@@ -862,7 +869,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
 
 test("a steady stream of enqueues doesn't postpone the poll", async () => {
   const { kron, payloads } = await start({ outbox: { url: server.url, schema: newSchema() } });
-  await kron.within(pool).enqueue("note", 1);
+  await kron.within(autocommit).enqueue("note", 1);
   // Each event loop iteration outlasts the poll interval and ends with an enqueue, which skips the database so that it
   // leaves no gap.
   for (let turn = 0; turn < 300 && payloads.length === 0; turn += 1) {

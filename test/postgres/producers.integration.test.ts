@@ -1,6 +1,6 @@
 /** Processes with `role: "producer"`, and what operators can see and do with SQL. */
 
-import { deepStrictEqual } from "node:assert";
+import { deepStrictEqual, rejects } from "node:assert";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { equal, is, match } from "uvu/assert";
@@ -64,13 +64,14 @@ test("a producer outlives its workers without leading or running a job, and its 
 
   for (const id of ["before any worker", "between workers"]) {
     is((await producer.enqueue("note", "old", { id, after: "1h", unique: "waiting" })).action, "queued");
-    const cleared = producer.queue("note").clear();
-    const job = producer.enqueue("note", "new", { id });
-
     const worker = createWorker();
     const payloads = await startWithTask(worker);
-    is((await cleared).changedCount, 1);
-    is((await job).action, "created");
+
+    void producer.enqueue("note", "recent", { after: "1h" });
+    const cleared = producer.queue("note").clear();
+    const job = producer.enqueue("note", "new", { id });
+    is((await cleared).changedCount, 2);
+    is((await job).action, "queued");
     await (await job).result();
     equal([payloads, taken], [["new"], []]);
 
@@ -83,24 +84,105 @@ test("a producer outlives its workers without leading or running a job, and its 
   is(await codeOf(() => producer.enqueue("note")), "KRON_STOPPED");
 });
 
-test("a failed insert says whether the job may have been stored", async () => {
-  stores.createFactory();
-  let failing = "insert";
-  const query: PgPool["query"] = async (text) => {
-    if (text.startsWith(failing)) throw new Error("Connection lost");
-    return { rows: [], rowCount: 0 };
+/** Returns a pool that calls `onExecuted` after each statement has been executed. */
+function observedPool(onExecuted: () => void): PgPool {
+  const query: PgPool["query"] = async (text, values) => {
+    const result = await stores.pool.query(text, values);
+    onExecuted();
+    return result;
   };
-  const pool: PgPool = {
-    query: (text, values) => stores.pool.query(text, values),
-    connect: async () => ({ query, release: () => undefined }),
-  };
-  const [healthy, flaky] = [createProducer(), createProducer({ store: { pool, schema: stores.schema } })];
-  await healthy.enqueue("note");
+  return { query, connect: async () => ({ query, release: () => undefined }) };
+}
 
-  is(await codeOf(() => flaky.enqueue("note")), "KRON_STORE_FAILED");
-  failing = "commit";
-  is(await codeOf(() => flaky.enqueue("note")), "KRON_OUTCOME_UNKNOWN");
-  await Promise.all([healthy.shutdown(), flaky.shutdown()]);
+test("an enqueue is one statement, and takes effect once if it has to be repeated", async () => {
+  const worker = stores.createFactory()();
+  const payloads = await startWithTask(worker);
+  let statementCount = 0;
+  const pool = observedPool(() => {
+    if (++statementCount === 2) throw new Error("Connection lost");
+  });
+  const producer = createProducer({ store: { pool, schema: stores.schema } });
+
+  await producer.enqueue("note", "first");
+  is(statementCount, 1);
+  await producer.enqueue("note", "repeated", { id: "merging", unique: "waiting" });
+  const last = await producer.enqueue("note", "last");
+
+  await worker.jobs.finished(last.id);
+  equal([statementCount, payloads], [4, ["first", "repeated", "last"]]);
+  await Promise.all([producer.shutdown(), worker.shutdown()]);
+});
+
+test("a failed insert says whether the job may have been stored", async () => {
+  for (const [code, expected] of [
+    ["ECONNREFUSED", "KRON_STORE_FAILED"],
+    ["ECONNRESET", "KRON_OUTCOME_UNKNOWN"],
+  ]) {
+    const fail = () => Promise.reject(Object.assign(new Error("Connection lost"), { code }));
+    const producer = createProducer({ store: { pool: { query: fail, connect: fail } } });
+    is(await codeOf(() => producer.enqueue("note")), expected);
+    await producer.shutdown();
+  }
+});
+
+test("with no worker, any producer finds a committed job, and other calls say why they can't work", async () => {
+  stores.createFactory();
+  const [first, second] = [createProducer(), createProducer()];
+  await Promise.all([first.start(), second.start()]);
+  const job = await first.tenant("acme").enqueue("note", sentValue, { id: "größe", group: "a" });
+  await first.enqueue("note", "größe");
+
+  for (const found of [await job.get(), await second.tenant("acme").jobs.get(job.id)])
+    deepStrictEqual(
+      [found?.id, found?.tenant, found?.state, found?.payload],
+      [job.id, "acme", "waiting", receivedValue],
+    );
+
+  const calls = [job.result(), job.cancel(), first.queues(), second.jobs.get(job.id)];
+  await Promise.all(calls.map((call) => rejects(call, { code: "KRON_UNREACHABLE", message: /No worker/ })));
+  await Promise.all([first.shutdown(), second.shutdown()]);
+});
+
+test("a job that's held up by a full backlog, or was rejected, is never reported as missing", async () => {
+  const worker = stores.createFactory({ maxBacklog: 1_500 })();
+  const producer = createProducer();
+  await startWithTask(worker);
+  await producer.start();
+
+  const orphan = await producer.enqueue("note", null, { dependsOn: ["unknown"] });
+  is(await codeOf(() => orphan.result()), "KRON_JOB_STATE");
+  is((await orphan.get())?.state, "dead");
+
+  await worker.enqueue("ballast", "a".repeat(1_000));
+  const job = await producer.enqueue("note", "b".repeat(1_000));
+  const finished = Promise.all([job.finished(), worker.jobs.finished(job.id)]);
+  const answers = [worker.jobs.get(job.id).then((found) => found?.state), worker.jobs.get("unknown")];
+  const cancels = [producer, worker].map((kron) => codeOf(() => kron.jobs.cancel(job.id)));
+  equal(await Promise.all([...answers, ...cancels]), ["waiting", undefined, "KRON_DEADLINE", "KRON_DEADLINE"]);
+
+  await producer.queue("ballast").clear();
+  equal(
+    (await finished).map(({ state }) => state),
+    ["completed", "completed"],
+  );
+  await Promise.all([producer.shutdown(), worker.shutdown()]);
+});
+
+test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {
+  const worker = stores.createFactory()();
+  const script = createProducer();
+  await script.enqueue("note", "stale", { id: "code", expireAfter: "2m" });
+  await script.enqueueMany([1, 2, 3].map((payload) => ({ task: "note", id: `note:${payload}`, payload })));
+  await sql("update kron.outbox set created_at = now() - interval '1 hour' * id");
+
+  const payloads = await startWithTask(worker);
+  await worker.jobs.finished("note:3");
+  equal([payloads, (await worker.jobs.finished("code")).state], [[1, 2, 3], "missed"]);
+  await Promise.all([script.shutdown(), worker.shutdown()]);
+});
+
+test("within() rejects a pool, whose jobs would survive a rollback", async () => {
+  is(await codeOf(async () => createProducer().within(stores.pool)), "KRON_OPTION_INVALID");
 });
 
 test("rejected and old outbox rows are health issues in every process", async () => {

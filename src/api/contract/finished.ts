@@ -39,7 +39,7 @@ export interface EnqueueResult {
   /** The job's ID. */
   readonly id: string;
   /**
-   * `"created"`, or `"queued"` if it's in the outbox, because of a transaction or a producer with no leader.
+   * `"created"`, or `"queued"` if it's in the outbox, because of a transaction or a producer.
    * `"unchanged"` or `"updated"` if the call was merged into a job with the same ID.
    */
   readonly action: ScheduleResult["action"];

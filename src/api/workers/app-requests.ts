@@ -131,7 +131,10 @@ export function unpackJobs(params: unknown, nowMs: number): readonly Registratio
     const job = unpackRegistration(packed, nowMs);
     const { schedule } = job.definition;
     // An age leaves out the time in transit, which varies, so backdating jobs that have no delay would reorder them.
-    return schedule.kind === "after" && schedule.afterMs === 0 ? { ...job, requestedAtMs: nowMs } : job;
+    // `OutboxOrder` sees to that for the outbox.
+    return schedule.kind === "after" && schedule.afterMs === 0 && !job.isOutboxRow
+      ? { ...job, requestedAtMs: nowMs }
+      : job;
   });
 }
 

@@ -33,6 +33,8 @@ export interface Election {
   readonly failure?: KronError | undefined;
   /** Finds the leader, which may be this process's own engine. */
   readonly dial: () => Promise<DialedLeader>;
+  /** Watches for a moment, and resolves to whether no process is even trying to lead. Never rejects. */
+  isDeserted?(): Promise<boolean>;
   /** Called when the leader is unreachable. Resolves to whether this process has replaced it. */
   takeOver?(): Promise<boolean>;
   /** Whether to ask the leader for this event. By default, the app gets all that it listens for. */

@@ -17,6 +17,7 @@ import { StoreNode, twoApplicationsHint } from "../../postgres/store-node.ts";
 import { findProblems } from "../../postgres/store-status.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
+import { sleep } from "../../system/waiting.ts";
 import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
 import { RemoteRuntime } from "../runtimes/remote-runtime.ts";
 import { attachOrLead } from "./attach-or-lead.ts";
@@ -28,6 +29,9 @@ import { OnDemandEngine } from "./on-demand-engine.ts";
 const stateLoadTimeoutMs = 20_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
+/** A worker takes a free lease within moments, so one that stays free through these checks has no takers. */
+const vacancyChecks = 4;
+const vacancyCheckMs = 450;
 const ignore = (): undefined => undefined;
 
 /**
@@ -134,6 +138,14 @@ export class StoreElection implements Election {
       throw isKronError(error, "KRON_STORE_LOCKED") ? this.unreachable : error;
     }
   };
+
+  async isDeserted(): Promise<boolean> {
+    for (let count = 0; count < vacancyChecks; count++) {
+      await sleep(systemClock(), vacancyCheckMs);
+      if ((await this.#node.findVacancy().catch(ignore)) === undefined) return false;
+    }
+    return true;
+  }
 
   get #isWorker(): boolean {
     return this.#deps.settings.role === "worker";

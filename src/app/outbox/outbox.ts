@@ -1,6 +1,6 @@
 /**
- * The transactional outbox. An app enqueues jobs by inserting rows into the outbox table inside its own database
- * transaction. Once that commits, an `OutboxReader` moves them into the log.
+ * The transactional outbox. An app enqueues jobs by inserting rows into the outbox table, either inside its own
+ * database transaction, or as a producer. Once that commits, an `OutboxReader` moves them into the log.
  */
 
 import { type EnqueuedJob, toEnqueuedJob } from "../../api/contract/finished.ts";
@@ -16,6 +16,8 @@ import type {
   TaskList,
 } from "../../api/contract/handles/define-task.ts";
 import type { Jobs } from "../../api/contract/handles/job-handle.ts";
+import type { JobView } from "../../api/contract/job-views.ts";
+import { stoppedError } from "../../attach/shutdown-errors.ts";
 import type { TaskChoice } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -29,7 +31,7 @@ import {
   parseEnqueueCall,
   resolveTask,
 } from "../../core/options/job-options.ts";
-import { optionError, rejectOptions } from "../../core/options/option-parser.ts";
+import { rejectOptions } from "../../core/options/option-parser.ts";
 import type { Storable } from "../../core/options/storable.ts";
 import type { ScheduleOptions } from "../../core/options/timer-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
@@ -45,15 +47,17 @@ import { withActiveTrace } from "../../engine/execution/tracing.ts";
 import { databaseTimeoutMs, OutboxReader, type OutboxReaderDeps } from "../../host/outbox/outbox-reader.ts";
 import { isScheduleRow, parseRowOptions, toRowJson } from "../../host/outbox/outbox-rows.ts";
 import type { Clock } from "../../ports.ts";
-import type { Database } from "../../postgres/database.ts";
-import { commitToOutbox, findLastWaiting, insertIntoOutbox } from "../../postgres/tables/outbox-table.ts";
+import { Database, isServerUnavailable, throwStoreError } from "../../postgres/database.ts";
+import { commitToOutbox, insertIntoOutbox } from "../../postgres/tables/outbox-table.ts";
 import type { Scope } from "../../primitives/admission-queue.ts";
 import { ChurnSet } from "../../primitives/churn-map.ts";
-import { describe } from "../../primitives/describe.ts";
-import { codeOf, KronError } from "../../primitives/errors.ts";
+import { isKronError } from "../../primitives/errors.ts";
 import type { Received } from "../../runners/received.ts";
-import { systemClock } from "../../system/system.ts";
+import { randomId, systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
+import { OutboxWriter } from "./outbox-writer.ts";
+import { type PickupOptions, QueuedJobs } from "./queued-jobs.ts";
+import { createExecutor, type Transaction } from "./transaction.ts";
 
 /** Calls that take effect when your transaction commits. Their results have `action: "queued"`. */
 export interface WithinTransaction {
@@ -94,6 +98,8 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
     check(timer: Registration, definedSchema?: StandardSchema): Promise<unknown> | undefined;
   };
   readonly jobsOf: (tenant: Tenant) => Jobs;
+  /** Resolves once a leader has responded. */
+  readonly reachLeader: () => Promise<unknown>;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
   /** See `Calls.earlierChanges`. */
@@ -111,17 +117,29 @@ const maxWrittenIds = 10_000;
 export class Outbox {
   readonly #deps: OutboxDeps;
   readonly #clock: Clock = systemClock();
-  readonly #reader: OutboxReader;
-  /** The latest IDs that were written through `within`, oldest first. */
+  /** A store's leader reads its outbox beside the engine, and a producer leaves the rows to the workers. */
+  readonly #reader: OutboxReader | undefined;
+  readonly #writer = new OutboxWriter((rows, signal) => this.#commit(rows, signal));
+  readonly #queued: QueuedJobs;
+  /** The latest IDs that this instance has written, oldest first. */
   readonly #writtenIds = new ChurnSet<string>();
-  #isOpen = false;
+  #phase: "new" | "started" | "closed" = "new";
   #database: Database | undefined;
-  /** Connects and creates the table. Reset to undefined on failure. */
+  /** Creates the table. Reset to undefined on failure. */
   #opening: Promise<Database> | undefined;
 
   constructor(deps: OutboxDeps) {
     this.#deps = deps;
-    this.#reader = new OutboxReader({ ...deps, schema: deps.outbox.schema, connect: () => this.#connect() });
+    const { schema } = deps.outbox;
+    const { role, isOutboxInStore } = deps.settings;
+    if (role === "worker" && !isOutboxInStore)
+      this.#reader = new OutboxReader({ ...deps, schema, connect: () => this.#connect() });
+
+    this.#queued = new QueuedJobs({
+      ...deps,
+      schema,
+      query: (read) => this.#query(read),
+    });
   }
 
   /** Returns the API for making calls inside `transaction`, scoped to `tenant`. Throws `KRON_OPTION_INVALID`. */
@@ -145,7 +163,7 @@ export class Outbox {
 
       for (const id of ids) this.#rememberId(id);
       await execute(insertIntoOutbox(outbox.schema, rows));
-      this.#reader.pollSoon();
+      this.#reader?.pollSoon();
     };
 
     const enqueue = async (call: EnqueueCall) => {
@@ -182,7 +200,7 @@ export class Outbox {
     };
   }
 
-  /** Whether the table may have a row from this instance's `within` for one of `ids` or, without them, for any ID. */
+  /** Whether the table may have a row from this instance for one of `ids` or, without them, for any ID. */
   mayHoldOwnRows(ids: readonly string[] | undefined): boolean {
     return this.#writtenIds.size > 0 && (ids === undefined || ids.some((id) => this.#writtenIds.has(id)));
   }
@@ -204,20 +222,31 @@ export class Outbox {
       }),
     );
     const jobs = rawJobs.map((job) => withActiveTrace(parseRowOptions(this.#deps, job, tenant)));
-    return { jobs, rows: rawJobs.map((job, index) => toRowJson(job, tenant, jobs[index]?.payload)) };
+
+    // An insert whose response is lost gets repeated.
+    const callId = randomId(this.#deps.settings.random);
+    const rows = rawJobs.map((job, index) =>
+      toRowJson({ ...job, requestId: `${callId}-${index}` }, tenant, jobs[index]?.payload),
+    );
+    return { jobs, rows };
   }
 
-  /**
-   * Inserts rows over Kron's own connection, and resolves to the last one's ID. Rejects like `createOutbox` or
-   * `commitToOutbox`.
-   */
-  async insert(rows: readonly string[]): Promise<string> {
-    return commitToOutbox(await this.#connect(), this.#deps.outbox.schema, rows);
+  /** Enqueues a producer's jobs. Rejects like `createOutbox` or `commitToOutbox`. */
+  async enqueue({ jobs, rows }: PreparedJobs): Promise<readonly ScheduleResult[]> {
+    for (const { id } of jobs) this.#rememberId(id);
+    if (rows.length > 0) await this.#writer.write(rows);
+    return jobs.map(({ id }) => ({ id, action: "queued" }));
   }
 
-  /** Whether every row up to `rowId` has been picked up or rejected. Rejects with database errors. */
-  async isDrainedUpTo(rowId: string): Promise<boolean> {
-    return (await findLastWaiting(await this.#connect(), this.#deps.outbox.schema, rowId)) === undefined;
+  /** The table nearly always exists, so a script's first job doesn't wait for a check. */
+  async #commit(rows: readonly string[], signal: AbortSignal): Promise<void> {
+    const { schema } = this.#deps.outbox;
+    try {
+      await commitToOutbox(this.#openDatabase(), schema, rows, signal);
+    } catch (error) {
+      if (!isKronError(error, "KRON_STORE_FAILED") || isServerUnavailable(error)) throw error;
+      await commitToOutbox(await this.#connect(), schema, rows, signal);
+    }
   }
 
   /**
@@ -226,46 +255,67 @@ export class Outbox {
    * don't need it. `close` closes the connections.
    */
   async open(): Promise<void> {
-    await this.#connect().catch(async (error: unknown) => {
-      const { isServerUnavailable } = await import("../../postgres/database.ts");
+    this.#phase = "new";
+    await this.#connect().catch((error: unknown) => {
       if (!isServerUnavailable(error)) throw error;
     });
   }
 
   /** Starts polling. */
   start(): void {
-    this.#isOpen = true;
-    this.#reader.start();
+    this.#phase = "started";
+    this.#reader?.start();
   }
 
-  /** See `OutboxReader.flush`. */
-  flush(): Promise<unknown> {
-    return this.#reader.flush();
+  /**
+   * Like `QueuedJobs.waitForPickup`. If this process reads the table itself, and can't, it resolves to that error
+   * instead of waiting, since timers that are stored on disk don't need the database.
+   */
+  async flush(options: PickupOptions): Promise<unknown> {
+    return (await this.#reader?.flush()) ?? this.#queued.waitForPickup(options);
+  }
+
+  /** See `QueuedJobs.get`. As in `flush`, a reader doesn't wait for a database that's down. */
+  async getJob(id: string): Promise<JobView | null> {
+    return this.#reader?.isDatabaseDown ? null : this.#queued.get(id);
   }
 
   /** Stops polling. Resolves after the current poll, or promptly if the database is unresponsive. */
   async close(): Promise<void> {
-    this.#isOpen = false;
-    const opening = this.#opening;
+    const database = this.#database;
+    this.#phase = "closed";
     this.#opening = undefined;
     this.#database = undefined;
 
-    const closed = this.#reader.stop().then(() => opening?.then((database) => database.close(), ignore));
+    const closed = Promise.resolve(this.#reader?.stop()).then(() => database?.close());
     await resolvesWithin(this.#clock, closed, databaseTimeoutMs);
   }
 
+  async #query<Result>(read: (database: Database) => Promise<Result>): Promise<Result> {
+    if (this.#phase === "closed") throw stoppedError();
+
+    const database = await this.#connect();
+    return database.retryWhileUnavailable(() => read(database).catch(throwStoreError));
+  }
+
+  #openDatabase(): Database {
+    this.#database ??= Database.open(this.#deps.outbox.connection, maxConnections);
+    return this.#database;
+  }
+
   #connect(): Promise<Database> {
-    this.#opening ??= openTable(this.#deps.outbox, this.#clock).then(
-      (database) => {
-        this.#database = database;
-        return database;
-      },
-      (error: unknown) => {
-        this.#opening = undefined;
-        throw error;
-      },
-    );
+    this.#opening ??= this.#createTable().catch((error: unknown) => {
+      this.#opening = undefined;
+      throw error;
+    });
     return this.#opening;
+  }
+
+  async #createTable(): Promise<Database> {
+    const database = this.#openDatabase();
+    const { createOutbox } = await import("../../postgres/tables/schema.ts");
+    await createOutbox(database, this.#deps.outbox, this.#clock);
+    return database;
   }
 
   /**
@@ -274,8 +324,7 @@ export class Outbox {
    */
   async #ensureTable(): Promise<void> {
     await this.#deps.starting()?.catch(ignore);
-    if (this.#isOpen && this.#database === undefined)
-      await resolvesWithin(this.#clock, this.#connect().catch(ignore), databaseTimeoutMs);
+    if (this.#phase === "started") await resolvesWithin(this.#clock, this.#connect().catch(ignore), databaseTimeoutMs);
   }
 
   /**
@@ -299,22 +348,6 @@ export class Outbox {
 
 const ignore = (): void => undefined;
 
-async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database> {
-  const [{ Database }, { createOutbox }] = await Promise.all([
-    import("../../postgres/database.ts"),
-    import("../../postgres/tables/schema.ts"),
-  ]);
-
-  const database = Database.open(outbox.connection, maxConnections);
-  try {
-    await createOutbox(database, outbox, clock);
-    return database;
-  } catch (error) {
-    await database.close();
-    throw error;
-  }
-}
-
 /** Throws if the engine would reject a `schedule` row because the timer already has the definition `existing`. */
 function checkChange(existing: TimerDefinition, timer: Registration): void {
   const { id, definition } = timer;
@@ -323,88 +356,4 @@ function checkChange(existing: TimerDefinition, timer: Registration): void {
     checkIdConflict(existing, timer, "schedule") ??
     (isUnchanged ? undefined : checkOutboxRowChange(id, existing, definition));
   if (rejection !== undefined) throw rejection;
-}
-
-// The rest of this file runs Kron's statements inside the app's transaction.
-
-type Statement<Argument> = (statement: Argument) => PromiseLike<unknown>;
-
-/**
- * A transaction from `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma, TypeORM or Sequelize 6. For any other library,
- * pass a function that executes one SQL statement in the transaction.
- */
-export type Transaction =
-  | Statement<string>
-  | { readonly query: Statement<string> }
-  | { readonly unsafe: Statement<string> }
-  | { readonly raw: Statement<string> }
-  | { readonly execute: Statement<string> }
-  | { readonly $executeRawUnsafe: Statement<string> }
-  // Sequelize's types don't declare the `sequelize` property that we use.
-  | { readonly afterCommit: (hook: never) => unknown; readonly LOCK: unknown }
-  // `never` accepts any parameter type, so we don't need to import Kysely's query type.
-  | { readonly executeQuery: Statement<never> };
-
-/** The method that each library uses to execute raw SQL. Order matters, because some libraries have several of them. */
-const methods = [
-  "unsafe", // postgres.js
-  "$executeRawUnsafe", // Prisma
-  "executeQuery", // Kysely
-  "raw", // Knex
-  "query", // pg, TypeORM
-  "execute", // Drizzle
-] as const;
-
-/** Returns a function that executes a statement in `transaction`. Throws `KRON_OPTION_INVALID`. */
-function createExecutor(transaction: unknown): (statement: string) => Promise<void> {
-  const properties = Object(transaction) as Readonly<Record<string, unknown>>;
-  const { sequelize } = properties as {
-    readonly sequelize?: { query(sql: string, options: object): Promise<unknown> };
-  };
-  // A Sequelize transaction can't execute statements. Its Sequelize instance does, given the transaction as an option.
-  if (typeof properties.afterCommit === "function" && typeof sequelize?.query === "function") {
-    return createExecutor((statement: string) => sequelize.query(statement, { transaction, raw: true }));
-  }
-
-  const method = methods.find((name) => typeof properties[name] === "function");
-  if (method === undefined && typeof transaction !== "function") {
-    const expected = `Expected a database transaction, got ${describe(transaction)}`;
-    throw optionError(
-      "transaction",
-      expected,
-      "Pass a function that executes one SQL statement: kron.within((statement) => tx.run(statement))",
-    );
-  }
-
-  return async (statement) => {
-    const query = method === "executeQuery" ? toKyselyQuery(statement) : statement;
-    try {
-      if (method === undefined) await (transaction as Statement<string>)(statement);
-      else await (properties as Record<string, Statement<unknown>>)[method]?.(query);
-    } catch (error) {
-      throw isMissingTable(error) ? missingTableError(error) : error;
-    }
-  };
-}
-
-/** Wraps a statement in the shape of a compiled Kysely query. */
-function toKyselyQuery(sql: string): object {
-  return { sql, parameters: [], query: { kind: "RawNode", sqlFragments: [sql], parameters: [] } };
-}
-
-/** Libraries wrap the driver's error, and Prisma only includes the code in its message. */
-function isMissingTable(error: unknown): boolean {
-  for (let cause = error; cause instanceof Error; cause = cause.cause) {
-    const errorCode = codeOf(cause);
-    const text = cause.message;
-    if (["42P01", "3F000"].some((code) => errorCode === code || text.includes(`\`${code}\``))) return true;
-  }
-  return false;
-}
-
-function missingTableError(cause: unknown): KronError {
-  return new KronError("KRON_STORE_UNUSABLE", "The outbox table doesn't exist", {
-    cause,
-    hint: "Start Kron once with the `outbox` or `store` option to create it",
-  });
 }

@@ -85,6 +85,9 @@ export class RemoteRuntime implements Runtime {
   /** The calls that are waiting for a connection. */
   readonly #waiting = new Set<() => void>();
   #journalId: string | undefined;
+  #checkingWorkers: Promise<void> | undefined;
+  /** When a producer last found that no worker is running. */
+  #desertedAtMs = Number.NEGATIVE_INFINITY;
 
   /** Resolves once the leader knows that this process has stopped accepting runs. */
   #drained: Promise<void> | undefined;
@@ -218,7 +221,8 @@ export class RemoteRuntime implements Runtime {
     kind: "read" | "wait" | "change",
     signal?: AbortSignal,
   ): Promise<Result> {
-    let deadlineMs = this.#clock.monotonicMs() + this.#election.callTimeoutMs;
+    const startMs = this.#clock.monotonicMs();
+    let deadlineMs = startMs + this.#election.callTimeoutMs;
     let unknownOutcome: KronError | undefined;
 
     const send = (): Promise<Result> => {
@@ -244,11 +248,24 @@ export class RemoteRuntime implements Runtime {
       const finalError = this.#reasonToGiveUp ?? (remainingMs > 0 ? undefined : timeoutError());
       if (finalError !== undefined) throw unknownOutcome ?? finalError;
 
+      if (this.#isProducer && !this.isConnected && Number.isFinite(deadlineMs)) {
+        if (this.#desertedAtMs > startMs) throw unknownOutcome ?? noWorkerError();
+        this.#checkWorkers();
+      }
       return this.#waitBeforeResending(remainingMs, signal);
     };
 
     // A read has no place in line to keep.
     return (kind === "change" ? this.#changes : new ResendQueue()).run({ send, recover });
+  }
+
+  /** Workers may be scaled to zero, and a web request shouldn't hang in the meantime. */
+  #checkWorkers(): void {
+    this.#checkingWorkers ??= this.#election.isDeserted?.().then((isDeserted) => {
+      if (isDeserted) this.#desertedAtMs = this.#clock.monotonicMs();
+      this.#checkingWorkers = undefined;
+      this.#wakeWaiting();
+    });
   }
 
   /** Set if there's no point in waiting for a leader. */
@@ -545,4 +562,10 @@ export class RemoteRuntime implements Runtime {
     settings.logger.error({ code: error.code, hint: error.hint }, error.message);
     events.emit("warning", error);
   }
+}
+
+function noWorkerError(): KronError {
+  return new KronError("KRON_UNREACHABLE", "No worker is running", {
+    hint: "Start one, and try again. Until then, a producer can only enqueue jobs, and get those that are waiting for it",
+  });
 }

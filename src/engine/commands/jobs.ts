@@ -295,7 +295,7 @@ export class Jobs {
   }
 
   #plan(job: Registration): PlannedJob {
-    const { state, recurrences, clock, taskDefaults } = this.#engine;
+    const { state, recurrences, clock, taskDefaults, outboxOrder } = this.#engine;
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
 
     // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
@@ -303,7 +303,11 @@ export class Jobs {
     const definitionField = (!mayMerge && state.definitions.numberOf(key)) || encodeDefinition(definition);
 
     const nowMs = clock.nowMs();
-    const record = planSchedule({ state, recurrences, nowMs }, job, definitionField)?.change;
+    const record = planSchedule(
+      { state, recurrences, nowMs },
+      outboxOrder.place(job, state, nowMs),
+      definitionField,
+    )?.change;
     assert(record !== undefined, "a request for a run always has a record");
     return { request: job, record, definition, nowMs, estimatedBytes: estimateRecordBytes(job) };
   }

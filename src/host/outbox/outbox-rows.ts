@@ -3,18 +3,21 @@
 import type { KronSettings } from "../../config/kron-options.ts";
 import { withDefaultZone } from "../../config/schedule-call.ts";
 import { scopeToTenant, type Tenant } from "../../core/model/ids.ts";
+import { validateRequestId } from "../../core/model/request-id.ts";
+import { jobIdPrefix, requireIdIfUnique } from "../../core/options/job-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
-import { toJsonValue } from "../../core/values/json.ts";
+import { fromTaggedJson, toJsonValue } from "../../core/values/json.ts";
+import { parseUntrustedJson } from "../../core/values/untrusted-json.ts";
 import { parseJobRegistration } from "../../engine/commands/jobs.ts";
 import { parseRegistration, type Registration } from "../../engine/commands/registration.ts";
-import { withActiveTrace } from "../../engine/execution/tracing.ts";
+import { parseTraceparent, withActiveTrace } from "../../engine/execution/tracing.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
-import { escapeNonAscii, maxJobBytes } from "../../postgres/tables/outbox-table.ts";
+import { escapeNonAscii, maxJobBytes, type OutboxRow } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import type { RawOptions } from "../../primitives/guards.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 
 /** What parsing a row depends on. */
 export interface RowContext {
@@ -23,6 +26,37 @@ export interface RowContext {
 }
 
 const taskHint = 'Define a task with kron.task("remind", …), and pass task: "remind" here';
+
+/** A parsed row, or the reason it's invalid. */
+export type Row =
+  { readonly timer: Registration; readonly isJob: boolean; readonly requestId: string } | { readonly error: unknown };
+
+/** Parses a row, which is untrusted. */
+export function parseRow(context: RowContext, { key, text, ageMs }: OutboxRow): Row {
+  try {
+    if (text === undefined) throw tooLargeError();
+    const job = parseUntrustedJson(text);
+    if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
+    requireIdIfUnique(job);
+
+    const isJob = !isScheduleRow(job);
+    const withId: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
+    const { tenant = null, requestId = key, traceparent, taggedPayload, ...rawJob } = withId;
+    const payload = taggedPayload === undefined ? rawJob.payload : fromTaggedJson(taggedPayload);
+    const parsed = parseRowOptions(context, { ...rawJob, payload }, tenant as Tenant);
+    validateRequestId(requestId);
+
+    // A virtual clock hasn't moved since the transaction. A debounce starts now, so that the rows behind it can merge.
+    const isBackdated = context.settings.clock.beforeAdvance === undefined && parsed.pacing === undefined;
+    const requestedAtMs = parsed.requestedAtMs - (isBackdated ? ageMs : 0);
+    if (requestedAtMs < 0) throw optionError("created_at", "The row's timestamp is before 1970");
+
+    const timer = { ...parsed, requestedAtMs, traceparent: parseTraceparent(traceparent), isOutboxRow: true };
+    return { timer, isJob, requestId: `row ${requestId}` };
+  } catch (error) {
+    return { error };
+  }
+}
 
 /** Validates the arguments to `enqueue` or `schedule`, and throws the same errors. */
 export function parseRowOptions({ settings, recurrences }: RowContext, row: RawOptions, tenant: Tenant): Registration {
