@@ -40,7 +40,7 @@ const jobStates: Readonly<Partial<Record<IssueCause, IssueFilter["state"]>>> = {
   waiting: "waiting",
 };
 
-/** Which cause explains each verdict best, if there are several. */
+/** The causes that can explain each verdict, best first. For `failing`, the most common one wins. */
 const causesByVerdict = {
   failing: ["hanging", "retrying", "snoozing", "dying", "expiring", "replaced"],
   stuck: ["hanging", "waiting"],
@@ -56,8 +56,11 @@ export class WorkloadCheck {
   readonly bad = new Map<IssueCause, BadJobs>();
   isUnderWay = false;
   waitingCount = 0;
-  /** How many of the waiting jobs are held by a pause or by the task's own rate. */
-  heldCount = 0;
+  oldestDueMs = Number.POSITIVE_INFINITY;
+  /** Since when a pause or its own rate has held all of the waiting jobs, or Infinity if any is free to start. */
+  heldSinceMs = 0;
+  /** Whether a job that's free to start is late. */
+  isBehind = false;
   /** See `Symptoms`. */
   unresolvedCount = 0;
   crashLoop: Finding | undefined;
@@ -95,7 +98,9 @@ export class WorkloadCheck {
     const waiting = late && { sinceMs: late.sinceMs, limitMs: late.limitMs ?? 0 };
     const outage = findOutage({ slots: tally.slots, unresolvedCount, waiting }, this.#nowMs);
 
-    const cause = causesByVerdict[outage?.kind ?? "none"].find((each) => this.bad.has(each));
+    const countOf = (cause: IssueCause): number => this.bad.get(cause)?.count ?? 0;
+    const causes = causesByVerdict[outage?.kind ?? "none"].filter(countOf);
+    const [cause] = outage?.kind === "failing" ? causes.sort((a, b) => countOf(b) - countOf(a)) : causes;
     if (cause === undefined) return undefined;
 
     const jobs = this.bad.get(cause) as BadJobs;

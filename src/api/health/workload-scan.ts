@@ -32,11 +32,16 @@ import { WorkloadCheck } from "./workload-check.ts";
 const maxTimerWorkloads = 200;
 const never = Number.POSITIVE_INFINITY;
 
-/**
- * When a pause or its own rate last held all of a task's waiting jobs, by `queueKey`. It's Infinity if that was still so
- * at the last scan. A tenant's timers without a task share the empty name.
- */
-export type Holds = ReadonlyMap<string, number>;
+/** What the next scan needs to know to leave a pause, or the task's own rate, out of its jobs' waits. */
+interface Hold {
+  /** No wait counts from earlier than this. It moves forward by the length of each hold. */
+  readonly fromMs: number;
+  /** See `WorkloadCheck.heldSinceMs`. */
+  readonly heldSinceMs: number;
+}
+
+/** By `queueKey`. A tenant's timers without a task share the empty name. */
+export type Holds = ReadonlyMap<string, Hold>;
 
 export interface ScanResult {
   readonly nowMs: number;
@@ -58,7 +63,7 @@ interface Owner {
   readonly check: WorkloadCheck;
   readonly definition: TimerDefinition;
   readonly queue: Queue | undefined;
-  readonly heldAtMs: number;
+  readonly hold: Hold | undefined;
 }
 
 export class WorkloadScan {
@@ -68,7 +73,7 @@ export class WorkloadScan {
   readonly #nowMs: number;
   readonly #processes: ReturnType<typeof listTaskProcesses>;
   readonly #lastHolds: Holds;
-  readonly #holds = new Map<string, number>();
+  readonly #holds = new Map<string, Hold>();
   readonly #outlook = { isIdle: true, nextDueMs: never };
   readonly #tenants = new Map<Tenant, TenantDraft>();
   /** By `queueKey`. */
@@ -183,20 +188,22 @@ export class WorkloadScan {
   }
 
   #addWaiting(owner: Owner, timerIndex: number, dueMs: number): void {
-    const { check, definition, heldAtMs } = owner;
+    const { check, definition, hold } = owner;
     check.waitingCount += 1;
     // Everything is late while nothing is scheduling, which the runtime check reports.
     if (!this.#engine.isInService) return;
 
-    if (this.#pausedSinceMs(owner, timerIndex) !== never || this.#isAtOwnRate(owner, timerIndex)) {
-      check.heldCount += 1;
-      return;
-    }
+    // A job that's waiting for the rate only comes due when its turn does.
+    const isPaced = this.#isAtOwnRate(owner, timerIndex);
+    const heldSinceMs = isPaced ? this.#nowMs : this.#pausedSinceMs(owner, timerIndex);
+    check.heldSinceMs = Math.max(check.heldSinceMs, heldSinceMs);
+    check.oldestDueMs = Math.min(check.oldestDueMs, isPaced ? this.#nowMs : dueMs);
 
-    const sinceMs = Math.max(dueMs, heldAtMs);
+    const sinceMs = Math.max(dueMs, releasedFromMs(hold, Math.min(heldSinceMs, this.#nowMs)));
     const limitMs = allowanceMsOf(definition, check);
-    if (this.#nowMs - sinceMs <= limitMs) return;
+    if (isPaced || Math.min(heldSinceMs, this.#nowMs) - sinceMs <= limitMs) return;
 
+    check.isBehind ||= heldSinceMs === never;
     const timer = this.#state.timers.reference(timerIndex);
     check.addBad("waiting", { sinceMs, limitMs, timer, severity: definition.severity });
   }
@@ -283,14 +290,17 @@ export class WorkloadScan {
   }
 
   #finish(check: WorkloadCheck): Workload {
-    const { subject, waitingCount, heldCount } = check;
+    const { subject, waitingCount, heldSinceMs, oldestDueMs } = check;
     const key = queueKey(subject.tenant, subject.task ?? "");
-    if (waitingCount > 0) this.#holds.set(key, heldCount === waitingCount ? never : this.#heldAtMs(key));
+    const fromMs = releasedFromMs(this.#lastHolds.get(key), Math.min(heldSinceMs, this.#nowMs));
+    if (waitingCount > 0 && this.#engine.isInService)
+      this.#holds.set(key, { fromMs: heldSinceMs === never ? fromMs : Math.max(fromMs, oldestDueMs), heldSinceMs });
 
-    // Processes need a moment to find a new leader, but that doesn't end an outage that began before.
+    // Nothing succeeds during a pause, or while processes look for a new leader. That neither starts nor ends an outage.
     const isSettled = this.#nowMs - leaderSinceMsOf(this.#state) >= thresholds.trendMs;
     return check.finish({
-      canBeStuck: isSettled || this.#state.alerts.issues.get(workloadKeyOf(subject))?.severity === "critical",
+      canBeStuck:
+        (isSettled && check.isBehind) || this.#state.alerts.issues.get(workloadKeyOf(subject))?.severity === "critical",
       explainWait: (timer) => explainWait(this.#engine, this.#processes, subject, timer),
     });
   }
@@ -320,10 +330,6 @@ export class WorkloadScan {
     if (finding.severity === "critical") criticalOmissions.add(name);
   }
 
-  #heldAtMs(key: string): number {
-    return Math.min(this.#lastHolds.get(key) ?? 0, this.#nowMs);
-  }
-
   #ownerOf(timerIndex: number): Owner {
     const { timers } = this.#state;
     const { tenant, owners } = this.#tenantOf(timers.tenantOf(timerIndex));
@@ -334,16 +340,16 @@ export class WorkloadScan {
     if (definition.target.kind !== "task") {
       const timerId = splitScopedId(timers.ids.read(timerIndex)).name;
       const check = new WorkloadCheck({ tenant, timerId }, timerTallyOf(this.#state, timerIndex), this.#nowMs);
-      return { check, definition, queue: undefined, heldAtMs: this.#heldAtMs(queueKey(tenant, "")) };
+      return { check, definition, queue: undefined, hold: this.#lastHolds.get(queueKey(tenant, "")) };
     }
 
     const { task } = definition.target;
-    const heldAtMs = this.#heldAtMs(queueKey(tenant, task));
+    const hold = this.#lastHolds.get(queueKey(tenant, task));
     const owner = {
       check: this.#taskOf(tenant, task),
       definition,
       queue: this.#engine.queues.of(task, tenant),
-      heldAtMs,
+      hold,
     };
     owners.set(timers.definition.get(timerIndex), owner);
     return owner;
@@ -363,6 +369,11 @@ export class WorkloadScan {
       return { tenant, timerCount: 0, criticalOmissions: new Set(), ...maps };
     });
   }
+}
+
+/** Returns a hold's `fromMs` if it ends at `endMs`. */
+function releasedFromMs(hold: Hold | undefined, endMs: number): number {
+  return hold === undefined ? 0 : Math.min(endMs, hold.fromMs + Math.max(0, endMs - hold.heldSinceMs));
 }
 
 /** Returns when a timer's next job is due, or would have been if an unfinished one weren't in its way. */

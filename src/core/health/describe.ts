@@ -52,7 +52,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
     case "late": {
       const titles: Partial<Record<IssueCause, string>> = {
         "no-process": `No process can run ${name}`,
-        waiting: `${name} is ${age} behind`,
+        waiting: issue.kind === "late" ? `${name} is ${age} behind` : `${name} isn't keeping up`,
       };
       return { ...describeCause(issue), title: titles[issue.cause] ?? `${name} is ${issue.kind}` };
     }

@@ -48,13 +48,17 @@ export function allowanceMsOf(
 /** Returns what makes the symptoms critical, if anything does. */
 export function findOutage({ slots, unresolvedCount, waiting }: Symptoms, nowMs: number): Outage | undefined {
   const cohorts = cohortsOf(slots, unresolvedCount);
-  // A job that still has time counts as good. The newest always do, so also look at the jobs before the first of them.
-  const decided = cohorts.slice(cohorts.findLastIndex(({ isUndecided }) => isUndecided) + 1);
-  const failing = findFailing(cohorts) ?? findFailing(decided);
-  if (failing !== undefined || waiting === undefined) return failing;
+  // A job that still has time counts as good. The newest always do, so also look at the jobs before each of them.
+  for (const start of cohorts.keys()) {
+    const failing = start === 0 || cohorts[start - 1]?.isUndecided ? findFailing(cohorts.slice(start)) : undefined;
+    if (failing !== undefined) return failing;
+  }
+  if (waiting === undefined) return undefined;
 
+  // The backlog may have been draining well for hours, so the outage doesn't date from its oldest job.
   const spanMs = Math.max(waiting.limitMs, thresholds.trendMs);
-  return isLosingGround(slots, nowMs, spanMs) ? { kind: "stuck", sinceMs: waiting.sinceMs } : undefined;
+  const sinceMs = Math.max(waiting.sinceMs, slots.findLast(({ done }) => done > 0)?.fromMs ?? 0);
+  return isLosingGround(slots, nowMs, spanMs) ? { kind: "stuck", sinceMs } : undefined;
 }
 
 /**

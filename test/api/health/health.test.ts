@@ -191,6 +191,21 @@ test("jobs that wait or die behind a dependency count, and so do expired ones", 
     assertHas(await expect("critical failing code", "critical failing payout"), { cause: "expiring" });
   }));
 
+test("a pause stops the clock, and doesn't restart it", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    const queue = kron.queue("mail");
+    await kron.enqueue("mail");
+    await clock.advance("3m");
+    await queue.pause({ for: "30m" });
+    await clock.advance("31m");
+    await expect();
+
+    await clock.advance("3m");
+    await expect("critical stuck mail");
+    await queue.pause({ for: "30m" });
+    await expect("critical stuck mail");
+  }));
+
 test("a deadlocked queue is critical", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.queue("work", { concurrency: 1 });

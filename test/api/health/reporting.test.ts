@@ -247,6 +247,25 @@ test("an open outage silences neither another tenant nor a task that has recover
   assert.equal(app.alerts, ["critical sync", "critical mail", "critical index"]);
 });
 
+test("an old backlog that gets stuck later doesn't join an earlier alert", async () => {
+  await using app = new App();
+  const kron = await startBroken(app);
+  let count = 0;
+  kron.task(
+    "resize",
+    { concurrency: 1 },
+    ({ signal }) =>
+      new Promise<void>((resolve) => {
+        if (++count < 25) app.clock.wakeAfter(60_000, resolve);
+        signal.addEventListener("abort", () => resolve());
+      }),
+  );
+  await kron.enqueueMany(jobs("resize", 30));
+  await failFor(app, kron, "mail", "35m");
+
+  assert.equal(app.alerts, ["critical mail", "critical resize"]);
+});
+
 test("a new rule hears about the issues that are already open", async () => {
   await using app = new App();
   await (await app.start({ notify: [] })).enqueue("mail");

@@ -146,7 +146,7 @@ scenario("a handler can extend a pipeline, as in PeerTube's transcoding", async 
   }
 });
 
-scenario("health and alerts ignore blocked jobs, and only report the root of a failure", async (kron) => {
+scenario("health counts every dead dependent, but a `dead` alert only reports the root of a failure", async (kron) => {
   const alerts: unknown[] = [];
   kron.task("alert", ({ payload }) => void alerts.push(payload));
   const root = await kron.enqueue("fail", null, { after: "1h" });
@@ -160,13 +160,13 @@ scenario("health and alerts ignore blocked jobs, and only report the root of a f
   assert.equal(await kron.jobs.count({ state: "dead" }), 31);
   assert.deepEqual(
     (await kron.health()).issues.map(({ task }) => task),
-    ["fail"],
+    ["echo", "fail"],
   );
   assert.equal(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /echo/);
 });
 
-scenario("if a dependency is cancelled, health and alerts report the first job that dies", async (kron) => {
+scenario("if a dependency is cancelled, a `dead` alert reports the first job that dies", async (kron) => {
   const alerts: unknown[] = [];
   kron.task("alert", ({ payload }) => void alerts.push(payload));
   await kron.enqueueMany([
@@ -179,7 +179,7 @@ scenario("if a dependency is cancelled, health and alerts report the first job t
 
   assert.deepEqual(
     (await kron.health()).issues.map(({ task }) => task),
-    ["echo"],
+    ["echo", "states"],
   );
   assert.equal(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /states/);
@@ -190,7 +190,8 @@ scenario("a dependent's own severity and notify rule apply when its dependency d
   kron.task("alert", () => undefined);
   kron.task("page", () => void pageCount++);
   kron.task("payout", { severity: "critical" }, () => undefined);
-  await kron.enqueue("payout", null, { dependsOn: [await kron.enqueue("fail")] });
+  await (await kron.enqueue("payout")).result();
+  await kron.enqueue("payout", null, { dependsOn: [await kron.enqueue("fail", null, { severity: "warning" })] });
   await kron.clock.advance("2m");
 
   const issues = (await kron.health()).issues.map(({ task, severity }) => `${task} ${severity}`);

@@ -33,7 +33,7 @@ function isFailing(jobs: string, { apartMs = 10 * minute, unresolvedCount = jobs
 }
 
 test("a task is failing if its last 5 jobs, or half of its last 20, are bad", () => {
-  for (const jobs of [".xxLxL", ".xxxxx??", "x.".repeat(10), "x"]) assert.ok(isFailing(jobs), jobs);
+  for (const jobs of [".xxLxL", ".xxxxx??", ".?LLLLL??", "x.".repeat(10), "x"]) assert.ok(isFailing(jobs), jobs);
   for (const jobs of [".xxxx", "xxxxx.", `..${"x.".repeat(9)}`, "x.x.x.", "?", ""]) assert.not(isFailing(jobs), jobs);
 });
 

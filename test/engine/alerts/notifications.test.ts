@@ -750,8 +750,8 @@ test("each rule hears once about an issue that's duplicated, flaps, and improves
     return rig.sent.map(({ time, event }) => `${time} ${event}`);
   };
 
-  assert.equal(await play({ on: undefined }), ["01:00:10 critical", "03:01:10 recovered"]);
-  assert.equal(await play({ on }), ["00:00:10 warning", "01:00:10 critical", "04:01:10 recovered"]);
+  assert.equal(await play({ on: undefined }), ["01:00:10 critical", "03:15:10 recovered"]);
+  assert.equal(await play({ on }), ["00:00:10 warning", "01:00:10 critical", "03:15:10 recovered"]);
   assert.equal(await play({ on: ["dead", "recovered"] }), []);
 });
 

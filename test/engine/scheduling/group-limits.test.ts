@@ -145,7 +145,7 @@ test("health doesn't mistake either wait for an outage", async () => {
   equal(await issuesLater(), []);
 
   await kron.enqueueMany(jobsIn("bb"));
-  equal(await issuesLater(), [["backlog", "warning"]]);
+  equal(await issuesLater(), []);
   await kron.shutdown();
 });
 
