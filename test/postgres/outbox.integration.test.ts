@@ -354,7 +354,7 @@ test("a Prisma URL never puts Kron's tables in the app's schema", async () => {
     is(await codeOf(() => startAt("kron_schema=public")), "KRON_STORE_UNUSABLE");
     for (const schema of ["schema=public", "schema=shop&kron_schema=kron"]) {
       const { kron } = await startAt(`connection_limit=1&${schema}&pool_timeout=0&pgbouncer=true&socket_timeout=3`);
-      const { id } = await kron.within(shop).enqueue("note");
+      const { id } = await kron.within((statement) => shop.query(statement)).enqueue("note");
       is((await kron.jobs.finished(id)).outcome, "SUCCEEDED");
       await kron.shutdown();
     }
@@ -793,7 +793,7 @@ test("a payload can contain any character, and a row with invalid bytes doesn't 
   const { kron, payloads } = await start({ outbox: { pool: windows } });
   await windows.query(`insert into kron.outbox (job, created_at) values
       (('{"task":"note","payload":"' || chr(129) || '"}')::json, now()), ('{"task":"note","id":"a","after":0}', '-infinity')`);
-  await kron.within(windows).enqueue("note", "東 😀");
+  await kron.within((statement) => windows.query(statement)).enqueue("note", "東 😀");
   match((await insertAndGetErrors(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*before 1970$/);
   await until(() => payloads.length === 1, "the valid job");
   equal(payloads, ["東 😀"]);

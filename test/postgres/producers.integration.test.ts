@@ -13,6 +13,7 @@ import { VirtualClock } from "../../src/testing.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";
+import { poolWith } from "./pools.ts";
 import { Stores } from "./stores.ts";
 
 const test = suite("producers");
@@ -182,7 +183,7 @@ test("time in the outbox counts toward expireAfter, but never reorders the rows"
 });
 
 test("within() rejects a pool, whose jobs would survive a rollback", async () => {
-  is(await codeOf(async () => createProducer().within(stores.pool)), "KRON_OPTION_INVALID");
+  is(await codeOf(async () => createProducer().within(poolWith("password", stores.url))), "KRON_OPTION_INVALID");
 });
 
 test("rejected and old outbox rows are health issues in every process", async () => {
