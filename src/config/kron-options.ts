@@ -74,7 +74,7 @@ export interface KronOptions {
    * A `"producer"` makes calls, but never leads, holds the backlog, or runs a handler. Its tasks only provide types and
    * validation. With a `store` or `outbox`, it can enqueue without `start()`, and while no worker is running. Not
    * available with `cluster`. Default: `KRON_ROLE`, or `"worker"` if that isn't set. See
-   * [Producers](docs/guide/producers.md).
+   * [Web and workers](docs/guide/web-and-workers.md).
    */
   readonly role?: "worker" | "producer" | undefined;
   /**
