@@ -38,14 +38,19 @@ function final(result: number, jobId = id, state = "completed", runIds = ["run"]
   return { kind: "final", id: jobId, queue: "unlimited", state, history };
 }
 
+function expired(state: "dead" | "missed", ageMs: number): Fact {
+  const history = [{ runId: "run", outcome: state.toUpperCase(), ageMs }];
+  return { kind: "final", ...expiring, queue: "unlimited", state, history };
+}
+
 function crowd(queue: QueueName, limit: number): Fact[] {
   const starts = Array.from({ length: limit + 1 }, (_, token) => start(token, { queue, group: "group" }));
   return [...starts, { kind: "draining" }];
 }
 
-/** Returns the rules that the facts break, if they're a millisecond apart. */
-function brokenRules(facts: readonly (Fact | Fact[])[]): string[] {
-  const { problems } = checkRaces(facts.flat().map((fact, atMs) => ({ ...fact, atMs, pid: 1 })));
+/** Returns the rules that the facts break, if they're `stepMs` apart. */
+function brokenRules(facts: readonly (Fact | Fact[])[], stepMs = 1): string[] {
+  const { problems } = checkRaces(facts.flat().map((fact, index) => ({ ...fact, atMs: index * stepMs, pid: 1 })));
   return problems.map((problem) => problem.slice(0, problem.indexOf(":")));
 }
 
@@ -59,6 +64,11 @@ const dependentRun = [
   ...attempt(3, dependent),
   final(3, dependent.id),
 ];
+const expiring = { id: "expiring:1" };
+const enqueueExpiring = call("enqueue", expiring.id);
+const first = { id: "plain:first", queue: "ordered", group: "group" } as const;
+const second = { ...first, id: "plain:second" };
+const reversedRuns = [...attempt(1, second), ...attempt(2, first), final(1, second.id), final(2, first.id)];
 
 const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "unexpected error": [call("enqueue", id, { code: "KRON_INTERNAL" })],
@@ -94,6 +104,16 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "globalConcurrency exceeded": crowd("global", limits.globalConcurrency),
   "groupConcurrency exceeded": crowd("grouped", 1),
   "concurrency exceeded": crowd("local", limits.concurrency),
+  "ordered concurrency exceeded": crowd("ordered", 1),
+  "overtaken after it started": [start(1, first), { kind: "killed" }, attempt(2, second), attempt(3, first)],
+  "overtaken while it waited": [call("enqueue", first.id), call("enqueue", second.id), reversedRuns],
+  "started after its deadline": [
+    enqueueExpiring,
+    attempt(2, { ...expiring, ageMs: 2 * limits.expireAfterMs }),
+    final(2, expiring.id),
+  ],
+  "missed too soon": [enqueueExpiring, expired("missed", limits.expireAfterMs / 2)],
+  "missed after it started": [enqueueExpiring, start(2, expiring), expired("missed", limits.expireAfterMs)],
   "rate exceeded": crowd("rated", limits.rate),
   "groupRate exceeded": crowd("paced", limits.groupRate),
   "started in a paused group": [
@@ -107,7 +127,32 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
 for (const [rule, facts] of Object.entries(faults))
   test(`reports "${rule}"`, () => assert.ok(brokenRules(facts).includes(rule)));
 
+test("reports a job that was overtaken within its batch", () => {
+  const batch = send([request("enqueue", first.id), request("enqueue", second.id)]);
+  assert.equal(brokenRules([batch, reversedRuns]), ["overtaken while it waited"]);
+});
+
+test("reports a late start that Kron's clock hides", () => {
+  const facts = [enqueueExpiring, marker, attempt(2, expiring), final(2, expiring.id)];
+  assert.equal(brokenRules(facts, 2 * limits.expireAfterMs), ["started after its deadline"]);
+});
+
+test("reports a job that died long before its deadline", () => {
+  assert.equal(brokenRules([enqueueExpiring, attempt(2, expiring, "failed"), expired("dead", 0)]), ["dead too soon"]);
+});
+
 const allowed: typeof faults = {
+  "overtaking a delayed job": [
+    send([{ ...request("enqueue", first.id), delayMs: 5 }]),
+    call("enqueue", second.id),
+    reversedRuns,
+  ],
+  "a job that's missed at its deadline": [enqueueExpiring, expired("missed", limits.expireAfterMs)],
+  "a death when a snooze would pass the deadline": [
+    enqueueExpiring,
+    attempt(2, expiring, "snoozed"),
+    expired("dead", limits.expireAfterMs - limits.snoozeMs),
+  ],
   "an attempt that may have been assigned before a cancel": [enqueue, call("cancel"), attempt(2), final(2)],
   "an attempt after a resume": [enqueue, call("pause"), marker, call("resume"), attempt(2), final(2)],
   "a repeat after a lost lease": [enqueue, attempt(2), { kind: "cut-off" }, attempt(3), final(3)],

@@ -18,7 +18,7 @@ interface Job {
 
 /** How far Kron's clock may be from the ledger's. With PostgreSQL, it's an estimate of the database's. */
 const toleranceMs = 100;
-const finalStates = ["completed", "dead", "cancelled"];
+const finalStates = ["completed", "dead", "cancelled", "missed"];
 
 /** Returns the problems, each as `rule: subject`, along with the number of calls that Kron acknowledged. */
 export function checkRaces(lines: readonly Line[]): {
@@ -32,6 +32,7 @@ export function checkRaces(lines: readonly Line[]): {
     ...checkCalls(timeline, finals),
     ...checkIdentifiers(timeline),
     ...checkQueues(timeline),
+    ...checkOrder(timeline),
     ...checkCounts(timeline),
   ];
 
@@ -87,6 +88,7 @@ function* checkJob(job: Job, timeline: Timeline): Generator<string> {
   yield* checkCursors(job);
   if (kind === "dependent") yield* checkDependencies(job, final, timeline);
   if (kind === "plain") yield* checkScript(job, timeline);
+  if (kind === "expiring") yield* checkDeadline(job, final);
   if (findExcess(attempts, 1, timeline).length > 0) yield "attempts overlapped";
 }
 
@@ -112,7 +114,10 @@ function* checkFinalState(job: Job, { state, history }: FinalJob): Generator<str
   if (!finalStates.includes(state)) return yield "stuck";
 
   const failureCount = attempts.filter(({ outcome }) => outcome === "failed").length;
-  if (state === "dead" && failureCount < limits.maxAttempts && !hasFailedDependency(job)) yield "dead too soon";
+  // A job expires as soon as its next attempt would be too late, and a snooze is the longest wait for one.
+  const hasOtherCause = hasFailedDependency(job) || endedNearDeadline(job, limits.snoozeMs);
+  if (state === "dead" && failureCount < limits.maxAttempts && !hasOtherCause) yield "dead too soon";
+  if (state === "missed" && !endedNearDeadline(job, 0)) yield "missed too soon";
   if (state === "cancelled" && possibleCalls(calls, "cancel").length === 0) yield "cancelled by nobody";
   if (history[0]?.outcome !== (state === "completed" ? "SUCCEEDED" : state.toUpperCase()))
     yield "state and history disagree";
@@ -121,6 +126,22 @@ function* checkFinalState(job: Job, { state, history }: FinalJob): Generator<str
     const attempt = attempts.find(({ token }) => token === result);
     if (attempt?.outcome !== "succeeded" || attempt.runId !== runId) yield "result without an attempt";
   }
+}
+
+/** Whether the job has a deadline, and ended no more than `marginMs` before it. */
+function endedNearDeadline({ kind, final }: Job, marginMs: number): boolean {
+  return kind === "expiring" && (final?.history[0]?.ageMs ?? 0) >= limits.expireAfterMs - marginMs - toleranceMs;
+}
+
+/** Checks when each attempt was assigned, by Kron's clock and the ledger's. A suspended app may call its handler later. */
+function* checkDeadline({ calls, attempts }: Job, { state }: FinalJob): Generator<string> {
+  const { endMs, delayMs = 0 } = calls[0] as RaceCall;
+  const dueByMs = endMs + delayMs;
+  for (const { ageMs = 0, assignedAfterMs } of attempts)
+    if (Math.max(ageMs, assignedAfterMs - dueByMs) > limits.expireAfterMs + toleranceMs)
+      yield "started after its deadline";
+
+  if (state === "missed" && attempts.length > 0) yield "missed after it started";
 }
 
 function* checkRuns({ kind, calls, attempts }: Job, { history }: FinalJob, timeline: Timeline): Generator<string> {
@@ -204,6 +225,7 @@ function* checkQueues(timeline: Timeline): Generator<string> {
   for (const [name, limit, scopes] of [
     ["globalConcurrency", limits.globalConcurrency, [attemptsIn("global")]],
     ["groupConcurrency", 1, groupBy(grouped, ({ group }) => group).values()],
+    ["ordered concurrency", 1, groupBy(attemptsIn("ordered"), ({ group }) => group).values()],
     ["concurrency", limits.concurrency, groupBy(attemptsIn("local"), ({ pid }) => pid).values()],
     ["rate", limits.rate, [windowsIn("rated")]],
     ["groupRate", limits.groupRate, groupBy(windowsIn("paced"), ({ group }) => group).values()],
@@ -220,6 +242,35 @@ function* checkQueues(timeline: Timeline): Generator<string> {
     const resumes = possibleCalls(timeline.calls, `resume-${scope}`);
     for (const attempt of attempts)
       if (isForbidden(attempt, pauses, resumes)) yield `started in a paused ${scope}: token ${attempt.token}`;
+  }
+}
+
+/** Tokens are in log order, so a lost lease or a failover is no excuse for breaking these rules. */
+function* checkOrder(timeline: Timeline): Generator<string> {
+  const enqueues = new Map(
+    possibleCalls(timeline.calls, "enqueue").map((call, index) => [call.id, { ...call, index }]),
+  );
+  const ordered = timeline.attempts
+    .filter(
+      ({ queue, assignedAfterMs, endMs }) =>
+        queue === "ordered" && !timeline.mayBeRolledBack({ atMs: assignedAfterMs, endMs }),
+    )
+    .sort((a, b) => a.token - b.token);
+
+  for (const attempts of groupBy(ordered, ({ group }) => group).values()) {
+    const turns = attempts.filter(({ id }, index) => id !== attempts[index - 1]?.id);
+    const turnsById = groupBy(turns, ({ id }) => id);
+    for (const [id, { length }] of turnsById) if (length > 1) yield `overtaken after it started: ${id}`;
+
+    const started = [...turnsById.keys()].flatMap((id) => enqueues.get(id) ?? []);
+    for (const [position, job] of started.entries()) {
+      // A delayed job isn't in line until it's due.
+      if (job.delayMs) continue;
+      const overtaker = started
+        .slice(0, position)
+        .find((other) => (job.callId === other.callId ? job.index < other.index : precedes(job, other)));
+      if (overtaker !== undefined) yield `overtaken while it waited: ${job.id}, by ${overtaker.id}`;
+    }
   }
 }
 

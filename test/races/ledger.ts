@@ -14,10 +14,12 @@ export const limits = {
   maxAttempts: 3,
   retryMs: 200,
   snoozeMs: 400,
+  expireAfterMs: 800,
 } as const;
 
 /** Each queue has one task, with the same name. */
-export type QueueName = "global" | "grouped" | "rated" | "paced" | "pausable" | "local" | "unlimited" | "idle";
+export type QueueName =
+  "global" | "grouped" | "ordered" | "rated" | "paced" | "pausable" | "local" | "unlimited" | "idle";
 
 /** What may happen to a job. Its ID starts with this, followed by a colon. */
 export type JobKind =
@@ -31,6 +33,8 @@ export type JobKind =
   | "unique"
   /** Enqueued once, with `dependsOn`, and left alone. */
   | "dependent"
+  /** Enqueued once, with `expireAfter`, and left alone. */
+  | "expiring"
   /** Never due, so only calls change it. */
   | "future"
   /** One app enqueues and cancels it, without waiting in between. */
@@ -80,6 +84,8 @@ export interface Start {
   readonly version: string;
   /** How long after Kron recorded the start the handler was called. */
   readonly lagMs?: number;
+  /** How long after the job came due Kron recorded the start. */
+  readonly ageMs?: number;
 }
 
 /** How a handler ended. */
@@ -95,6 +101,8 @@ export interface FinalJob {
     readonly runId?: string | undefined;
     readonly outcome: string;
     readonly result?: unknown;
+    /** How long after the job came due Kron recorded the outcome. */
+    readonly ageMs?: number;
   }[];
 }
 

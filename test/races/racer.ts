@@ -22,6 +22,7 @@ import {
 const queues = {
   global: { globalConcurrency: limits.globalConcurrency },
   grouped: { groupConcurrency: 1 },
+  ordered: { ordered: true },
   rated: { rate: `${limits.rate}/${limits.rateWindowMs / 1_000}s` },
   paced: { groupRate: `${limits.groupRate}/${limits.rateWindowMs / 1_000}s` },
   pausable: {},
@@ -30,7 +31,9 @@ const queues = {
   idle: {},
 } as const satisfies Record<QueueName, object>;
 const contestedQueues = ["global", "grouped", "pausable", "local", "unlimited"] as const;
-const activeQueues = [...contestedQueues, "rated", "paced"] as const;
+const activeQueues = [...contestedQueues, "ordered", "rated", "paced"] as const;
+/** Each holds a job up for a different reason, and in `unlimited`, only its own retries do. */
+const expiringQueues = ["ordered", "global", "rated", "pausable", "local", "unlimited"] as const;
 const edits = ["update", "move", "promote", "pause", "resume", "resume"] as const;
 const maxCallsInFlight = 40;
 const maxPauseMs = 120;
@@ -132,7 +135,12 @@ export class Racer {
     if (status === undefined) return;
 
     const entries = await this.#tenant.timers.history(id, { limit: 1_000 });
-    const history = entries.map(({ runId, outcome, result }) => ({ runId, outcome, result }));
+    const history = entries.map(({ runId, outcome, result, scheduledAtMs, finishedAtMs }) => ({
+      runId,
+      outcome,
+      result,
+      ageMs: finishedAtMs - scheduledAtMs,
+    }));
     this.#ledger.record({ kind: "final", id, queue: String(status.options.task), state: status.state, history });
   }
 
@@ -141,7 +149,8 @@ export class Racer {
     const { version, workMs, failureCount, snoozeCount } = context.payload as Script;
     const cursor = context.cursor as number | undefined;
     const lagMs = Math.max(0, Date.now() - context.startedAtMs);
-    this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor, lagMs });
+    const ageMs = context.startedAtMs - context.scheduledAtMs;
+    this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor, lagMs, ageMs });
     if (id.startsWith("dependent:")) await this.#readDependencies(context);
     if (workMs > 0) await sleep(workMs);
 
@@ -176,6 +185,7 @@ export class Racer {
     const random = this.#random;
     const common = [
       () => this.#enqueue(`plain:${this.#nextName()}`, random.pick(activeQueues), this.#randomDelayMs()),
+      () => this.#enqueue(`expiring:${this.#nextName()}`, random.pick(expiringQueues), this.#randomDelayMs()),
       () => this.#contest("deduplicated", [...edits, "enqueue", "enqueue", "enqueue", "retry"]),
       () =>
         this.#contest("contested", [...edits, "enqueue", "enqueue", "enqueue", "cancel", "cancel", "retry", "retry"]),
@@ -184,6 +194,7 @@ export class Racer {
     ];
     const rare = [
       () => this.#enqueueBatch(random.pick(["local", "local", ...activeQueues])),
+      () => this.#enqueueBatch("ordered"),
       () => this.#enqueuePipeline(),
       () => this.#withdraw(`withdrawn:${this.#nextName()}`),
       () => this.#changeQueue(random.pick(["pause", "resume"])),
@@ -219,9 +230,10 @@ export class Racer {
     const script = this.#randomScript(queue);
     const options = {
       id,
-      priority: this.#random.int(0, 2),
+      ...(queue !== "ordered" && { priority: this.#random.int(0, 2) }),
       ...(delayMs > 0 && { after: delayMs }),
-      ...(["grouped", "paced"].includes(queue) && { group: `group-${this.#random.int(1, 3)}` }),
+      ...(["grouped", "ordered", "paced"].includes(queue) && { group: this.#randomGroup() }),
+      ...(id.startsWith("expiring:") && { expireAfter: limits.expireAfterMs }),
       ...(id.startsWith("unique:") && { unique: "waiting" as const }),
     };
     this.#call([{ operation: "enqueue", id, script, delayMs }], () => this.#tenant.enqueue(queue, script, options));
@@ -234,6 +246,7 @@ export class Racer {
       task,
       id: `plain:${this.#nextName()}`,
       payload: this.#randomScript(task),
+      ...(task === "ordered" && { group: this.#randomGroup() }),
     }));
     const requests = jobs.map(({ id, payload }): Request => ({ operation: "enqueue", id, script: payload }));
     this.#call(requests, async () => (await this.#tenant.enqueueMany(jobs))[0]);
@@ -304,6 +317,10 @@ export class Racer {
       failureCount: random.chance(0.7) ? 0 : random.pick([1, 1, 2, 10_000]),
       snoozeCount: random.chance(0.15) ? 1 : 0,
     };
+  }
+
+  #randomGroup(): string {
+    return `group-${this.#random.int(1, 3)}`;
   }
 
   #randomDelayMs(): number {
