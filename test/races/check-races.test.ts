@@ -64,6 +64,14 @@ const dependentRun = [
   ...attempt(3, dependent),
   final(3, dependent.id),
 ];
+const unique = { id: "unique:1" };
+/** A second request arrives after attempt 0 has saved a cursor. */
+const followedRun = [
+  ...call("enqueue", unique.id),
+  ...attempt(0, unique, "failed"),
+  ...send([request("enqueue", unique.id, "later")]),
+  ...marker,
+];
 const expiring = { id: "expiring:1" };
 const enqueueExpiring = call("enqueue", expiring.id);
 const first = { id: "plain:first", queue: "ordered", group: "group" } as const;
@@ -92,6 +100,11 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "key changed": [enqueue, attempt(2, { key: "other" }, "failed"), attempt(3), final(3)],
   "cursor lost": [enqueue, attempt(2, {}, "failed"), { kind: "saved", token: 2 }, attempt(3), final(3)],
   "cursor from other work": [enqueue, attempt(3, { cursor: 2 }), final(3)],
+  "resumed with another payload": [
+    followedRun,
+    attempt(2, { ...unique, cursor: 0, version: "later" }),
+    final(2, unique.id),
+  ],
   "success repeated": [enqueue, attempt(2), attempt(3), final(3)],
   "no run after a unique enqueue": [call("enqueue", "unique:1"), final(2, "unique:1")],
   "call overtook an enqueue": [enqueue, call("cancel", id, { code: "KRON_JOB_NOT_FOUND" }), final(2)],
@@ -154,6 +167,21 @@ const allowed: typeof faults = {
     expired("dead", limits.expireAfterMs - limits.snoozeMs),
   ],
   "an attempt that may have been assigned before a cancel": [enqueue, call("cancel"), attempt(2), final(2)],
+  "resuming with the old payload before a follow-up": [
+    followedRun,
+    attempt(2, { ...unique, cursor: 0 }),
+    attempt(3, { ...unique, runId: "next", key: "next", version: "later" }),
+    {
+      kind: "final",
+      ...unique,
+      queue: "unlimited",
+      state: "completed",
+      history: [
+        { runId: "next", outcome: "SUCCEEDED", result: 3 },
+        { runId: "run", outcome: "SUCCEEDED", result: 2 },
+      ],
+    },
+  ],
   "an attempt after a resume": [enqueue, call("pause"), marker, call("resume"), attempt(2), final(2)],
   "a repeat after a lost lease": [enqueue, attempt(2), { kind: "cut-off" }, attempt(3), final(3)],
   "a job that the database rolled back": [{ kind: "rollback-start" }, enqueue, { kind: "rollback-end" }],

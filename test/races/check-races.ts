@@ -173,7 +173,8 @@ function* checkCursors({ attempts }: Job): Generator<string> {
 
 function* checkCallEffects({ kind, calls, attempts }: Job): Generator<string> {
   const enqueues = possibleCalls(calls, "enqueue").filter(isAcknowledged);
-  const isServed = (call: RaceCall): boolean => attempts.some(({ atMs }) => atMs > call.atMs);
+  const isServed = (call: RaceCall): boolean =>
+    attempts.some(({ atMs, cursor }) => atMs > call.atMs && cursor === undefined);
   if (kind === "unique" && !enqueues.every(isServed)) yield "no run after a unique enqueue";
 
   const misses = calls.filter(({ reply }) => reply.code === "KRON_JOB_NOT_FOUND");
@@ -186,6 +187,13 @@ function* checkCallEffects({ kind, calls, attempts }: Job): Generator<string> {
   for (const attempt of attempts) {
     if (isForbidden(attempt, possibleCalls(calls, "cancel"), revivals)) yield "started after cancel";
     if (isForbidden(attempt, possibleCalls(calls, "pause"), resumes)) yield "started while paused";
+
+    // A run with a cursor keeps its payload, and a later request follows it.
+    if (kind === "unique" && attempt.cursor !== undefined) {
+      const saver = attempts.find(({ token }) => token === attempt.cursor);
+      if (saver?.version !== attempt.version) yield "resumed with another payload";
+      continue;
+    }
 
     const source = writes.find(({ script }) => script?.version === attempt.version);
     if (source === undefined || isForbidden(attempt, overwrites, [source])) yield "stale payload";

@@ -156,7 +156,8 @@ export class Racer {
 
     let outcome: Outcome = context.attempt <= failureCount ? "failed" : "succeeded";
     if (context.snoozeCount < snoozeCount) outcome = "snoozed";
-    if (outcome !== "succeeded") await this.#saveCursor(context);
+    // A new cursor resets the count of failures, so a job that always saved one would never die.
+    if (outcome !== "succeeded" && context.attempt < limits.maxAttempts) await this.#saveCursor(context);
     this.#ledger.record({ kind: "end", token, outcome });
 
     if (outcome === "snoozed") throw new SnoozeError(limits.snoozeMs);
