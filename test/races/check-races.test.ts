@@ -145,6 +145,11 @@ test("reports a job that was overtaken within its batch", () => {
   assert.equal(brokenRules([batch, reversedRuns]), ["overtaken while it waited"]);
 });
 
+test("reports a delayed job that was overtaken once it was due", () => {
+  const delayed = send([{ ...request("enqueue", first.id), delayMs: 5 }]);
+  assert.equal(brokenRules([delayed, call("enqueue", second.id), reversedRuns], 500), ["overtaken while it waited"]);
+});
+
 test("reports a late start that Kron's clock hides", () => {
   const facts = [enqueueExpiring, marker, attempt(2, expiring), final(2, expiring.id)];
   assert.equal(brokenRules(facts, 2 * limits.expireAfterMs), ["started after its deadline"]);

@@ -272,14 +272,20 @@ function* checkOrder(timeline: Timeline): Generator<string> {
 
     const started = [...turnsById.keys()].flatMap((id) => enqueues.get(id) ?? []);
     for (const [position, job] of started.entries()) {
-      // A delayed job isn't in line until it's due.
-      if (job.delayMs) continue;
-      const overtaker = started
-        .slice(0, position)
-        .find((other) => (job.callId === other.callId ? job.index < other.index : precedes(job, other)));
+      const overtaker = started.slice(0, position).find((other) => cameDueFirst(job, other));
       if (overtaker !== undefined) yield `overtaken while it waited: ${job.id}, by ${overtaker.id}`;
     }
   }
+}
+
+/** An enqueue, with its position among all of them. */
+type Enqueue = RaceCall & { readonly index: number };
+
+/** Whether `first` must have come due before `second`. A delay may count from any point in its call. */
+function cameDueFirst(first: Enqueue, second: Enqueue): boolean {
+  if (first.delayMs || second.delayMs)
+    return first.endMs + (first.delayMs ?? 0) + toleranceMs < second.atMs + (second.delayMs ?? 0);
+  return first.callId === second.callId ? first.index < second.index : precedes(first, second);
 }
 
 function* checkCounts(timeline: Timeline): Generator<string> {
