@@ -82,6 +82,76 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     ]);
   },
 
+  async "no change to a timer's jobs alters its schedule"({ kron }) {
+    await kron.schedule("audit-books", { task: "audit", every: "30d" });
+    const schedule = await kron.timers.nextRuns("audit-books");
+    const queue = kron.queue("audit");
+
+    for (const cancel of [() => kron.jobs.cancel({ timer: "audit-books" }), () => queue.clear()]) {
+      const job = await kron.timers.trigger("audit-books");
+      const { waiting, scheduled } = await queue.counts();
+      assert.deepEqual([waiting, scheduled, await kron.jobs.count({ task: "audit", state: "waiting" })], [1, 0, 1]);
+      assert.equal(await codeOf(() => kron.jobs.pause(job.id)), "KRON_JOB_STATE");
+
+      await cancel();
+      assert.equal((await job.get())?.state, "cancelled");
+    }
+    assert.deepEqual(await kron.timers.nextRuns("audit-books"), schedule);
+  },
+
+  async "an ID names one job, and a job can read and cancel itself"({ kron }) {
+    const short = await kron.enqueue("ship", null, { id: "ship:4" });
+    const long = await kron.enqueue("ship", "ship:4", { id: "ship:42" });
+
+    await kron.jobs.cancel("ship:4");
+    assert.deepEqual([(await short.get())?.state, (await long.get())?.state], ["cancelled", "waiting"]);
+    await long.cancel();
+    assert.equal((await long.get())?.state, "cancelled");
+  },
+
+  async "a queue can be counted, limited, and paused before it has a worker"({ kron }) {
+    const queue = kron.queue("video");
+    assert.equal((await queue.counts()).waiting, 0);
+    await queue.update({ globalConcurrency: 1 });
+    await queue.pause();
+
+    const job = await kron.task("video", () => "encoded").enqueue();
+    const { isPaused, waiting } = await queue.counts();
+    assert.deepEqual([isPaused, waiting], [true, 1]);
+    await queue.resume();
+    assert.equal(await job.result(), "encoded");
+  },
+
+  async "bare payloads and durations are rejected, and an undefined element doesn't discard a result"({ kron }) {
+    const scan = kron.task("scan", () => ({ count: 2, emails: ["ada@example.org", undefined] }));
+    assert.equal(await codeOf(() => scan.enqueueMany([{ id: "u1" }] as never)), "KRON_OPTION_INVALID");
+    assert.equal(await codeOf(() => scan.queue.pause({ for: "120" })), "KRON_DURATION_INVALID");
+    assert.equal((await (await scan.enqueue()).result()).count, 2);
+  },
+
+  async "a long chain can derive each ID from the last idempotency key"({ kron }) {
+    let lastPage = 0;
+    kron.task<number>("crawl", async ({ payload: page, idempotencyKey }) => {
+      lastPage = page;
+      if (page < 60) await kron.enqueue("crawl", page + 1, { id: `${idempotencyKey}:next` });
+    });
+    await kron.enqueue("crawl", 1);
+    await until(() => lastPage === 60, "the chain has ended");
+  },
+
+  async "a renamed task can reuse a finished job's ID, and a removed job stays hidden"({ kron }) {
+    for (const name of ["contact", "crm.contact"]) kron.task(name, ({ payload }) => `${name} ${payload}`);
+    const run = async (task: string, payload: string) =>
+      (await kron.enqueue(task, payload, { id: "contact:7", unique: "waiting" })).result();
+    await run("contact", "erased-address");
+    assert.equal(await run("crm.contact", "erased-address"), "crm.contact erased-address");
+    assert.notDeepEqual((await search(kron, "erased-address")).items, []);
+
+    await kron.jobs.remove("contact:7");
+    await run("crm.contact", "new-address");
+    assert.deepEqual((await search(kron, "erased-address")).items, []);
+  },
+
   async "dependents read their dependencies' results, in a handler or a module"({ kron }) {
     const tenant = kron.tenant("studio");
     const result = { at: new Date(0), file: Buffer.of(1) };
