@@ -32,6 +32,7 @@ import {
 } from "./report/results.ts";
 import type { Sample, Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
+import { workload as batches } from "./workloads/batches.ts";
 import { workload as dependencies } from "./workloads/dependencies.ts";
 import { workload as deploy } from "./workloads/deploy.ts";
 import { workload as drain } from "./workloads/drain.ts";
@@ -44,6 +45,7 @@ import { workload as health } from "./workloads/health.ts";
 import { workload as idleCluster } from "./workloads/idle-cluster.ts";
 import { workload as jobs } from "./workloads/jobs.ts";
 import { workload as latency } from "./workloads/latency.ts";
+import { workload as ordered } from "./workloads/ordered.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as pool } from "./workloads/pool.ts";
@@ -71,6 +73,8 @@ const workloads = [
   fleet,
   queues,
   waitingGroups,
+  ordered,
+  batches,
   flows,
   dependencies,
   producer,

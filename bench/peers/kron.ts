@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { Kron } from "kron-scheduler";
+import { batch, Kron } from "kron-scheduler";
 import type { OpenPeer, Payload } from "./peer.ts";
 
 export function openKron(storage: "disk" | "postgres"): OpenPeer {
@@ -11,6 +11,10 @@ export function openKron(storage: "disk" | "postgres"): OpenPeer {
       add: (payload) => kron.enqueue("job", payload),
       addMany: (payloads, at) => kron.enqueueMany(payloads.map((payload) => ({ task: "job", payload, at }))),
       work: async (handler) => void kron.task<Payload>("job", ({ payload }) => handler(payload)),
+      async workInBatches({ size, concurrentCalls }, handler) {
+        const handleAll = batch<Payload>({ size }, (jobs) => handler(jobs.map(({ payload }) => payload)));
+        kron.task("job", { concurrency: size * concurrentCalls }, handleAll);
+      },
     };
   };
 }

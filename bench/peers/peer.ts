@@ -22,6 +22,13 @@ export interface Peer {
   addMany(payloads: readonly Payload[], dueMs?: number): Promise<unknown>;
   /** Starts processing jobs. Until then, they wait. */
   work(handler: Handler): Promise<unknown>;
+  /** Like `work`, for a queue that can pass several jobs to one call. */
+  workInBatches?(plan: BatchPlan, handler: (payloads: readonly Payload[]) => Promise<void>): Promise<unknown>;
+}
+
+interface BatchPlan {
+  readonly size: number;
+  readonly concurrentCalls: number;
 }
 
 /** Loads a package that was installed for this peer. `Module` describes the subset of its API that we use. */

@@ -34,6 +34,8 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
   const boss = new PgBoss({ connectionString: postgresUrl, useListenNotify: isTunedForLatency });
   await boss.start();
   await boss.createQueue(name, { notify: isTunedForLatency });
+  // In production, autovacuum would have collected these statistics.
+  const analyze = () => boss.getDb().executeSql("analyze pgboss.job");
 
   return {
     add: (payload) => boss.send(name, payload),
@@ -43,9 +45,7 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
       return boss.insert(name, jobs);
     },
     async work(handler) {
-      // In production, autovacuum would have collected these statistics.
-      await boss.getDb().executeSql("analyze pgboss.job");
-
+      await analyze();
       await boss.work(name, workOptions, async (jobs) => {
         const remaining = jobs.values();
         const slot = async (): Promise<void> => {
@@ -53,6 +53,11 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
         };
         await Promise.all(Array.from({ length: concurrency / workOptions.localConcurrency }, slot));
       });
+    },
+    async workInBatches({ size, concurrentCalls }, handler) {
+      await analyze();
+      const options = { ...workOptions, batchSize: size, localConcurrency: concurrentCalls };
+      await boss.work(name, options, (jobs) => handler(jobs.map(({ data }) => data)));
     },
   };
 };

@@ -49,6 +49,14 @@ export function renderGoals(results: Results | undefined): string {
     ["Memory with 1 GB of waiting payloads", "at most", 200, " MB", medianOf("gigabyte", "kron", "memory")],
     ["Draining with priorities and groups, relative to plain jobs", "at least", 70, "%", percentOf("mixed", "plain")],
     ["Draining 10,000 rate-limited groups, relative to plain jobs", "at least", 70, "%", percentOf("paced", "plain")],
+    [
+      "Draining 1,000 ordered groups, relative to `groupConcurrency: 1`",
+      "at least",
+      70,
+      "%",
+      percentOf("ordered", "limited", "ordered"),
+    ],
+    ["Batches of 100, relative to pg-boss", "at least", 1, "×", speedupOf("batches", "rate", ["pg-boss"])],
     ["CPU while 10,000 groups wait for their rate", "at most", 1, "%", medianOf("waiting-groups", "waiting", "cpu")],
     [
       "Fan-in, relative to BullMQ's flows",

@@ -5,6 +5,7 @@ import { type Context, timeMs, type Workload } from "../workload.ts";
 
 type JobOptions = (n: number) => {
   readonly id?: string;
+  readonly payload?: unknown;
   readonly priority?: number;
   readonly group?: string;
   readonly dependsOn?: readonly string[];
