@@ -334,8 +334,7 @@ function updateTimer(
     return { ...registration, isDeclared: false, intent: isEdit ? "edit" : "move" };
   };
 
-  const updated = commands.schedules.scheduleWithLock(id, build, call);
-  return isJob ? updated.catch(rethrowForJob) : updated;
+  return commands.schedules.scheduleWithLock(id, build, call, isJob ? rethrowForJob : undefined);
 }
 
 /** No change to a job may create or alter a schedule. */

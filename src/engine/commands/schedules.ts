@@ -107,15 +107,17 @@ export class Schedules {
   /**
    * Like `schedule`, for a registration that depends on the timer's current state. `buildRegistration` is called with
    * the timer's index once earlier changes have completed, and may throw. This call is never replaced.
+   * `rethrow` converts an error before it's recorded, so that a resend gets the same one.
    */
   async scheduleWithLock(
     id: string,
     buildRegistration: (timerIndex: number | undefined) => Registration,
     call?: Call,
+    rethrow?: (error: unknown) => never,
   ): Promise<ScheduleResult> {
     const change = async (): Promise<ScheduleResult> =>
       this.#write({ registration: buildRegistration(this.#engine.state.timers.indexOf(id)), attach: undefined, call });
-    return this.#locks.withLock(id, change, call);
+    return this.#locks.withLock(id, () => change().catch(rethrow), call);
   }
 
   /**

@@ -274,6 +274,23 @@ test("a resumed bulk retry doesn't retry a job that has failed again", async () 
   is(JSON.parse(await leader.resultOf("job.change", request)).changedCount, many.length);
 });
 
+test("a resent call about a job is rejected with a job's error code again", async () => {
+  const steps: readonly Step[] = [
+    ["job.update", { id: "dead", options: { after: "2h" } }],
+    ["job.act", { id: "dead", action: "pause" }],
+    ["job.act", { id: "dead", action: "promote" }],
+    ["job.act", { ...job, action: "dismiss" }],
+    ["job.act", { id: triggeredId, action: "pause" }],
+  ];
+  for (const [name, input] of steps) {
+    const leader = await Leader.create(triggered);
+    const send = () => leader.resultOf(name, { ...input, requestId: requestIdOf(1) });
+    const original = await send();
+    await leader.restart();
+    equal([original, await send()], ["KRON_JOB_STATE", "KRON_JOB_STATE"], JSON.stringify(input));
+  }
+});
+
 test("a deposed leader answers neither a no-op nor an error from its own state", async () => {
   const leader = await Leader.create();
   leader.rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Deposed");
