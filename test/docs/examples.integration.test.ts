@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { copyFileSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
@@ -47,10 +47,7 @@ test("express: enqueues from a route, reports each job's state, and serves the d
 
 test("crontab: runs its commands and stores their output", async () => {
   // The backup is written next to the config file, so work on a copy.
-  const cwd = scratchDirectory();
-  mkdirSync(join(cwd, "node_modules"));
-  symlinkSync(repositoryPath(""), join(cwd, "node_modules/kron-scheduler"), "dir");
-  writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
+  const cwd = createProject();
   copyFileSync(repositoryPath("examples/crontab/kron.config.js"), join(cwd, "kron.config.js"));
   const kron = async (...args: string[]) => {
     const command = new KronProcess(args, { cwd });
@@ -95,12 +92,52 @@ test("replicas: share the invoices, and one keeps running when the other dies", 
   }
 });
 
+test("web and workers: the guide's files run as separate processes, also with no worker", async () => {
+  const cwd = createProject();
+  const page = readFileSync(repositoryPath("docs/guide/web-and-workers.md"), "utf8");
+  for (const [, name = "", code = ""] of page.matchAll(/^```js file=(\S+)\n(.*?)^```/gms))
+    writeFileSync(join(cwd, name), code);
+
+  const [server, port] = await Promise.all([PostgresServer.start("fsync=off"), freePort()]);
+  const ask = async (method: string, to: string) => (await fetch(`http://127.0.0.1:${port}/${to}`, { method })).text();
+  try {
+    startScript(join(cwd, "web.js"), [], { KRON_STORE: server.url, KRON_ROLE: "producer", PORT: String(port) });
+    for (const to of ["ada", "grace"]) {
+      await until(
+        async () => (await ask("GET", to).catch(String)).includes("No worker is running"),
+        "the web tier is alone",
+      );
+      assert.is(await ask("POST", to), "waiting\n");
+
+      const worker = startScript(join(cwd, "worker.js"), [], { KRON_STORE: server.url });
+      await worker.waitFor(`Welcome, ${to}!`);
+      await until(async () => (await ask("GET", to)) === "completed\n", "the job has completed");
+      await worker.kill("SIGTERM");
+    }
+  } finally {
+    await server.remove();
+  }
+});
+
 test.run();
+
+/** Returns a directory in which Kron is installed. */
+function createProject(): string {
+  const cwd = scratchDirectory();
+  mkdirSync(join(cwd, "node_modules"));
+  symlinkSync(repositoryPath(""), join(cwd, "node_modules/kron-scheduler"), "dir");
+  writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
+  return cwd;
+}
 
 /** Starts `examples/<name>/app.js` in an empty working directory. */
 function startExample(name: string, args: readonly string[], env: Readonly<Record<string, string>>) {
+  return startScript(repositoryPath(`examples/${name}/app.js`), args, env);
+}
+
+function startScript(path: string, args: readonly string[], env: Readonly<Record<string, string>>) {
   const { KRON_HOME: _home, KRON_STORE: _store, ...inherited } = process.env;
-  const child = spawn(process.execPath, [repositoryPath(`examples/${name}/app.js`), ...args], {
+  const child = spawn(process.execPath, [path, ...args], {
     cwd: scratchDirectory(),
     env: { ...inherited, ...env },
   });
@@ -118,9 +155,9 @@ function startExample(name: string, args: readonly string[], env: Readonly<Recor
       until(() => {
         assert.is(child.exitCode, null, output);
         return count(text) > 0;
-      }, `${name} has printed "${text}"`),
-    async kill(): Promise<void> {
-      child.kill("SIGKILL");
+      }, `${path} has printed "${text}"`),
+    async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
+      child.kill(signal);
       await once(child, "close");
     },
   };

@@ -61,6 +61,11 @@ export const excluded: readonly Exclusion[] = [
     { what: "docker run", reason: "requires Docker" },
     { what: "kron --store", reason: "requires a database; covered by test/postgres/commands.integration.test.ts" },
   ].map((exclusion) => ({ ...exclusion, page: "docs/operations/postgres.md" })),
+  {
+    page: "docs/guide/web-and-workers.md",
+    what: "KRON_STORE=",
+    reason: "run by test/docs/examples.integration.test.ts",
+  },
   ...["mv ", "npm ", "docker ", "curl ", "kubectl "].map((what) => ({
     page: "docs/operations/containers.md",
     what,
