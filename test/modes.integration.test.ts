@@ -183,6 +183,18 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual([calls, results[2]?.error?.code], [[0, 0, 2, 4], "KRON_JOB_EXPIRED"]);
   },
 
+  async "a job expires while its own process is blocked"({ kron }) {
+    const calls: unknown[] = [];
+    const code = kron.task<number>("login-code", ({ payload: blockMs }) => {
+      calls.push(blockMs);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs);
+    });
+    const jobs = await code.enqueueMany([{ payload: 700 }, { payload: 0, expireAfter: 500 }]);
+
+    const results = await Promise.all(jobs.map((job) => job.finished()));
+    assert.deepEqual([calls, results[1]?.state], [[700], "missed"]);
+  },
+
   async "debounced and throttled requests are merged, from code or the CLI"({ kron, cliFlags }) {
     const index = kron.task("reindex", ({ payload }) => payload);
     assert.equal(await (await index.enqueue(1, { id: "throttled", throttle: "1h" })).result(), 1);

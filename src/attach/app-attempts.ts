@@ -70,6 +70,8 @@ interface EngineLink {
   readonly runner: Pick<Runner, "start">;
   /** When messages were last read, on the monotonic clock. */
   lastReadMs: number;
+  /** The read before that, since when the current messages may have been waiting. */
+  previousReadMs: number;
   /** Messages held back until the engine confirms that our lease is still valid. */
   unconfirmed: Message[] | undefined;
 }
@@ -168,7 +170,14 @@ export class AppAttempts {
 
     const sender = new MessageSender(link, this.#realClock);
     const lastReadMs = this.#realClock.monotonicMs();
-    const engineLink: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
+    const engineLink: EngineLink = {
+      sender,
+      source,
+      runner: { start },
+      lastReadMs,
+      previousReadMs: lastReadMs,
+      unconfirmed: undefined,
+    };
     this.#releasePrefetched();
     this.#engineLink = engineLink;
     for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, { isExecuting: true });
@@ -294,6 +303,7 @@ export class AppAttempts {
    */
   #onMessages(engineLink: EngineLink, messages: readonly Message[]): void {
     const nowMs = this.#realClock.monotonicMs();
+    if (engineLink.unconfirmed === undefined) engineLink.previousReadMs = engineLink.lastReadMs;
     if (nowMs - engineLink.lastReadMs > appLeaseMs / 2 && engineLink.unconfirmed === undefined) {
       engineLink.unconfirmed = [];
       engineLink.sender.send([FromApp.CONFIRM]);
@@ -319,6 +329,7 @@ export class AppAttempts {
       case ToApp.START: {
         const spec = new ReceivedAttemptSpec(message);
         if (spec.isPrefetched) this.#slots.add(spec, engineLink.lastReadMs);
+        else if (this.#isTooLate(spec, engineLink)) this.#report(FromApp.RELEASED, spec);
         else this.#start(spec);
         break;
       }
@@ -351,6 +362,15 @@ export class AppAttempts {
       default:
         throw malformedMessageError("a known kind");
     }
+  }
+
+  /**
+   * Whether a job expired while this process was blocked. Our clock may be ahead of the leader's, so the message must also
+   * have had time to go stale. A job that we give back by mistake then runs when it returns.
+   */
+  #isTooLate({ deadlineMs, startedAtMs }: ReceivedAttemptSpec, { previousReadMs }: EngineLink): boolean {
+    if (deadlineMs === undefined || this.#clock.nowMs() <= deadlineMs) return false;
+    return this.#realClock.monotonicMs() - previousReadMs > deadlineMs - startedAtMs;
   }
 
   #onCursorSaved([, token, error]: Message): void {

@@ -44,6 +44,8 @@ export interface AppLeasesDeps {
   /** Returns the current scheduler's slots. */
   readonly slots: () => Slots;
   readonly prefetch: () => PrefetchBuffer;
+  /** See `Expiry`. */
+  readonly deadlineMsOf: (run: Run) => number | undefined;
   /** Called when a run's handler has outlived its timeout and grace period. */
   readonly onOverdue: (run: Run) => void;
   /** See `AttemptStopper.saveCursor`. */
@@ -129,8 +131,10 @@ export class AppLeases {
     const app = this.#registry.registeredAs(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
     const slot = slots().of(run);
-    // Before the start committed, the app started draining or disconnected, or the job was recalled.
-    if (app === undefined || session === undefined || slot?.isRecalled === true) {
+    const deadlineMs = this.#deps.deadlineMsOf(run);
+    const hasExpired = deadlineMs !== undefined && deadlineMs < this.#deps.clock.nowMs();
+    // Before the start committed, the app started draining or disconnected, or the job was recalled or expired.
+    if (app === undefined || session === undefined || slot?.isRecalled === true || hasExpired) {
       logWriter.propose([Kind.RUN_RELEASED, run.id, run.token]);
       return;
     }
@@ -139,7 +143,7 @@ export class AppLeases {
     if (isPrefetched) this.#syncPools(app, session);
 
     const { spec, startedMs } = this.grant(app, run, 0);
-    session.send(startMessage(spec, attemptPoolsOf(slot), isPrefetched));
+    session.send(startMessage(spec, attemptPoolsOf(slot), isPrefetched, deadlineMs));
     if (isPrefetched) session.measureRoundTrip(startedMs);
   }
 
@@ -317,7 +321,7 @@ export class AppLeases {
 
   #onReleased(lease: Lease<App>, { hasExpired }: { readonly hasExpired: boolean }): void {
     const slot = this.#slotOf(lease);
-    if (slot?.isPrefetched !== true) return;
+    if (slot === undefined || lease.phase !== "executing") return;
 
     if (hasExpired) this.#deps.prefetch().onExpired(slot);
     this.#table.release(lease);

@@ -21,7 +21,7 @@
  *                [FAILED, run, token, durationUs, error, reason, isLost, termination]
  *                                                          reason: why it was aborted, or null
  *                [STARTED, run, token]                     a prefetched attempt has got a slot
- *                [RELEASED, run, token, hasExpired]        a prefetched attempt was given back, and will never start.
+ *                [RELEASED, run, token, hasExpired]        an attempt was given back, and will never start.
  *                                                          hasExpired: its buffer has waited too long
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a
  *                                                          shared slot
@@ -100,7 +100,12 @@ const abortReasons = Object.keys(abortRules) as AbortReason[];
 const callbackTarget: TargetSpec = { kind: "callback" };
 
 /** Encodes the message that starts an attempt. A prefetched one waits in the app until its pools have room. */
-export function startMessage(spec: RunAttemptSpec, pools: AttemptPools, isPrefetched: boolean): Message {
+export function startMessage(
+  spec: RunAttemptSpec,
+  pools: AttemptPools,
+  isPrefetched: boolean,
+  deadlineMs?: number,
+): Message {
   const { target } = spec;
   return [
     ToApp.START,
@@ -128,6 +133,7 @@ export function startMessage(spec: RunAttemptSpec, pools: AttemptPools, isPrefet
     pools,
     isPrefetched,
     spec.cursor ?? null,
+    deadlineMs ?? null,
   ];
 }
 
@@ -160,6 +166,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly cursor: EncodedValue | undefined;
   readonly pools: AttemptPools;
   readonly isPrefetched: boolean;
+  /** The latest time at which the handler may be called, by the leader's clock. */
+  readonly deadlineMs: number | undefined;
   span: AttemptSpan | undefined;
 
   /** Throws `KRON_IPC_PROTOCOL`. */
@@ -189,6 +197,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.pools = parsePoolsField(message[22]);
     this.isPrefetched = message[23] === true;
     this.cursor = parsePayloadField(message[24]);
+    this.deadlineMs = typeof message[25] === "number" ? message[25] : undefined;
   }
 
   get runId(): string {
