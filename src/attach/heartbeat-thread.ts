@@ -6,7 +6,7 @@
 import { parentPort } from "node:worker_threads";
 import type { IpcClient } from "../ipc/client.ts";
 import type { IpcSocket } from "../ipc/connection.ts";
-import type { DriverPool } from "../postgres/database.ts";
+import type { Database, ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import { RenewalTime } from "../postgres/tables/leader-lease.ts";
 import { openThreadPool } from "../postgres/thread-pool.ts";
@@ -41,21 +41,21 @@ parentPort?.on("message", ({ key, heartbeat }: HeartbeatMessage) => {
 
 async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal): Promise<void> {
   const { connection, statement, epoch, leaseMs, times } = heartbeat;
-  let pool: DriverPool | undefined;
+  let database: Database | undefined;
   for (; !signal.aborted; await sleep(clock, leaseMs / 10, signal)) {
     const nowMs = clock.monotonicMs();
     const ageOf = (time: number): number => nowMs - (times[time] ?? 0);
     if (ageOf(RenewalTime.main) > leaseMs * maxBlockedLeases) break;
     if (Math.min(ageOf(RenewalTime.main), ageOf(RenewalTime.thread)) <= leaseMs * lateFraction) continue;
 
-    pool ??= openThreadPool(connection);
+    database ??= await openDatabase(connection);
     // Entry 0 always exists. Only the main thread checks whether the database has lost entries.
-    const result = await pool.query(statement, [epoch, 0]).catch(ignore);
+    const result = await database.query(statement, [epoch, 0]).catch(ignore);
     if (result?.rowCount === 0) break;
     times[result === undefined ? RenewalTime.threadFailure : RenewalTime.thread] = nowMs;
   }
 
-  await pool?.end().catch(ignore);
+  await database?.close();
 }
 
 async function keepAppLease({ appId, route, ticks }: AppHeartbeat, signal: AbortSignal): Promise<void> {
@@ -78,6 +78,10 @@ async function keepAppLease({ appId, route, ticks }: AppHeartbeat, signal: Abort
   await disconnect();
 }
 
+async function openDatabase(connection: ThreadConnection): Promise<Database> {
+  return (await import("../postgres/database.ts")).Database.open(openThreadPool(connection), 1);
+}
+
 async function connect(route: LeaderRoute): Promise<IpcClient> {
   const { IpcClient } = await import("../ipc/client.ts");
   return IpcClient.overSocket(await dialLeader(route), { clock, deadlineMs });
@@ -85,14 +89,13 @@ async function connect(route: LeaderRoute): Promise<IpcClient> {
 
 /** Looks the leader up again, because it may have changed while the main thread was blocked. */
 async function dialLeader({ connection, schema }: LeaderRoute): Promise<IpcSocket> {
-  const [{ Database }, { openRelaySocket }, { LogTable }, { RelayTables }] = await Promise.all([
-    import("../postgres/database.ts"),
+  const [database, { openRelaySocket }, { LogTable }, { RelayTables }] = await Promise.all([
+    openDatabase(connection),
     import("../postgres/relay/relay.ts"),
     import("../postgres/tables/log-table.ts"),
     import("../postgres/tables/relay-tables.ts"),
   ]);
 
-  const database = Database.open(openThreadPool(connection));
   try {
     const { epoch } = await new LogTable(database, schema, 0).head();
     const socket = await openRelaySocket(new RelayTables(database, schema, epoch), clock);

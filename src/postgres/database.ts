@@ -21,6 +21,7 @@ import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.
 import { isPlainObject } from "../primitives/guards.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
+import { cancelStatement } from "./cancel-statement.ts";
 import { type ListeningClient, Notifications } from "./notifications.ts";
 import { ReservingPool } from "./reserving-pool.ts";
 
@@ -114,7 +115,7 @@ const addresses = new WeakMap<object, string>();
 
 /** A connection pool for one database. */
 export class Database {
-  /** Never listens on a caller's pool, where it would hold on to a connection. */
+  /** Listening holds on to a connection, so it's off for a caller's pool, and for a pool of one. */
   readonly notifications: Notifications;
   readonly #pool: PgPool;
   readonly #ownPool: DriverPool | undefined;
@@ -127,7 +128,9 @@ export class Database {
   private constructor(pool: PgPool, ownPool: DriverPool | undefined) {
     this.#pool = pool;
     this.#ownPool = ownPool;
-    this.notifications = new Notifications(ownPool && (() => ownPool.connect() as unknown as Promise<ListeningClient>));
+    const canListen = ownPool !== undefined && ownPool.options.max !== 1;
+    const connect = () => pool.connect() as unknown as Promise<ListeningClient>;
+    this.notifications = new Notifications(canListen ? connect : undefined);
 
     ownPool?.on("error", ignore);
     ownPool?.on("connect", (client) => {
@@ -213,24 +216,32 @@ export class Database {
     }
   }
 
-  /** Only a connection reports a cancelled wait, so a durable commit can't go through the pool's own `query`. */
   async #sendOnce(statement: string | Prepared, values: readonly unknown[]): Promise<PgResult> {
-    const isText = typeof statement === "string";
-    // Only our own pool gets prepared statements. The driver modifies that argument.
-    const send = (target: Pick<PgPool, "query">): Promise<PgResult> =>
-      this.#withTimeout(target.query((isText ? statement : { ...statement }) as string, [...values]));
-    if (!(isText ? statement : statement.text).includes(durableCommitSql)) return send(this.#pool);
+    // Only a connection reports a cancelled wait, so a durable commit can't go through a pool's own `query`.
+    if (this.#ownPool === undefined && typeof statement === "string" && !statement.includes(durableCommitSql))
+      return this.#withTimeout(this.#pool.query(statement, [...values]));
 
     const client = await this.#connect();
     client.on?.("error", ignore);
     let hasFailed = true;
     try {
-      const result = await rejectIfUnreplicated(client, () => send(client));
+      const result = await rejectIfUnreplicated(client, () => this.#sendOn(client, statement, values));
       hasFailed = false;
       return result;
     } finally {
       client.release(hasFailed);
       client.off?.("error", ignore);
+    }
+  }
+
+  async #sendOn(client: Client, statement: string | Prepared, values: readonly unknown[]): Promise<PgResult> {
+    // Only our own pool gets prepared statements. The driver modifies that argument.
+    const request = (typeof statement === "string" ? statement : { ...statement }) as string;
+    try {
+      return await this.#withTimeout(client.query(request, [...values]));
+    } catch (error) {
+      if (isTimeout(error)) await cancelStatement(client);
+      throw error;
     }
   }
 
@@ -308,7 +319,7 @@ export class Database {
     const { client, last } = await this.#begin(statements).catch((error) =>
       isConnectionLost(error) ? this.#begin(statements) : Promise.reject(error),
     );
-    const query: Query = (text, values = []) => this.#withTimeout(client.query(text, [...values]));
+    const query: Query = (text, values = []) => this.#sendOn(client, text, values);
 
     let failure: Error | undefined;
     try {
@@ -502,6 +513,11 @@ function poolClassOf(pool: PgPool): PoolClass | undefined {
 function addressOf({ connectionString, host, port = 5432 }: DriverOptions): string | undefined {
   if (typeof connectionString !== "string") return host === undefined ? undefined : `${host}:${port}`;
   return (URL.canParse(connectionString) && new URL(connectionString).host) || undefined;
+}
+
+/** Whether the driver or `Database` has stopped waiting for a statement. */
+function isTimeout(error: unknown): boolean {
+  return /^(Query read timeout|No response within)/.test(messageOf(error));
 }
 
 /** Whether only this connection has failed, so an immediate retry on another may succeed. */
