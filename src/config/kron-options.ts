@@ -307,8 +307,8 @@ export function parseKronOptions(
   const { segmentSize, disk, ...given } = isPlainObject(options) ? options : {};
   const raw = validateOptions(isPlainObject(options) ? given : options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
-  const store = parseExclusiveStore(KRON_STORE === undefined ? raw : { store: KRON_STORE });
   const role = parseChoice(raw.role ?? KRON_ROLE ?? "worker", KRON_ROLE ? "KRON_ROLE" : "role", ["worker", "producer"]);
+  const store = parseExclusiveStore(KRON_STORE === undefined ? raw : { store: KRON_STORE }, role);
 
   return {
     dataDir: raw.dataDir === undefined ? undefined : parseDataDir(raw.dataDir, labelFor("dataDir")),
@@ -360,10 +360,10 @@ export function fromConfigFile(settings: KronSettings): KronSettings {
  * `store: undefined` is an error. Otherwise, an unset environment variable would make every machine run all timers from
  * its own files.
  */
-function parseExclusiveStore(raw: RawOptions): StoreSettings | undefined {
+function parseExclusiveStore(raw: RawOptions, role: KronSettings["role"]): StoreSettings | undefined {
   if (!("store" in raw)) return undefined;
 
-  const settings = parseStore(raw.store);
+  const settings = parseStore(raw.store, role);
   if (raw.dataDir === undefined) return settings;
   const hint = "Use new Kron(url ? { store: url } : { dataDir })";
   throw optionError("store", "Pass either dataDir or store, not both", hint);

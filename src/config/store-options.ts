@@ -1,6 +1,6 @@
 /** The `store` and `outbox` options, which point Kron at a PostgreSQL database. */
 
-import { optionError, parseNonEmptyString, validateOptions } from "../core/options/option-parser.ts";
+import { optionError, parseInteger, parseNonEmptyString, validateOptions } from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import type { PgPool } from "../ports.ts";
@@ -28,13 +28,18 @@ export interface StoreOptions {
    * name in `package.json`.
    */
   readonly application?: string | undefined;
+  /**
+   * The most connections that this process opens, in all of its threads. A producer needs 1, and a worker needs 7
+   * because it may become the leader. Most processes only hold 1 or 2. Default: 12.
+   */
+  readonly maxConnections?: number | undefined;
 }
 
 /** The database that holds the outbox, where your app enqueues jobs in its own transactions. */
 export type OutboxOptions = Pick<StoreOptions, "url" | "pool" | "schema">;
 
 /** A validated `outbox` option. */
-export type OutboxSettings = Pick<StoreSettings, "connection" | "schema" | "mayShareSchema">;
+export type OutboxSettings = Pick<StoreSettings, "connection" | "schema" | "mayShareSchema" | "maxAppConnections">;
 
 /** A validated `store` option. */
 export interface StoreSettings {
@@ -47,32 +52,50 @@ export interface StoreSettings {
   readonly mayShareSchema: boolean;
   readonly leaseMs: number;
   readonly application: string | undefined;
+  /** The part of `maxConnections` that's for the app's calls and outbox. */
+  readonly maxAppConnections: number;
+  /** The part that's for an engine. */
+  readonly maxEngineConnections: number;
 }
 
 /** The hint for a schema that may belong to the application. */
 export const ownSchemaHint = "Give Kron its own schema by adding kron_schema=kron to the URL's query string";
 
-const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "application"]);
+const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "application", "maxConnections"]);
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
+/** One listens, one runs statements, and one takes over when a statement is slow. */
+const maxAppConnections = 3;
+const heartbeatConnections = 1;
+/** One listens, and one writes the log while the outbox's reader holds the third. */
+const minEngineConnections = 3;
+const defaultMaxConnections = 12;
+
 /** Parses the `store` option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function parseStore(value: unknown): StoreSettings {
+export function parseStore(value: unknown, role: "worker" | "producer" = "worker"): StoreSettings {
   const raw = isPlainObject(value) ? value : { url: value };
-  const { lease = "10s", application, ...database } = validateOptions(raw, "store", "store.", names);
+  const { lease = "10s", application, maxConnections, ...database } = validateOptions(raw, "store", "store.", names);
+
+  const outsideEngine = maxAppConnections + heartbeatConnections;
+  const minConnections = role === "producer" ? 1 : outsideEngine + minEngineConnections;
+  const total = parseInteger(maxConnections ?? defaultMaxConnections, "store.maxConnections", minConnections);
+
   return {
     ...parseDatabase("store", database),
     leaseMs: parseDuration(lease, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
     application: application === undefined ? undefined : parseNonEmptyString(application, "store.application", 200),
+    maxAppConnections: Math.min(total, maxAppConnections),
+    maxEngineConnections: Math.max(0, total - outsideEngine),
   };
 }
 
 /** Parses the `outbox` option. Throws `KRON_OPTION_INVALID`. */
 export function parseOutbox(value: unknown): OutboxSettings {
   const raw = isPlainObject(value) ? value : { url: value };
-  return parseDatabase("outbox", validateOptions(raw, "outbox", "outbox.", outboxNames));
+  return { ...parseDatabase("outbox", validateOptions(raw, "outbox", "outbox.", outboxNames)), maxAppConnections };
 }
 
-function parseDatabase(option: string, { url, pool, schema }: RawOptions): OutboxSettings {
+function parseDatabase(option: string, { url, pool, schema }: RawOptions): Omit<OutboxSettings, "maxAppConnections"> {
   const connection = parseConnection(option, url, pool);
   const parameters = new URLSearchParams(
     typeof connection === "string" ? /\?([^#]*)/.exec(connection)?.[1] : undefined,

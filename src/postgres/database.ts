@@ -16,6 +16,7 @@
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import type { OutboxSettings } from "../config/store-options.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
@@ -76,6 +77,8 @@ const maxLifetimeSeconds = 300;
 const connectTimeoutMs = 5_000;
 /** A suspended or partitioned server neither responds nor closes the connection. */
 const queryTimeoutMs = 10_000;
+/** How long a statement in a shared pool waits for the previous one, before it takes another connection. */
+const turnTimeoutMs = 250;
 const closeTimeoutMs = 2_000;
 /** A password may be an expiring token, so we refresh it at this interval. */
 const passwordRefreshMs = 60_000;
@@ -113,6 +116,8 @@ export const durableCommitSql = `(pg_catalog.set_config('client_min_messages', '
 /** The address of the server that each error came from. */
 const addresses = new WeakMap<object, string>();
 
+const sharedDatabases = new WeakMap<OutboxSettings, Database>();
+
 /** A connection pool for one database. */
 export class Database {
   /** Listening holds on to a connection, so it's off for a caller's pool, and for a pool of one. */
@@ -124,6 +129,10 @@ export class Database {
   #password: Uint8Array | undefined;
   #hasConnected = false;
   #isClosed = false;
+  #userCount = 1;
+  #isTakingTurns = false;
+  /** The latest statement, until it settles, if they take turns. Never rejects. */
+  #lastTurn: Promise<void> | undefined;
 
   private constructor(pool: PgPool, ownPool: DriverPool | undefined) {
     this.#pool = pool;
@@ -181,10 +190,35 @@ export class Database {
    * Like `open`, for work that requests wait on. If we have to share the caller's pool, reserves one connection unless
    * it's the only one.
    */
-  static openReserved(target: string | PgPool): Database {
+  static openReserved(target: string | PgPool, maxConnections?: number): Database {
     const isShared = typeof target !== "string" && poolClassOf(target) === undefined;
     const shouldReserve = isShared && Object((target as DriverPool).options).max !== 1;
-    return shouldReserve ? new Database(new ReservingPool(target), undefined) : Database.open(target);
+    return shouldReserve ? new Database(new ReservingPool(target), undefined) : Database.open(target, maxConnections);
+  }
+
+  /**
+   * Returns the one pool for an app's calls and outbox, which each caller must close once. There can be many apps, so
+   * its statements take turns on one connection unless they're slow.
+   */
+  static openShared(settings: OutboxSettings, open = Database.open): Database {
+    const existing = sharedDatabases.get(settings);
+    if (existing !== undefined && !existing.#isClosed) {
+      existing.#userCount += 1;
+      return existing;
+    }
+
+    const database = open(settings.connection, settings.maxAppConnections);
+    if (database.#ownPool === undefined) return database;
+
+    database.#isTakingTurns = true;
+    sharedDatabases.set(settings, database);
+    return database;
+  }
+
+  /** Makes room in a shared pool for an engine, whose statements run concurrently. */
+  expand(maxConnections: number): void {
+    this.#isTakingTurns = false;
+    if (this.#ownPool !== undefined) Object.assign(this.#ownPool.options, { max: maxConnections });
   }
 
   /**
@@ -207,13 +241,27 @@ export class Database {
 
   async #send(text: string, values: readonly unknown[]): Promise<PgResult> {
     try {
-      return await this.#sendOnce(text, values);
+      return await this.#sendInTurn(text, values);
     } catch (error) {
       if (this.#ownPool === undefined || !isMissingTable(error)) throw error;
 
       // A standby may not have received the table yet, so ask again in a transaction that only works on a primary.
       return this.transaction((query) => query("select pg_catalog.txid_current()").then(() => query(text, values)));
     }
+  }
+
+  #sendInTurn(statement: string | Prepared, values: readonly unknown[]): Promise<PgResult> {
+    const send = (): Promise<PgResult> => this.#sendOnce(statement, values);
+    if (!this.#isTakingTurns) return send();
+
+    const previous = this.#lastTurn;
+    const result = previous === undefined ? send() : resolvesWithin(systemClock(), previous, turnTimeoutMs).then(send);
+    const onSettled = (): void => {
+      if (this.#lastTurn === turn) this.#lastTurn = undefined;
+    };
+    const turn = result.then(onSettled, onSettled);
+    this.#lastTurn = turn;
+    return result;
   }
 
   async #sendOnce(statement: string | Prepared, values: readonly unknown[]): Promise<PgResult> {
@@ -298,7 +346,7 @@ export class Database {
     if (this.#ownPool === undefined || !this.#canPrepare) return this.query(text, values);
 
     try {
-      return await this.#sendOnce(statement, values);
+      return await this.#sendInTurn(statement, values);
     } catch (error) {
       if (!preparedStatementErrorCodes.has(codeOf(error))) throw error;
       this.#canPrepare = false;
@@ -423,6 +471,9 @@ export class Database {
 
   /** Closes our connections, even if the server is unresponsive. A pool passed in by the caller stays open. */
   async close(): Promise<void> {
+    this.#userCount -= 1;
+    if (this.#userCount > 0) return;
+
     this.#isClosed = true;
     this.notifications.close();
     if (this.#pool instanceof ReservingPool) this.#pool.end();

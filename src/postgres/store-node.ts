@@ -54,6 +54,8 @@ export interface StoreNodeDeps {
    * Keeps a lease alive while the event loop is blocked, until the returned function is called. Commands don't need it.
    */
   readonly startHeartbeat?: (lease: LeaderLease, connection: ThreadConnection | undefined) => () => void;
+  /** Whether to use the app's connections, rather than an engine's. */
+  readonly isApp?: boolean;
   /** Aborts waiting for the database. */
   readonly signal?: AbortSignal;
   /** Whether to fail if Kron's tables are missing, instead of creating them. */
@@ -97,6 +99,7 @@ export class StoreNode {
   #server: RelayServer | undefined;
   /** Whether `serve` may start accepting connections. */
   #canServe = false;
+  #closing: Promise<void> | undefined;
   readonly #loggedWarnings = new Set<string>();
   /** The lease from this process's most recent term. */
   #lease: LeaderLease | undefined;
@@ -119,7 +122,9 @@ export class StoreNode {
    * `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE`, `KRON_DATA_VERSION` or `KRON_JOURNAL_CORRUPT`.
    */
   static async open(settings: StoreSettings, deps: StoreNodeDeps): Promise<StoreNode> {
-    const database = Database.openReserved(settings.connection);
+    const database = deps.isApp
+      ? Database.openShared(settings, Database.openReserved)
+      : Database.openReserved(settings.connection, settings.maxEngineConnections);
     try {
       const { schema } = settings;
       const prepareTables = async (): Promise<void> => {
@@ -395,7 +400,8 @@ export class StoreNode {
   /** Closes the database connections and removes the directory. */
   async close(): Promise<void> {
     this.stopServing();
-    await this.table.database.close();
+    this.#closing ??= this.table.database.close();
+    await this.#closing;
     this.#directory?.remove();
   }
 }

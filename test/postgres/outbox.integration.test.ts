@@ -847,7 +847,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     return [];
   };
   const consumer = new Outbox({
-    outbox,
+    outbox: { ...outbox, maxAppConnections: 3 },
     settings,
     recurrences: new Recurrences(systemZones()),
     tasks: { check: () => undefined, find: () => undefined },

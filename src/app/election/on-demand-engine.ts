@@ -73,7 +73,7 @@ export class OnDemandEngine {
   }
 
   async #start(): Promise<EngineHandle> {
-    const { node, settings, events, drainMs, shutdown, isService } = this.#deps;
+    const { node, store, settings, events, drainMs, shutdown, isService } = this.#deps;
     await this.#previousClosed;
 
     try {
@@ -85,6 +85,7 @@ export class OnDemandEngine {
       settings.logger.warn({ err }, message);
     }
 
+    node.table.database.expand(store.maxAppConnections + store.maxEngineConnections);
     const { StoreEngine } = await import("../../host/nodes/store-engine.ts");
     const warn = (warning: KronError): void => events.emit("warning", warning);
     return new StoreEngine(node, { settings, drainMs: drainMs(), isService, shutdown, warn });

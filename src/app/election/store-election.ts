@@ -50,6 +50,7 @@ export async function joinStore(
     random,
     logger,
     signal,
+    isApp: true,
     startHeartbeat: (lease, connection) => startLeaderHeartbeat(lease, connection, logger),
   });
   const { database } = node.table;

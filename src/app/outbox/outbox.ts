@@ -106,8 +106,6 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
   readonly earlierChanges: (scope: Scope) => Promise<void> | undefined;
 }
 
-/** One of them may be listening for notifications. */
-const maxConnections = 3;
 /** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
 const lookupTimeoutMs = 500;
 /** We can't see when a transaction ends, so `mayHoldOwnRows` goes by this many of the latest IDs, a full batch. */
@@ -299,7 +297,7 @@ export class Outbox {
   }
 
   #openDatabase(): Database {
-    this.#database ??= Database.open(this.#deps.outbox.connection, maxConnections);
+    this.#database ??= Database.openShared(this.#deps.outbox);
     return this.#database;
   }
 
