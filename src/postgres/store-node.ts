@@ -99,6 +99,8 @@ export class StoreNode {
   #server: RelayServer | undefined;
   /** Whether `serve` may start accepting connections. */
   #canServe = false;
+  /** Once this process has found a leader or a vacancy, a different server means a restart or failover, not a copy. */
+  #hasUsedStore = false;
   #closing: Promise<void> | undefined;
   readonly #loggedWarnings = new Set<string>();
   /** The lease from this process's most recent term. */
@@ -181,6 +183,7 @@ export class StoreNode {
       this.#lease = lease;
       this.#failure = undefined;
       this.#canServe = true;
+      this.#hasUsedStore = true;
       stopPresence = maintainPresence(this.table, lease.epoch, this.#deps.clock);
       stopHeartbeat = this.#deps.startHeartbeat?.(lease, this.table.database.forThread());
 
@@ -302,6 +305,7 @@ export class StoreNode {
       this.#exitedEpoch = isGone ? head.epoch : undefined;
       if (presence !== undefined && !isGone) return { ...presence, epoch: head.epoch };
 
+      this.#hasUsedStore = true;
       this.#failure = undefined;
       return undefined;
     } catch (error) {
@@ -316,6 +320,7 @@ export class StoreNode {
     if (presence.node === this.#id || hasExited(presence)) return true;
 
     const state = await checkPresence(this.table, presence);
+    this.#hasUsedStore ||= state !== "moved";
     if (state === "current" || this.#stale?.address !== address) this.#stale = undefined;
     if (state === "current") return false;
 
@@ -323,8 +328,9 @@ export class StoreNode {
     this.#stale ??= { address, sinceMs: nowMs };
     if (nowMs - this.#stale.sinceMs < presenceGraceMs) return false;
 
-    const message = "The leader isn't using this database. If it's a copy, its timers are now running in both places";
-    if (state === "moved") this.#warnOnce({ original: formatLeader(presence) }, message);
+    const message =
+      "This database has been restarted or copied since the leader last used it. If it's a copy, its timers are now running in both places";
+    if (!this.#hasUsedStore) this.#warnOnce({ original: formatLeader(presence) }, message);
     return true;
   }
 
