@@ -61,6 +61,9 @@ export interface StoreSettings {
 /** The hint for a schema that may belong to the application. */
 export const ownSchemaHint = "Give Kron its own schema by adding kron_schema=kron to the URL's query string";
 
+export const pgliteMessage = "Kron can't use PGlite, because it needs several database sessions at once";
+export const pgliteHint = "In tests, use createTestKron(), which needs no database, or start a PostgreSQL server";
+
 const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "application", "maxConnections"]);
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
@@ -115,6 +118,8 @@ function parseDatabase(option: string, { url, pool, schema }: RawOptions): Omit<
 function parseConnection(option: string, url: unknown, pool: unknown): string | PgPool {
   if (pool === undefined) return parseUrl(option, url);
   if (url !== undefined) throw optionError(`${option}.pool`, `Pass either ${option}.url or ${option}.pool, not both`);
+
+  if ("execProtocol" in Object(pool)) throw optionError(`${option}.pool`, pgliteMessage, pgliteHint);
 
   const { query, connect } = (pool ?? {}) as Partial<PgPool>;
   if (typeof query === "function" && typeof connect === "function") return pool as PgPool;

@@ -16,7 +16,7 @@
  * durable table is truncated, because it would appear empty to a dump already in progress.
  */
 
-import { type OutboxSettings, ownSchemaHint } from "../../config/store-options.ts";
+import { type OutboxSettings, ownSchemaHint, pgliteHint, pgliteMessage } from "../../config/store-options.ts";
 import { newerVersionError } from "../../core/model/format.ts";
 import type { Clock, Random } from "../../ports.ts";
 import { codeOf, isKronError, KronError } from "../../primitives/errors.ts";
@@ -145,6 +145,10 @@ async function addOutboxTrigger(database: Database, schema: string): Promise<voi
  * isn't allowed.
  */
 async function createSchema(query: Query, { schema, mayShareSchema }: SchemaOptions): Promise<void> {
+  // Behind a socket, PGlite looks like any other server.
+  const pglite = await query("select 1 where pg_catalog.version() ~* 'emscripten'");
+  if (pglite.rows.length > 0) throw new KronError("KRON_STORE_UNUSABLE", pgliteMessage, { hint: pgliteHint });
+
   const { rows } = await query(
     `select (select pg_catalog.min(relname::text) from pg_catalog.pg_class
          where relnamespace = s.oid and relkind in ('r', 'p') and relname::text !~ $2) as other
