@@ -6,6 +6,7 @@
  * therefore starts after the last chunk received, and never visits a dead row. `reclaim` frees the space.
  */
 
+import { systemClock } from "../../system/system.ts";
 import { type Database, type Prepared, prepare } from "../database.ts";
 
 /** A piece of one direction of a connection. */
@@ -37,6 +38,8 @@ export type RelayEvent =
 
 /** The size above which `reclaim` rewrites the chunks. */
 const maxTableBytes = 64 * 1024 * 1024;
+/** A dump that has only just started on a standby is invisible to `reclaim`, so it rarely takes that chance. */
+const standbyReclaimIntervalMs = 3_600_000;
 
 /** The statements for connections to the leader of one epoch. They reject with the driver's error. */
 export class RelayTables {
@@ -45,6 +48,9 @@ export class RelayTables {
   readonly #connections: string;
   readonly #chunks: string;
   readonly #exchange: Prepared;
+  /** The transaction ID of the previous `reclaim`, if it found the table too large. */
+  #oversizedAtXid: unknown = null;
+  #reclaimedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(database: Database, schema: string, epoch: number) {
     this.database = database;
@@ -98,19 +104,43 @@ export class RelayTables {
   }
 
   /**
-   * Frees the space of deleted chunks if vacuum hasn't kept up. It leaves the table alone while a dump is using it, or
-   * could be: the lock would cancel a dump on a standby, which needs `hot_standby_feedback`.
+   * Frees the space of deleted chunks if vacuum hasn't kept up, and resolves to whether there's still some to free. It
+   * leaves the table alone while a dump is using it, or could be: the lock would cancel a dump on a standby, which shows
+   * up in `hot_standby_feedback` as a snapshot that's older than the previous call.
    */
-  async reclaim(maxBytes = maxTableBytes): Promise<void> {
+  async reclaim(maxBytes = maxTableBytes): Promise<boolean> {
+    const { rows } = await this.database.query(
+      `select (pg_catalog.txid_current() % 4294967296)::text as xid, oldest is not null as has_standby,
+         oldest < pg_catalog.age($3::xid) as is_recent
+       from (select pg_catalog.max(pg_catalog.age(backend_xmin)) as oldest from (
+         select backend_xmin from pg_catalog.pg_stat_replication
+         union all select s.xmin from pg_catalog.pg_replication_slots s where active) feedback) standbys
+       where pg_catalog.pg_total_relation_size($1::text::regclass) > $2::bigint
+         and pg_catalog.has_table_privilege($1::text, 'truncate')`,
+      [this.#chunks, maxBytes, this.#oversizedAtXid],
+    );
+    const [row] = rows;
+    this.#oversizedAtXid = row?.xid ?? null;
+    if (row === undefined) return false;
+
+    const nowMs = systemClock().monotonicMs();
+    if (row.has_standby && (!row.is_recent || nowMs - this.#reclaimedAtMs < standbyReclaimIntervalMs)) return true;
+
+    await this.#rewrite();
+    const text = "select 1 where pg_catalog.pg_total_relation_size($1::regclass) > $2::bigint";
+    if ((await this.database.query(text, [this.#chunks, maxBytes])).rows.length > 0) return true;
+
+    this.#reclaimedAtMs = nowMs;
+    return false;
+  }
+
+  /** Does nothing if the table is in use. */
+  async #rewrite(): Promise<void> {
     const chunks = this.#chunks;
     // A single request, so that the lock never waits for this process.
     await this.database.query(`set transaction isolation level read committed; set local lock_timeout = 50;
       set local search_path = pg_catalog, pg_temp;
       do $$ declare unread ${chunks}[]; begin
-        if pg_total_relation_size('${chunks}') <= ${maxBytes} or not has_table_privilege('${chunks}', 'truncate') then return; end if;
-        if exists (select from pg_stat_replication where backend_xmin is not null)
-          or exists (select from pg_replication_slots s where s.xmin is not null and active) then return; end if;
-
         lock table ${chunks};
         unread := array(select c from ${chunks} c where connection in (select id from ${this.#connections}));
         truncate ${chunks};

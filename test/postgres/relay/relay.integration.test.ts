@@ -189,4 +189,39 @@ test("beside a long transaction, reads skip the deleted chunks and their space i
   await snapshot.close();
 });
 
+test("space is reclaimed after a standby's long query, but not during it", async () => {
+  const { tables, client, leader } = await connect("feedback");
+  const standby = await stores.server.startStandby(stores.server.port);
+  const isSmallAfterReclaim = async (): Promise<boolean> => {
+    await tables.reclaim(windowBytes);
+    return (await selectNumber("pg_total_relation_size('feedback.relay_chunk')")) < windowBytes;
+  };
+
+  try {
+    await standby.sql(`alter system set hot_standby_feedback = on; alter system set wal_receiver_status_interval = 1;
+      select pg_reload_conf()`);
+    const snapshot = await standby.openSnapshot();
+    await until(async () => (await selectNumber("count(backend_xmin) from pg_stat_replication")) === 1, "feedback");
+    for (const piece of pieces) client.write(piece);
+    client.end();
+    await buffer(leader);
+    await until(async () => (await selectNumber("count(*) from feedback.relay_chunk")) === 0, "nothing in transit");
+    equal([await isSmallAfterReclaim(), await isSmallAfterReclaim()], [false, false]);
+
+    await snapshot.close();
+    await until(
+      async () => {
+        const next = await selectNumber("txid_current()");
+        const reported = "backend_xmin::text::bigint from pg_stat_replication";
+        await until(async () => (await selectNumber(reported)) > next, "newer feedback");
+        return isSmallAfterReclaim();
+      },
+      "the table has shrunk",
+      10_000,
+    );
+  } finally {
+    await standby.remove();
+  }
+});
+
 test.run();
