@@ -32,6 +32,8 @@ export interface LeaderPresence {
 export type PresenceState = "current" | "disconnected" | "moved";
 
 const refreshIntervalMs = 1_000;
+/** A restart would end the listening connection, so while that lasts, only a restore can outdate the description. */
+const listeningRefreshIntervalMs = 60_000;
 /** How long a live leader's description may be out of date. */
 export const presenceGraceMs = 2 * refreshIntervalMs;
 
@@ -62,11 +64,18 @@ export function maintainPresence(table: LogTable, epoch: number, clock: Clock): 
     from pg_catalog.jsonb_build_object('database', ${identitySql(table)}, 'backend', $2::int) latest
     where epoch = $1 and not address::jsonb @> latest`;
   let isStopped = false;
+  let written: { readonly backend: number | null; readonly atMs: number } | undefined;
 
   const refresh = async (): Promise<void> => {
     if (isStopped || database.isClosed) return;
-    // The lease reports an outage.
-    await database.query(text, [epoch, database.notifications.backendPid ?? null]).catch(() => undefined);
+
+    const backend = database.notifications.backendPid ?? null;
+    const atMs = clock.monotonicMs();
+    if (backend === null || backend !== written?.backend || atMs - written.atMs >= listeningRefreshIntervalMs) {
+      // The lease reports an outage.
+      const result = await database.query(text, [epoch, backend]).catch(() => undefined);
+      written = result && { backend, atMs };
+    }
     schedule();
   };
   const schedule = () => clock.wakeAfter(refreshIntervalMs, () => void refresh(), false);
@@ -77,9 +86,14 @@ export function maintainPresence(table: LogTable, epoch: number, clock: Clock): 
   };
 }
 
-/** Whether the OS says that the leader has exited. It can only tell on the same machine, or in the same container. */
+/** Whether the leader is on this machine, and in the same container. */
+export function isLocal(leader: LeaderPresence): boolean {
+  return leader.pidNamespace === pidNamespaceId();
+}
+
+/** Whether the OS says that the leader has exited. */
 export function hasExited(leader: LeaderPresence): boolean {
-  return leader.pidNamespace === pidNamespaceId() && !isStillRunning(leader);
+  return isLocal(leader) && !isStillRunning(leader);
 }
 
 /**
@@ -87,11 +101,29 @@ export function hasExited(leader: LeaderPresence): boolean {
  * server.
  */
 export async function checkPresence(table: LogTable, { database, backend }: LeaderPresence): Promise<PresenceState> {
-  const text = `select case when $1 <> ${identitySql(table)} then 'moved'
-    when $2::int is not null and not exists (select from pg_catalog.pg_stat_get_activity($2)) then 'disconnected'
-    else 'current' end as state where ${requirePrimarySql(`"${table.schema}".head`)}`;
+  const text = `select ${stateSql(table, "$1", "$2::int")} as state where ${requirePrimarySql(`"${table.schema}".head`)}`;
   const { rows } = await table.database.query(text, [database ?? null, backend ?? null]).catch(throwStoreError);
   return rows[0]?.state as PresenceState;
+}
+
+/**
+ * Returns the milliseconds left on the lease of the leader of `epoch`, or 0 unless it still leads and its description is
+ * current. Rejects with the driver's error.
+ */
+export async function confirmLeader(table: LogTable, epoch: number): Promise<number> {
+  const head = `"${table.schema}".head`;
+  const state = stateSql(table, "(address::jsonb ->> 'database'::text)", "(address::jsonb ->> 'backend'::text)::int");
+  const text = `select ${table.remainingLeaseMsSql} as remaining_ms from ${head}
+    where epoch = $1 and ${state} = 'current' and ${requirePrimarySql(head)}`;
+  const { rows } = await table.database.query(text, [epoch]);
+  return Math.max(0, Number(rows[0]?.remaining_ms ?? 0));
+}
+
+/** The `PresenceState` for two fields of a description, which are given as SQL. */
+function stateSql(table: LogTable, database: string, backend: string): string {
+  return `case when ${database} <> ${identitySql(table)} then 'moved'
+    when ${backend} is not null and not exists (select from pg_catalog.pg_stat_get_activity(${backend})) then 'disconnected'
+    else 'current' end`;
 }
 
 /**

@@ -25,9 +25,11 @@ import { resolvesWithin, sleep } from "../system/waiting.ts";
 import { Database, type ThreadConnection, throwStoreError } from "./database.ts";
 import {
   checkPresence,
+  confirmLeader,
   createPresence,
   formatLeader,
   hasExited,
+  isLocal,
   type LeaderPresence,
   maintainPresence,
   parsePresence,
@@ -85,9 +87,11 @@ interface Leader extends LeaderPresence {
 /** How long to wait for a leader to accept a connection, and how often to check that it still leads in the meantime. */
 const dialTimeoutMs = 5_000;
 const dialCheckMs = 50;
-/** How often a follower asks the OS about its leader, and the longest that it goes without asking the database. */
+/** How often a follower asks the OS about its leader, and how often it asks the database. */
 const exitCheckMs = 250;
 const leaderCheckMs = 1_000;
+/** The OS reports a local leader's exit, so the database is only asked when its lease could expire, or after this long. */
+const localLeaderCheckMs = 10_000;
 
 /** This process's membership in a store. */
 export class StoreNode {
@@ -363,18 +367,21 @@ export class StoreNode {
   #watchLeader(leader: Leader, socket: IpcSocket): void {
     const { clock } = this.#deps;
     const intervalMs = Math.min(leaderCheckMs, this.table.leaseMs / 4);
-    let polledMs = clock.monotonicMs();
+    let pollAtMs = clock.monotonicMs() + intervalMs;
 
     const poll = async (): Promise<void> => {
-      polledMs = clock.monotonicMs();
-      const current = await this.#findLeader();
-      if (current?.epoch !== leader.epoch) socket.destroy();
+      const sentMs = clock.monotonicMs();
+      pollAtMs = sentMs + intervalMs;
+
+      const remainingMs = this.#stale === undefined ? await confirmLeader(this.table, leader.epoch) : 0;
+      if (remainingMs === 0 && (await this.#findLeader())?.epoch !== leader.epoch) socket.destroy();
+      if (remainingMs > 0 && isLocal(leader)) pollAtMs = sentMs + Math.min(remainingMs, localLeaderCheckMs);
     };
     const check = async (): Promise<void> => {
       if (hasExited(leader)) socket.destroy();
       if (socket.destroyed) return;
       // A database outage says nothing about the leader, so keep the connection.
-      if (clock.monotonicMs() - polledMs >= intervalMs) await poll().catch(() => undefined);
+      if (clock.monotonicMs() >= pollAtMs) await poll().catch(() => undefined);
       schedule();
     };
     const schedule = () => clock.wakeAfter(exitCheckMs, () => void check(), false);

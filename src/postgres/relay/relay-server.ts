@@ -10,6 +10,7 @@ const maxSilentChecks = (3 * pingIntervalMs) / checkIntervalMs;
 /** Well short of an attached app's lease. */
 const maxOutageChecks = 7;
 const checksPerReclaim = 5;
+const idleChecksPerReclaim = 120;
 
 export interface RelayServerOptions {
   readonly tables: RelayTables;
@@ -29,6 +30,7 @@ export class RelayServer {
   #exchangedAt = 0;
   #isAccepting = true;
   #isCleaning = false;
+  #mayBeOversized = true;
   #hasRemovedEarlier = false;
   #cancelCheck: CancelWait | undefined;
 
@@ -54,6 +56,7 @@ export class RelayServer {
     if (events === undefined) return;
     this.#exchangedAt = this.#checkCount;
 
+    this.#mayBeOversized ||= events.some((event) => event.kind === "chunk" && event.bytes?.length !== 0);
     for (const { kind, connection } of events) {
       if (kind === "removed") this.#heardAt.delete(connection);
       else this.#heardAt.set(connection, this.#checkCount);
@@ -99,7 +102,9 @@ export class RelayServer {
       this.#hasRemovedEarlier = true;
 
       if (gone.length > 0) await tables.remove(gone.map(({ id }) => id)).then(() => this.#relay.wake());
-      if (sockets.length > 0 && this.#checkCount % checksPerReclaim === 0) await tables.reclaim();
+
+      const interval = this.#mayBeOversized ? checksPerReclaim : idleChecksPerReclaim;
+      if (this.#checkCount % interval === 0) this.#mayBeOversized = await tables.reclaim();
     } catch {
       // A later check tries again.
     } finally {

@@ -99,8 +99,13 @@ export class LogTable {
     return `pg_catalog.setval('${this.#leaseSequence}', ${nowUsSql} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
 
+  /** The SQL expression for the time until the lease expires. */
+  get remainingLeaseMsSql(): string {
+    return `(select last_value - ${nowUsSql} / 1000 from ${this.#leaseSequence})`;
+  }
+
   get #hasLeaderSql(): string {
-    return `(select last_value > ${nowUsSql} / 1000 from ${this.#leaseSequence})`;
+    return `(${this.remainingLeaseMsSql} > 0)`;
   }
 
   /** The statement that writes the `witness` row, provided that `source` returns a row. */
