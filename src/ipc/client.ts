@@ -96,6 +96,11 @@ export class IpcClient {
     return new IpcClient(openSessionInfo, clock);
   }
 
+  /** The number of open calls, streams, and links. */
+  get inFlight(): number {
+    return this.#session.requests.inFlight;
+  }
+
   /** Bytes not yet written to the socket. */
   get queuedBytes(): number {
     return this.#session.queuedBytes;

@@ -39,6 +39,7 @@ import { NodeDirectory } from "./node-directory.ts";
 import { type Handover, PostgresJournal, storeLockedError } from "./postgres-journal.ts";
 import { openRelaySocket } from "./relay/relay.ts";
 import { RelayServer } from "./relay/relay-server.ts";
+import type { RelaySocket } from "./relay/relay-socket.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { type QueueRow, replaceQueueRows } from "./tables/queue-counts-table.ts";
@@ -268,7 +269,7 @@ export class StoreNode {
    * Connects to the leader. The socket is destroyed when the leader is gone or replaced. `route` is undefined if only
    * this thread can use the database. Rejects with `KRON_UNREACHABLE`, or like `LogTable.head`.
    */
-  async dial(): Promise<{ readonly socket: IpcSocket; readonly route: LeaderRoute | undefined }> {
+  async dial(): Promise<{ readonly socket: RelaySocket; readonly route: LeaderRoute | undefined }> {
     const leader = await this.#findLeader();
     const socket = leader && (await this.#connect(leader));
     if (socket === undefined) throw this.unreachableError;
@@ -339,7 +340,7 @@ export class StoreNode {
   }
 
   /** Resolves to undefined if `leader` stops leading before it accepts the connection. */
-  async #connect(leader: Leader): Promise<IpcSocket | undefined> {
+  async #connect(leader: Leader): Promise<RelaySocket | undefined> {
     const { clock, signal } = this.#deps;
     const wasAborted = signal?.aborted;
     const socket = await openRelaySocket(this.#relayTables(leader.epoch), clock).catch(throwStoreError);

@@ -165,6 +165,8 @@ export class StoreElection implements Election {
       onAttached: (client) => {
         this.#followedJournalId = client.server.uuid;
         this.#isOutageLogged = false;
+        // A producer gets no runs on its `app.attach` link, which is always open.
+        if (!this.#isWorker) socket.isExpectingInput = () => client.inFlight > 1;
         return this.#isWorker ? this.#candidacy.offerTo(client) : Promise.resolve();
       },
     };

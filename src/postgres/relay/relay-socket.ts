@@ -16,6 +16,8 @@ export class RelaySocket extends Duplex {
   hasPeerEnded = false;
   /** Whether the database has this side's last chunk. */
   hasSentEnd = false;
+  /** While this returns false, input may be delayed. It may only become true again along with a write. */
+  isExpectingInput = (): boolean => true;
   readonly #owner: SocketOwner;
 
   #output: Buffer[] = [];

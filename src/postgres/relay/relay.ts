@@ -7,7 +7,8 @@
  * is repeated, and costs no connection.
  *
  * `NOTIFY` wakes the other side. Where that doesn't work, it polls: quickly after any traffic, and then less and less
- * often.
+ * often. Before PostgreSQL 19, a notification costs a transaction in every session that's listening, whatever its
+ * channel. A client that isn't expecting anything therefore goes **dormant**: it stops listening, and polls slowly.
  */
 
 import type { CancelWait, Clock } from "../../ports.ts";
@@ -24,6 +25,10 @@ const minPollMs = 1;
 export const maxPollMs = 100;
 /** The interval while notifications work. */
 const backstopPollMs = 2_000;
+/** A client goes dormant once it has expected nothing for this long. */
+const dormantAfterMs = 3_000;
+/** Often enough to answer the leader's pings before it reports the app as unresponsive. */
+const dormantPollMs = 1_500;
 
 export interface RelayOptions {
   readonly tables: RelayTables;
@@ -62,7 +67,9 @@ export class Relay implements SocketOwner {
   /** By connection ID. A socket stays here until its connection's row is gone. */
   readonly sockets = new Map<string, RelaySocket>();
   readonly #options: RelayOptions;
-  readonly #stopListening: () => void;
+  /** Undefined while dormant. */
+  #stopListening: (() => void) | undefined;
+  #expectedAtMs = 0;
   #state: "idle" | "exchanging" | "backing-off" | "closed" = "idle";
   #shouldRepeat = false;
   /** Whether a notification has arrived since the latest exchange began. */
@@ -78,7 +85,7 @@ export class Relay implements SocketOwner {
 
   constructor(options: RelayOptions) {
     this.#options = options;
-    this.#stopListening = options.tables.listen(options.connection, () => this.#onNotified());
+    this.#updateListening();
     this.wake();
   }
 
@@ -99,6 +106,19 @@ export class Relay implements SocketOwner {
     atEndOfTurn(() => void this.#run());
   }
 
+  #updateListening(): void {
+    const { tables, clock, connection } = this.#options;
+    const socket = connection === undefined ? undefined : this.sockets.get(connection);
+
+    if (socket === undefined || socket.isExpectingInput()) {
+      this.#expectedAtMs = clock.monotonicMs();
+      this.#stopListening ??= tables.listen(connection, () => this.#onNotified());
+    } else if (clock.monotonicMs() - this.#expectedAtMs >= dormantAfterMs) {
+      this.#stopListening?.();
+      this.#stopListening = undefined;
+    }
+  }
+
   #onNotified(): void {
     this.#isNotified = true;
     this.#hasMissedNotification = false;
@@ -115,7 +135,7 @@ export class Relay implements SocketOwner {
   close(): void {
     this.#state = "closed";
     this.#cancelPoll?.();
-    this.#stopListening();
+    this.#stopListening?.();
     for (const socket of this.sockets.values()) socket.destroy();
   }
 
@@ -125,6 +145,7 @@ export class Relay implements SocketOwner {
     if (this.#state === "closed") return;
 
     this.#shouldRepeat = false;
+    this.#updateListening();
     const events = await this.#exchange();
     if (this.#state === "exchanging") onExchanged(events);
     if (this.#state === "exchanging") this.#scheduleNext(events === undefined);
@@ -158,7 +179,8 @@ export class Relay implements SocketOwner {
   #scheduleNext(hasFailed: boolean): void {
     const { tables, clock } = this.#options;
     const willBeNotified = tables.database.notifications.isListening && !this.#hasMissedNotification;
-    const delayMs = willBeNotified && !hasFailed ? backstopPollMs : this.#pollMs;
+    let delayMs = willBeNotified && !hasFailed ? backstopPollMs : this.#pollMs;
+    if (this.#stopListening === undefined && !hasFailed) delayMs = dormantPollMs;
     this.#pollMs = Math.min(maxPollMs, this.#pollMs * 2);
 
     const poll = (): void => {
