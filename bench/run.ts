@@ -56,6 +56,7 @@ import { workload as scaling } from "./workloads/scaling.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
 import { workload as waitingGroups } from "./workloads/waiting-groups.ts";
+import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
 const workloads = [
   payloads2Kb,
@@ -78,6 +79,7 @@ const workloads = [
   flows,
   dependencies,
   producer,
+  webAndWorkers,
   pool,
   backlog,
   jobs,

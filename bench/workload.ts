@@ -25,6 +25,8 @@ export interface Context {
   readonly concurrency?: number;
   /** Turns on a queue's options that trade throughput for latency. */
   readonly isTunedForLatency?: boolean;
+  /** Set for a process that only enqueues, once the tables exist. A cold one skips any optional setup. */
+  readonly role?: "producer" | "cold-producer" | undefined;
 }
 
 export interface Workload {

@@ -12,11 +12,11 @@ interface GraphileWorker {
   run(options: object): Promise<unknown>;
 }
 
-export const openGraphileWorker: OpenPeer = async ({ postgresUrl, concurrency = defaultConcurrency }, load) => {
+export const openGraphileWorker: OpenPeer = async ({ postgresUrl, concurrency = defaultConcurrency, role }, load) => {
   const { Logger, makeWorkerUtils, run } = load<GraphileWorker>("graphile-worker");
   const options = { connectionString: postgresUrl, logger: new Logger(() => () => undefined) };
   const utils = await makeWorkerUtils(options);
-  await utils.migrate();
+  if (role === undefined) await utils.migrate();
   return {
     add: (payload) => utils.addJob("job", payload),
     addMany(payloads, dueMs) {

@@ -3,10 +3,10 @@ import { batch, Kron } from "kron-scheduler";
 import type { OpenPeer, Payload } from "./peer.ts";
 
 export function openKron(storage: "disk" | "postgres"): OpenPeer {
-  return async ({ directory, postgresUrl, concurrency }) => {
+  return async ({ directory, postgresUrl, concurrency, role }) => {
     const location = storage === "disk" ? { dataDir: join(directory, "data") } : { store: postgresUrl };
-    const kron = new Kron({ ...location, concurrency });
-    await kron.start();
+    const kron = new Kron({ ...location, concurrency, role: role && "producer" });
+    if (role !== "cold-producer") await kron.start();
     return {
       add: (payload) => kron.enqueue("job", payload),
       addMany: (payloads, at) => kron.enqueueMany(payloads.map((payload) => ({ task: "job", payload, at }))),

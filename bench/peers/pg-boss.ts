@@ -28,12 +28,13 @@ const workOptions = {
   notifyPollingIntervalSeconds: 0.5,
 };
 
-export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = false }, load) => {
+export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = false, role }, load) => {
   const { PgBoss } = load<PgBossModule>("pg-boss");
   // Transactions that send a NOTIFY commit one at a time, so it would cost throughput.
-  const boss = new PgBoss({ connectionString: postgresUrl, useListenNotify: isTunedForLatency });
+  const options = role === undefined ? { useListenNotify: isTunedForLatency } : { supervise: false, schedule: false };
+  const boss = new PgBoss({ connectionString: postgresUrl, ...options });
   await boss.start();
-  await boss.createQueue(name, { notify: isTunedForLatency });
+  if (role === undefined) await boss.createQueue(name, { notify: isTunedForLatency });
   // In production, autovacuum would have collected these statistics.
   const analyze = () => boss.getDb().executeSql("analyze pgboss.job");
 

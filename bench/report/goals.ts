@@ -35,6 +35,7 @@ export function renderGoals(results: Results | undefined): string {
   const scalingOf = (column: string, baseRow = "kron-postgres", baseColumn = "one"): number =>
     medianOf("scaling", "kron-postgres", column) / medianOf("scaling", baseRow, baseColumn);
   const fleetCost = medianOf("fleet", "40", "cpu") / medianOf("fleet", "2", "cpu");
+  const webCost = (column: string): number => medianOf("web-and-workers", "kron-postgres", column);
   const shapes = ["wide", "chain"];
   const growth = Math.max(
     ...shapes.map(
@@ -79,6 +80,11 @@ export function renderGoals(results: Results | undefined): string {
     ["10 ms jobs on four replicas, relative to one", "at least", 3.5, "×", scalingOf("four")],
     ["Four replicas, relative to Graphile Worker", "at least", 1, "×", scalingOf("four", "graphile-worker", "four")],
     ["Leader CPU per job with 40 replicas, relative to 2", "at most", 1.5, "×", fleetCost],
+    ["Round trips for a producer's enqueue", "at most", 1.1, "", webCost("enqueue")],
+    ["Round trips from that enqueue to a start on the leader", "at most", 5, "", webCost("start")],
+    ["App and database CPU per job from a producer", "at most", 1.5, " ms", webCost("cpu")],
+    ["Statements per hour with two idle workers on one machine", "at most", 7_500, "", webCost("idle")],
+    ["A cold producer's CPU through its first enqueue", "at most", 300, " ms", webCost("cold")],
     ["Round trip behind a saturated group, relative to an empty queue", "at most", 1, "×", slowdown],
     ["`counts()` with a million waiting jobs", "at most", 1, " ms", medianOf("backlog", "million", "counts")],
     ["`counts()` with 30,000 dead jobs from timers", "at most", 1, " ms", medianOf("backlog", "dead", "counts")],

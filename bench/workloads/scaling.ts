@@ -2,9 +2,9 @@
 
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { startDatabaseProxy } from "../database-proxy.ts";
 import { fill } from "../peers/peer.ts";
 import { openPeer } from "../peers/peers.ts";
 import type { Workload } from "../workload.ts";
@@ -28,7 +28,7 @@ PostgreSQL, which is all that they share. A replica whose slots never waited wou
   maxRounds: 3,
   budgetSeconds: 60,
   async measure(row, context) {
-    const postgresUrl = await startDelayingProxy(context.postgresUrl);
+    const { url: postgresUrl } = await startDatabaseProxy(context.postgresUrl, databaseDelayMs);
     const backlog = 10_000 + 25_000 * context.scale;
     const workers: ChildProcess[] = [];
     while (workers.length < replicaCounts.four) {
@@ -62,23 +62,6 @@ async function countCalls(workers: readonly ChildProcess[]): Promise<number> {
   for (const worker of workers) worker.send("count");
   const responses = await Promise.all(workers.map((worker) => once(worker, "message")));
   return responses.reduce((sum, [count]) => sum + count, 0);
-}
-
-/** Resolves to the URL of a proxy that delays the database's responses. */
-async function startDelayingProxy(databaseUrl: string): Promise<string> {
-  const url = new URL(databaseUrl);
-  const target = { host: url.hostname, port: Number(url.port), noDelay: true };
-  const proxy = createServer({ noDelay: true }, (client) => {
-    const database = connect(target);
-    client.on("error", () => database.destroy()).pipe(database);
-    database.on("error", () => client.destroy());
-    database.on("data", (bytes) => setTimeout(() => client.write(bytes), databaseDelayMs));
-    database.on("end", () => setTimeout(() => client.end(), databaseDelayMs));
-  });
-
-  await once(proxy.listen(0, "127.0.0.1"), "listening");
-  url.host = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
-  return url.href;
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
