@@ -405,7 +405,7 @@ export class Database {
       const requests = this.#ownPool === undefined ? [text, ...statements] : [[text, ...statements].join("; ")];
 
       const results: PgResult[] = [];
-      for (const request of requests) results.push(await this.#withTimeout(client.query(request)));
+      for (const request of requests) results.push(await this.#sendOn(client, request, []));
       return { client, last: results.flat().at(-1) as PgResult };
     } catch (error) {
       client.release(error instanceof Error ? error : new Error(String(error)));
