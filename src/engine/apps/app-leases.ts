@@ -38,6 +38,7 @@ import type { AppSession } from "./app-session.ts";
 const responseTimeoutMs = 2_000;
 
 export interface AppLeasesDeps {
+  readonly clock: Clock;
   readonly logWriter: LogWriter;
   readonly results: ResultRecorder;
   readonly notificationContext: NotificationContext;
