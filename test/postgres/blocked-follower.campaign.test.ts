@@ -1,4 +1,7 @@
-/** A follower on the leader's machine keeps its runs while its event loop is blocked for longer than its lease. */
+/**
+ * A follower keeps its runs while its event loop is blocked for longer than its lease, as long as a thread can heartbeat
+ * for it. Otherwise, they run again.
+ */
 
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -17,7 +20,7 @@ const test = suite("postgres blocked follower");
 const stores = new Stores(test);
 const cwd = repositoryPath("");
 const blockedMs = 1.5 * appLeaseMs;
-const blockInHandler = `await kron.task("work", block).enqueue(null, { id: "job", retry: false });`;
+const blockInHandler = `await kron.task("work", ({ attempt }) => attempt === 1 && block()).enqueue(null, { id: "job" });`;
 
 interface FollowerOptions {
   /** Code that runs first, and can change the follower's `pool`. */
@@ -47,6 +50,7 @@ async function checkSucceeds(code: string, { setup = "", toArguments = evaluate 
   const [run] = await leader.timers.history("job");
   await leader.shutdown();
   is(run?.outcome, "SUCCEEDED");
+  is(run?.attempts, code === blockInHandler ? 2 : 1);
 }
 
 function evaluate(source: string): string[] {
@@ -67,17 +71,17 @@ test("keeps its first job, which arrives while it's blocked", () =>
 test("keeps its first callback's run, which arrives while it's blocked", () =>
   checkSucceeds(`await kron.schedule("job", { after: "1s", retry: false }, () => {}); block();`));
 
-test("keeps its job if it's bundled, and so has no heartbeat thread", () =>
+test("runs its job again if it's bundled, and so has no heartbeat thread", () =>
   checkSucceeds(blockInHandler, { toArguments: bundle }));
 
-test("keeps its job if it has no permission to start threads", () => {
+test("runs its job again if it has no permission to start threads", () => {
   const flag = process.allowedNodeEnvironmentFlags.has("--permission") ? "--permission" : "--experimental-permission";
   const flags = [flag, "--allow-fs-read=*", "--allow-fs-write=*"];
   if (process.allowedNodeEnvironmentFlags.has("--allow-net")) flags.push("--allow-net");
   return checkSucceeds(blockInHandler, { toArguments: (source) => [...flags, ...evaluate(source)] });
 });
 
-test("keeps its job if its connections need a hook that the thread can't copy", async () => {
+test("runs its job again if its connections need a hook that the thread can't copy", async () => {
   await stores.server.sql("create role guest login noinherit in role postgres");
   const setup = `pool.options.connectionString = "${stores.url.replace("postgres@", "guest@")}";
     pool.on("connect", (client) => client.query("set role postgres"));`;
