@@ -50,7 +50,7 @@ groups:
       - alert: KronCriticalIssue
         expr: |
           max by (job, check, kind, tenant, queue, task, timer, name) (
-            kron_health_issue{severity="critical", kind!~"stopped|no-leader|node-down|disk-full"}
+            kron_health_issue{severity="critical", kind!~"stopped|no-leader|node-down|disk-full|disk-stalled"}
             or ALERTS{alertname="KronCriticalIssue"} and on (job) job:kron_ready:none
             or ALERTS{alertname="KronCriticalIssue"} and on (job, check) kron_health_check{status="pending"}
           )
@@ -63,7 +63,7 @@ groups:
       - alert: KronWarningIssue
         expr: |
           max by (job, check, kind, tenant, queue, task, timer, name) (
-            kron_health_issue{severity="warning", kind!~"stopped|no-leader|node-down|disk-full"}
+            kron_health_issue{severity="warning", kind!~"stopped|no-leader|node-down|disk-full|disk-stalled"}
             or ALERTS{alertname="KronWarningIssue"} and on (job) job:kron_ready:none
             or ALERTS{alertname="KronWarningIssue"} and on (job, check) kron_health_check{status="pending"}
           )

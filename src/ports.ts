@@ -156,6 +156,8 @@ export interface LogSink {
    * succeed.
    */
   rejected(entries: readonly Entry[], error: KronError): void;
+  /** A sync has been pending for too long (true), or has finally ended (false). Entries keep waiting for it. */
+  stalled?(isStalled: boolean): void;
   /** The log has failed. The outcome of every uncommitted entry is unknown. */
   failed(error: KronError): void;
 }

@@ -18,7 +18,7 @@ test.after(removeDirectories);
 
 /** Wraps the real disk with faults that a test can switch on. */
 function faultyDisk() {
-  const faults = { isFull: false, syncFails: false, closeFails: false, rejectedWrites: 0 };
+  const faults = { isFull: false, isStalled: false, syncFails: false, closeFails: false, rejectedWrites: 0 };
   const disk: Disk = {
     ...nodeDisk,
     close(file) {
@@ -32,6 +32,7 @@ function faultyDisk() {
     },
     syncData(file, done) {
       if (faults.syncFails) setImmediate(() => done(new Error("input/output error")));
+      else if (faults.isStalled) setTimeout(disk.syncData, 20, file, done);
       else nodeDisk.syncData(file, done);
     },
   };
@@ -61,6 +62,28 @@ test("a full disk rejects changes and holds run results until space is freed", a
   await done;
   assert.is((await kron.runtime()).isWritable, true);
   assert.is((await kron.timers.pause("t")).changed, true);
+  await kron.shutdown();
+});
+
+test.slow("a stalled disk holds changes until it recovers, and health blames it rather than a job", async () => {
+  const { faults, disk } = faultyDisk();
+  const kron = createKron({ disk });
+  const events: boolean[] = [];
+  kron.on("writable", (isWritable) => events.push(isWritable));
+  const task = kron.task("quick", { expect: { within: "1s" } }, () => {
+    faults.isStalled = events.length === 0;
+  });
+  await kron.start();
+
+  const first = await task.enqueue();
+  await until(() => events.length > 0, "the stall is noticed");
+  const second = task.enqueue();
+  const { issues } = await kron.health();
+  assert.equal(issues.map((issue) => ("cause" in issue ? issue.cause : issue.kind)).sort(), ["disk", "disk-stalled"]);
+
+  faults.isStalled = false;
+  await Promise.all([first.result(), (await second).result()]);
+  assert.equal(events, [false, true]);
   await kron.shutdown();
 });
 

@@ -306,7 +306,7 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The system clock changed, or the machine was suspended"));
   kron.on("writable", (isWritable) => {
     if (isWritable) logger.info({}, "The disk is writable again");
-    else logger.error({}, "The disk is full or unwritable; rejecting new work until it recovers");
+    else logger.error({}, "The disk is full, stalled, or failing; no runs will start until it recovers");
   });
 }
 

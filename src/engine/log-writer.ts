@@ -61,7 +61,7 @@ export interface LogWriterListener {
    * `rejected`.
    */
   invalid(error: KronError): void;
-  /** The log is rejecting writes (false), usually because the disk is full, or is accepting them again (true). */
+  /** `LogWriter.isWritable` has changed. */
   writable(isWritable: boolean): void;
   /** The log has failed permanently. */
   failed(error: KronError): void;
@@ -103,7 +103,8 @@ export class LogWriter implements LogSink {
   #sampledSinceMs = 0;
   /** Records that the disk rejected but that must not be lost. They're proposed again once there's space. */
   #recordsToRetry: LogRecord[] = [];
-  #isWritable = true;
+  #isRejecting = false;
+  #isStalled = false;
   #cancelRetry: CancelWait | undefined;
   #failure: KronError | undefined;
 
@@ -138,9 +139,19 @@ export class LogWriter implements LogSink {
     return this.#failure;
   }
 
-  /** False while writes are being rejected, for example because the disk is full. */
+  /** Whether writes are being rejected, usually because the disk is full. */
+  get isRejecting(): boolean {
+    return this.#isRejecting;
+  }
+
+  /** Whether a sync has been pending for too long. Changes still queue behind it, since the disk may just be slow. */
+  get isStalled(): boolean {
+    return this.#isStalled;
+  }
+
+  /** While this is false, the engine starts no runs or maintenance. */
   get isWritable(): boolean {
-    return this.#isWritable;
+    return !this.#isRejecting && !this.#isStalled;
   }
 
   /** Entries that are neither committed nor rejected yet. */
@@ -385,10 +396,9 @@ export class LogWriter implements LogSink {
 
   /** The log calls this after a series of `committed` calls, so that the engine schedules once for all of them. */
   settled(): void {
-    if (!this.#isWritable) {
-      this.#isWritable = true;
-      this.#listener?.writable(true);
-    }
+    const wasWritable = this.isWritable;
+    this.#isRejecting = false;
+    this.#announceWritable(wasWritable);
 
     this.#proposeRetries();
     this.whileReadable(() => this.#listener?.settled());
@@ -400,12 +410,22 @@ export class LogWriter implements LogSink {
       return;
     }
 
-    const wasWritable = this.#isWritable;
-    this.#isWritable = false;
+    const wasWritable = this.isWritable;
+    this.#isRejecting = true;
     for (const entry of entries) this.#reject(entry, this.#takeSettles(entry), error);
 
-    if (wasWritable) this.#listener?.writable(false);
+    this.#announceWritable(wasWritable);
     this.#retryLater();
+  }
+
+  stalled(isStalled: boolean): void {
+    const wasWritable = this.isWritable;
+    this.#isStalled = isStalled;
+    this.#announceWritable(wasWritable);
+  }
+
+  #announceWritable(wasWritable: boolean): void {
+    if (this.isWritable !== wasWritable) this.#listener?.writable(this.isWritable);
   }
 
   #takeSettles(entry: Entry): readonly (Settle | undefined)[] {
@@ -441,7 +461,7 @@ export class LogWriter implements LogSink {
   #retryLater(): void {
     this.#cancelRetry ??= this.#clock.wakeAfter(retryWriteMs, () => {
       this.#cancelRetry = undefined;
-      if (this.#isWritable || this.#failure !== undefined) return;
+      if (!this.#isRejecting || this.#failure !== undefined) return;
 
       if (this.#recordsToRetry.length === 0) this.propose([Kind.CLOCK_STEPPED, 0]);
       this.#proposeRetries();

@@ -21,6 +21,7 @@ import { atEndOfTurn } from "../system/system.ts";
 import type { Backlog, Batch } from "./batch.ts";
 import { syncFailedError, writeFailedError } from "./format/errors.ts";
 import type { JournalDeps } from "./segments.ts";
+import { watchSync } from "./watch-sync.ts";
 
 export interface CommitContext extends JournalDeps {
   readonly durability: Durability;
@@ -252,7 +253,7 @@ export class GroupCommit {
 
   /** Starts syncing everything written so far, and calls `onDurable` if that succeeds. */
   #sync(onDurable: () => void): void {
-    const { disk, segment, clock } = this.#context;
+    const { disk, segment, clock, sink } = this.#context;
     const covered = this.#writtenIndex;
 
     // A drain can get here while an `everysec` sync is scheduled, and the two must not overlap.
@@ -260,7 +261,9 @@ export class GroupCommit {
     this.#cancelEverysec = undefined;
 
     this.#syncStartedMs = clock.monotonicMs();
+    const stopWatching = watchSync(clock, (isStalled) => sink.stalled?.(isStalled));
     disk.syncData(segment.file, (error) => {
+      stopWatching();
       this.#syncStartedMs = undefined;
       if (error !== null) this.fail(error);
       if (this.#failure === undefined) {

@@ -35,7 +35,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
       const time = (ms: number): string => formatFullTime(ms, zone, context.nowMs());
       const untilMs = status.clockDistrustedUntilMs;
       const lines: readonly LabeledValue[] = [
-        ["state", status.isWritable ? state : `${state}, but the disk is full, so changes are rejected`],
+        ["state", status.isWritable ? state : `${state}, but the disk is full or stalled`],
         ...(untilMs === null
           ? []
           : [["clock", `${formatUntrustedClockWarning(untilMs)}. ${untrustedClockHint}`] as const]),

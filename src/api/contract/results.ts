@@ -132,7 +132,7 @@ export interface RuntimeView {
   readonly due: number;
   /** Handlers that ignored their abort signal and may still be running. */
   readonly abandoned: number;
-  /** False while writes are being rejected, for example because the disk is full. */
+  /** False while Kron can't write, for example because the disk is full or stalled. */
   readonly isWritable: boolean;
 }
 

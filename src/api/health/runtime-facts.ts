@@ -31,7 +31,8 @@ export function runtimeFactsOf(context: HealthContext): RuntimeFacts {
   return {
     role,
     sinceMs: (role === "stopped" ? stoppedAtMs : leaderSinceMsOf(state)) || clock.nowMs(),
-    isDiskFull: isLive(context) && !logWriter.isWritable,
+    isDiskFull: isLive(context) && logWriter.isRejecting,
+    isDiskStalled: logWriter.isStalled,
     isClockBehind: state.untrustedClock !== undefined,
     lowFreeBytes: lowFreeBytes(context),
     backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],

@@ -26,6 +26,7 @@ interface BadJob extends Partial<Omit<BadJobs, "errors">> {
 interface Circumstances {
   /** Whether the leader has had time to show that it can't keep up. */
   readonly canBeStuck: boolean;
+  readonly isWritable: boolean;
   explainWait(timer: number | undefined): Cause;
 }
 
@@ -92,7 +93,7 @@ export class WorkloadCheck {
     return { ...subject, waitingCount, deadCount, crashLoop, finding: this.#judge(circumstances) };
   }
 
-  #judge({ canBeStuck, explainWait }: Circumstances): Finding | undefined {
+  #judge({ canBeStuck, isWritable, explainWait }: Circumstances): Finding | undefined {
     const { subject, tally, unresolvedCount } = this;
     const late = canBeStuck ? this.bad.get("waiting") : undefined;
     const waiting = late && { sinceMs: late.sinceMs, limitMs: late.limitMs ?? 0 };
@@ -106,9 +107,12 @@ export class WorkloadCheck {
     const jobs = this.bad.get(cause) as BadJobs;
     const { queue, task } = subject;
     const state = jobStates[cause];
+    const why = cause === "waiting" ? explainWait(jobs.timer) : { cause };
+    // A job whose result can't be recorded looks as if it's still running.
+    const isHeldByDisk = !isWritable && (cause === "hanging" || cause === "waiting");
     return {
       ...subject,
-      ...this.#detailsOf(outage, cause === "waiting" ? explainWait(jobs.timer) : { cause }, jobs),
+      ...this.#detailsOf(outage, isHeldByDisk ? { cause: "disk" } : why, jobs),
       ...(queue && state && { filter: { queue, state, task } }),
       severity: this.#severityOf(outage),
       sinceMs: outage?.sinceMs ?? jobs.sinceMs,

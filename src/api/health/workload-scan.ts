@@ -301,6 +301,7 @@ export class WorkloadScan {
     return check.finish({
       canBeStuck:
         (isSettled && check.isBehind) || this.#state.alerts.issues.get(workloadKeyOf(subject))?.severity === "critical",
+      isWritable: this.#engine.logWriter.isWritable,
       explainWait: (timer) => explainWait(this.#engine, this.#processes, subject, timer),
     });
   }

@@ -110,7 +110,7 @@ function readinessOf(runtime: ServedRuntime, cluster: ClusterView | undefined): 
   }
   if (phase === "running" && logWriter.isWritable) return { state: "ready", reason: undefined };
 
-  const reason = logWriter.checkWritable()?.message ?? (logWriter.isWritable ? phase : "The disk is full");
+  const reason = logWriter.checkWritable()?.message ?? (logWriter.isWritable ? phase : "The disk is full or stalled");
   return { state: phase === "running" ? "read-only" : phaseStates[phase], reason };
 }
 

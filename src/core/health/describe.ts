@@ -159,6 +159,13 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: "Kron can't start runs or save changes.",
         nextStep: "Free up space, and Kron will resume automatically.",
       };
+    case "disk-stalled":
+      return {
+        label: "Disk stalled",
+        title: "The disk has stalled",
+        cause: "Kron can't start runs or save changes until a pending sync finishes.",
+        nextStep: "Check the disk, and what else is using it.",
+      };
     case "clock-behind":
       return {
         label: "Clock behind",
@@ -274,6 +281,12 @@ function describeCause(issue: IssueExplanation & IssueSubject): Omit<IssueText, 
             ? "Start the app that schedules it, or cancel the timer."
             : "Start a process that registers this task.",
       };
+    case "disk":
+      return {
+        label: "Can't write",
+        cause: "Kron can't record starts or results, because the disk is full or stalled.",
+        nextStep: "Check the disk.",
+      };
     case "deadlock":
       return {
         label: "Deadlocked",
@@ -322,6 +335,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     stopped: "Kron started",
     "no-leader": "Kron found a leader",
     "disk-full": "Writes resumed",
+    "disk-stalled": "Writes resumed",
     "clock-behind": "The clock was trusted again",
     "disk-low": "Disk space was freed",
     "backlog-limit": "The backlog had room again",

@@ -34,6 +34,7 @@ export interface RuntimeFacts {
   /** When the leader took over, or when Kron stopped. */
   readonly sinceMs: number;
   readonly isDiskFull: boolean;
+  readonly isDiskStalled?: boolean | undefined;
   /** Whether the leader distrusts its clock. */
   readonly isClockBehind?: boolean;
   /** Set if the disk is nearly full. */
@@ -93,8 +94,9 @@ export function factsOfTenant(facts: HealthFacts, tenant: Tenant): HealthFacts {
   const isShared = (item: { readonly tenant: Tenant }): boolean => item.tenant === null || isOwn(item);
   // A group's name may identify another customer.
   const isVisible = (pause: PauseFacts): boolean => (pause.group === undefined ? isShared(pause) : isOwn(pause));
-  const { role, sinceMs, isDiskFull, unresponsive } = facts.runtime;
-  const runtime = tenant === null ? facts.runtime : { role, sinceMs, isDiskFull, downNodes: [], failingRules: [] };
+  const { role, sinceMs, isDiskFull, isDiskStalled, unresponsive } = facts.runtime;
+  const runtime =
+    tenant === null ? facts.runtime : { role, sinceMs, isDiskFull, isDiskStalled, downNodes: [], failingRules: [] };
   return {
     ...facts,
     runtime: { ...runtime, unresponsive: unresponsive.filter(isOwn) },

@@ -111,7 +111,7 @@ export type IssueDetails =
    * urgent one.
    */
   | { readonly kind: "tenant-issues"; readonly count: number }
-  | { readonly kind: "stopped" | "no-leader" | "disk-full" | "clock-behind" }
+  | { readonly kind: "stopped" | "no-leader" | "disk-full" | "disk-stalled" | "clock-behind" }
   | { readonly kind: "disk-low"; readonly freeBytes: number }
   /**
    * Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs
@@ -136,6 +136,7 @@ export type IssueDetails =
  * - `blocked`: they're waiting for their dependencies.
  * - `no-process`: no responsive process has their handler.
  * - `deadlock`: their slots are held by jobs that are waiting for them.
+ * - `disk`: Kron can't record their starts or results, because its disk is full or stalled.
  * - `waiting`: they're waiting for anything else, such as a slot.
  */
 export type IssueCause =
@@ -148,6 +149,7 @@ export type IssueCause =
   | "blocked"
   | "no-process"
   | "deadlock"
+  | "disk"
   | "waiting";
 
 /**

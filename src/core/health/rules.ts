@@ -105,6 +105,7 @@ function checkRuntime({ runtime, workloads, nowMs, openIssue }: RuleInput): Rule
 
   if (role === "stopped") add("critical", { kind: "stopped" }, runtime.sinceMs);
   else if (role === "no-leader") add("critical", { kind: "no-leader" });
+  if (runtime.isDiskStalled) add("critical", { kind: "disk-stalled" });
   if (isDiskFull) add("critical", { kind: "disk-full" });
   else if (lowFreeBytes !== undefined) add("warning", { kind: "disk-low", freeBytes: lowFreeBytes });
   if (backlog !== undefined && backlog.usedBytes >= thresholds.largeBacklogShare * backlog.limitBytes) {

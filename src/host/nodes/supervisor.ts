@@ -393,7 +393,7 @@ export class Supervisor {
 function reportEngineEvent({ print }: SupervisorDeps, name: string, event: unknown): void {
   if (name === "writable" && event === true) print("the disk is accepting writes again");
   else if (name === "writable")
-    print("the disk is rejecting writes, so timers are on hold; the app keeps running", "error");
+    print("the disk isn't accepting writes, so timers are on hold; the app keeps running", "error");
   if (name !== "error") return;
   // The engine can't acknowledge anything more, but the app may still be able to serve requests.
   print(`the scheduler has failed: ${messageOf(event)}`, "error");
