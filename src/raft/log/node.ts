@@ -6,6 +6,7 @@
  * the next one accumulates behind it. Committed entries go to the listener in order.
  */
 
+import { diskStallMs, watchSync } from "../../journal/watch-sync.ts";
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
@@ -48,6 +49,8 @@ export interface NodeListener {
   leading(): void;
   /** This node has stopped leading, or the leader has changed. `leader` is 0 if it's unknown. */
   following(leader: number): void;
+  /** See `LogSink.stalled`. */
+  stalled?(isStalled: boolean): void;
   /**
    * The leader sent a snapshot because it has compacted the entries we need. The node has stopped, and the listener
    * must restore the snapshot.
@@ -99,6 +102,8 @@ export class ClusterNode {
   #members: Members;
   #appends: Message[] = [];
   #writing: PendingWrite | undefined;
+  /** On the leader, how long that write has been pending since a majority committed its entries without us. */
+  #outpacedMs = 0;
   /** The hard state as of the last completed write. */
   #written: ReplicaState;
   #softState: SoftState = { lead: 0, raftState: "follower" };
@@ -301,11 +306,22 @@ export class ClusterNode {
     // Resume leading if a leadership transfer timed out.
     this.#notifyLeadership();
 
-    const isLeadingWithFullDisk = this.#options.journal.isDiskFull && this.#hasNotifiedLeadership;
+    const { journal, timing } = this.#options;
+    this.#outpacedMs = this.#isOutpaced ? this.#outpacedMs + timing.heartbeatMs : 0;
+    const hasWorseDisk = this.#outpacedMs > (journal.isDiskFull ? 0 : diskStallMs);
     const canYield = this.#softState.raftState === "leader" && (hasComparedClocks || this.#isRetiring);
-    if (isLeadingWithFullDisk || (canYield && this.#shouldYieldLeadership)) this.#stepDown();
+    if (hasWorseDisk || (canYield && this.#shouldYieldLeadership)) this.#stepDown();
 
     this.#processReady();
+  }
+
+  /**
+   * Whether we lead, and a majority already has the entries that we're still writing. That shows that another node
+   * could do better. If the other disks are just as slow or full, an election would only make things worse.
+   */
+  get #isOutpaced(): boolean {
+    if (this.#writing === undefined || this.#softState.raftState !== "leader") return false;
+    return this.status().commit >= (this.#writing.entries.at(-1)?.index ?? 0);
   }
 
   /**
@@ -447,13 +463,20 @@ export class ClusterNode {
         continue;
       }
 
+      const { journal, clock, listener } = this.#options;
+      // A full disk also keeps a write pending, but the journal reports that itself.
+      const stopWatching = watchSync(clock, (isStalled) => listener.stalled?.(isStalled && !journal.isDiskFull));
       this.#writing = write;
-      this.#options.journal.write(write.state, write.entries, () => this.#onWritten(write));
+      journal.write(write.state, write.entries, () => {
+        stopWatching();
+        this.#onWritten(write);
+      });
     }
   }
 
   #onWritten(write: PendingWrite): void {
     this.#writing = undefined;
+    this.#outpacedMs = 0;
     this.#written = write.state;
     this.#log.onWritten(write.entries);
     if (this.#isStopped) return;

@@ -140,6 +140,10 @@ export class ReplicatedLog implements Log, NodeListener {
       this.#cancelOutcomeTimeout ??= clock.wakeAfter(outcomeTimeoutMs, () => this.#failPending());
   }
 
+  stalled(isStalled: boolean): void {
+    if (!this.#isClosed) this.#options.sink.stalled?.(isStalled);
+  }
+
   replaced(snapshot: Snapshot): void {
     this.#failPending();
     this.#options.roles.replaced(snapshot);
@@ -171,7 +175,7 @@ export class ReplicatedLog implements Log, NodeListener {
 
     if (journal.isDiskFull) {
       const error = new KronError("KRON_DISK_FULL", "The leader can't write to its disk", {
-        hint: "Free up disk space. In the meantime, another node will become the leader",
+        hint: "Free up disk space. In the meantime, another node will become the leader if a majority can write",
       });
       sink.rejected(entriesOf(queue), error);
       return;

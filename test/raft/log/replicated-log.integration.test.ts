@@ -2,6 +2,7 @@
 
 import { throws } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
+import { diskStallMs } from "../../../src/journal/watch-sync.ts";
 import { timings } from "../../../src/raft/log/node.ts";
 import { turns } from "../../journal/harness.ts";
 import { suite } from "../../support/suite.ts";
@@ -217,6 +218,54 @@ test("a leader with a full disk rejects proposals and fails over", async () => {
   const entries = rig.propose(3);
   await rig.run(500);
   node.disk.failIf = undefined;
+  await rig.expectAgreement(...entries);
+});
+
+test("a leader with a stalled disk fails over, once the others' disks are working", async () => {
+  const rig = await ClusterRig.of(3);
+  const recover = (id: number): void => {
+    rig.node(id).disk.holdSyncs = false;
+    rig.node(id).disk.releaseSyncs();
+  };
+  for (const { disk } of rig.nodes) disk.holdSyncs = true;
+  const before = rig.propose();
+  await rig.run(2 * diskStallMs);
+  is(rig.leader.id, 1);
+
+  recover(2);
+  recover(3);
+  await rig.until(() => rig.hasLeader && rig.leader.id !== 1, "another node leads");
+  const after = rig.propose();
+  await rig.until(() => after.every((entry) => rig.leader.acknowledgedEntries.has(entry)), "the new leader commits");
+
+  recover(1);
+  await rig.expectAgreement(...before, ...after);
+});
+
+test("if every disk is slow, the leader stays and commits, even though its own is the slowest", async () => {
+  const rig = await ClusterRig.of(3);
+  const { term } = rig.leader.log.node.status();
+  for (const node of rig.nodes) node.slowDown(2 * diskStallMs - 1_000 * node.id);
+
+  for (let round = 0; round < 3; round += 1) await rig.expectAgreement(...rig.propose());
+  is(rig.leader.log.node.status().term, term);
+});
+
+test("if every disk is full, the leader stays to say so", async () => {
+  const rig = await ClusterRig.of(3);
+  for (const { disk } of rig.nodes)
+    disk.failIf = (call, path) => (call === "write" && path.endsWith("aof") ? "ENOSPC" : undefined);
+  const entries = rig.propose();
+  await rig.run(3 * rig.timing.electionMs);
+
+  rig.propose();
+  await rig.run(60);
+  equal(
+    rig.node(1).rejections.map(({ code }) => code),
+    ["KRON_DISK_FULL"],
+  );
+
+  for (const { disk } of rig.nodes) disk.failIf = undefined;
   await rig.expectAgreement(...entries);
 });
 
