@@ -65,6 +65,22 @@ test("a full disk rejects changes and holds run results until space is freed", a
   await kron.shutdown();
 });
 
+test.slow("saveCursor() waits out a full disk, so even an at-most-once job survives", async () => {
+  const { faults, disk } = faultyDisk();
+  const kron = createKron({ disk });
+  const task = kron.task("import", { retry: false }, async ({ saveCursor }) => {
+    faults.isFull = true;
+    await saveCursor(1);
+  });
+  kron.on("writable", () => {
+    faults.isFull = false;
+  });
+  await kron.start();
+
+  assert.is((await (await task.enqueue()).finished()).state, "completed");
+  await kron.shutdown();
+});
+
 test.slow("a stalled disk holds changes until it recovers, and health blames it rather than a job", async () => {
   const { faults, disk } = faultyDisk();
   const kron = createKron({ disk });

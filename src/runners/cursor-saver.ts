@@ -1,7 +1,12 @@
 /** Orders one attempt's calls to `saveCursor`. */
 
+import { unwritableCodes } from "../core/model/runs/cursor.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
-import { type Deferred, deferred } from "../system/waiting.ts";
+import { codeOf } from "../primitives/errors.ts";
+import { systemClock } from "../system/system.ts";
+import { type Deferred, deferred, sleep } from "../system/waiting.ts";
+
+const retryMs = 1_000;
 
 /**
  * Sends one cursor at a time, so that saves can't be reordered or pile up. Calls made in the meantime share a save of
@@ -9,10 +14,13 @@ import { type Deferred, deferred } from "../system/waiting.ts";
  */
 export class CursorSaver {
   readonly #send: (cursor: EncodedValue) => Promise<void>;
+  readonly #signal: AbortSignal;
   #sending: Deferred | undefined;
   #next: { readonly cursor: EncodedValue; readonly saved: Deferred } | undefined;
 
-  constructor(send: (cursor: EncodedValue) => Promise<void>) {
+  /** `signal` is the attempt's. */
+  constructor(signal: AbortSignal, send: (cursor: EncodedValue) => Promise<void>) {
+    this.#signal = signal;
     this.#send = send;
   }
 
@@ -35,8 +43,22 @@ export class CursorSaver {
       const { cursor, saved } = this.#next;
       this.#next = undefined;
       this.#sending = saved;
-      await this.#send(cursor).then(saved.resolve, saved.reject);
+      await this.#sendWhenWritable(cursor).then(saved.resolve, saved.reject);
     }
     this.#sending = undefined;
+  }
+
+  /** Waits out a full disk, since an error would fail the attempt. A disk takes real time, even under a virtual clock. */
+  async #sendWhenWritable(cursor: EncodedValue): Promise<void> {
+    for (;;) {
+      try {
+        return await this.#send(cursor);
+      } catch (error) {
+        if (!unwritableCodes.some((code) => code === codeOf(error))) throw error;
+      }
+
+      await sleep(systemClock(), retryMs, this.#signal);
+      this.#signal.throwIfAborted();
+    }
   }
 }

@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { maxFormat } from "../../src/core/model/format.ts";
 import { Kind } from "../../src/core/model/record.ts";
@@ -66,6 +67,25 @@ test("disk full: a rejected cancel() doesn't take effect later", async () => {
   await rig.clock.advance("20s");
   assert.equal([rig.view("t").state, rig.view("t").succeededCount], ["scheduled", 1]);
 });
+
+for (const ending of ["throws its error", "times out"]) {
+  test(`disk full: an attempt that ${ending} isn't counted, unlike later ones that end the same way`, async () => {
+    const rig = new EngineRig();
+    let calls = 0;
+    await rig.add("job", { after: "1s", timeout: "5s", retry: { maxAttempts: 2, base: "1s" } }, async ({ signal }) => {
+      calls += 1;
+      rig.log.isFull = calls === 1;
+      await codeOf(rig.schedule(`child-${calls}`, { every: "1h" }));
+      if (ending === "times out") await once(signal, "abort");
+      throw signal.reason ?? new KronError("KRON_DISK_FULL", "No space left");
+    });
+    await rig.clock.advance("10s");
+
+    rig.log.isFull = false;
+    await rig.clock.advance("30s");
+    assert.equal([calls, rig.view("job").state], [3, "dead"]);
+  });
+}
 
 test("disk full at startup: timers run once the start record can be written", async () => {
   const rig = new EngineRig();

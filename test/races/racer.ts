@@ -170,7 +170,7 @@ export class Racer {
       await saveCursor(token);
       this.#ledger.record({ kind: "saved", token });
     } catch (error) {
-      // After any other error, such as a full disk, the script still decides the outcome.
+      // After any other error, such as a lost lease, the script still decides the outcome.
       if (!signal.aborted) return;
       this.#ledger.record({ kind: "end", token, outcome: "interrupted" });
       throw error;

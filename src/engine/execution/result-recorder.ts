@@ -14,6 +14,7 @@ import {
 } from "../../core/model/record.ts";
 import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-builders.ts";
 import { type AbortReason, isCancellation, isDeliberateStop } from "../../core/model/runs/abort-reasons.ts";
+import { unwritableCodes } from "../../core/model/runs/cursor.ts";
 import { maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type LoggedError, maxDetailsBytes } from "../../core/model/runs/logged-error.ts";
 import type { Termination } from "../../core/model/runs/outcome.ts";
@@ -65,7 +66,7 @@ export interface Failure {
   readonly termination?: Termination | undefined;
   /** True if retrying can't help. */
   readonly isFinal?: boolean | undefined;
-  /** True if a shutdown or a pause stopped it, in which case it can't have crashed its process and needs no backoff. */
+  /** True if a shutdown, a pause, or a full disk stopped it, so it can't have crashed its process and needs no backoff. */
   readonly wasStopped?: boolean | undefined;
 }
 
@@ -79,6 +80,9 @@ export class ResultRecorder {
   readonly #backPressure: BackPressure;
   readonly #logger: Logger;
   readonly #rejections: PayloadRejections;
+  /** Attempts with tokens up to these had started when the log last rejected a write, and when this leader took over. */
+  #tokenAtRejection = 0;
+  #tokenAtTakeover = 0;
 
   constructor(
     state: State,
@@ -94,6 +98,14 @@ export class ResultRecorder {
     this.#output = output;
     this.#state = state;
     this.#clock = clock;
+  }
+
+  onWriteRejected(): void {
+    this.#tokenAtRejection = this.#state.recordCount;
+  }
+
+  onBecomeLeader(): void {
+    this.#tokenAtTakeover = this.#state.recordCount;
   }
 
   /** Returns the result record for the attempt with this fencing token, and its approximate size. */
@@ -121,16 +133,30 @@ export class ResultRecorder {
       };
     }
 
+    const isExcused = isFinal !== true && this.#isDueToFullDisk(run, kind, error);
     const record = this.failure(run, {
-      kind,
+      kind: isExcused ? Kind.RUN_LOST : kind,
       token,
       durationUs,
       error,
       termination,
       isFinal,
-      wasStopped: isDeliberateStop(abortReason),
+      wasStopped: isExcused || isDeliberateStop(abortReason),
     });
     return { record, estimatedBytes: estimateFailureBytes(record) };
+  }
+
+  /**
+   * Whether to treat a failure like a deploy, because the attempt may have been waiting for the log, or let its error
+   * propagate. The code alone isn't enough: it could be about another disk, and the run would then repeat forever.
+   */
+  #isDueToFullDisk({ token, timerIndex }: Run, kind: RunFailed[0], error: LoggedError): boolean {
+    if (maxInterruptionsOf(this.#state.definitionOf(timerIndex).retry) === 0 || isNonRetriable(error)) return false;
+    if (kind === Kind.RUN_TIMED_OUT) return token <= this.#tokenAtRejection;
+
+    // A full disk may be why the previous leader stepped down.
+    const mayHaveBeenRejected = token <= Math.max(this.#tokenAtRejection, this.#tokenAtTakeover);
+    return mayHaveBeenRejected && unwritableCodes.some((code) => code === error[3]);
   }
 
   /** Returns the record and its approximate size. */

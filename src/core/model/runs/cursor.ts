@@ -7,16 +7,17 @@ import { type EncodedValue, encodeValue } from "../../values/encoded-value.ts";
 /** The size limit for an encoded cursor. */
 export const maxCursorBytes = 64 * 1024;
 
+/** The errors from a log that can't take a change for now, through no fault of the change. */
+export const unwritableCodes: readonly KronErrorCode[] = ["KRON_DISK_FULL", "KRON_WRITE_FAILED", "KRON_BACKLOG_FULL"];
+
 /**
- * The errors from a save that reach a remote handler. After any other, such as a failover, its process sends the cursor
- * again.
+ * The errors from a save that reach a remote handler's `CursorSaver`. After any other, such as a failover, its
+ * connection sends the cursor again.
  */
 export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_LEASE_LOST",
   "KRON_PAYLOAD_INVALID",
-  "KRON_DISK_FULL",
-  "KRON_WRITE_FAILED",
-  "KRON_BACKLOG_FULL",
+  ...unwritableCodes,
 ];
 
 /** Why an attempt has to stop at the cursor that it has just saved. */
