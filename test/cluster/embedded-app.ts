@@ -26,6 +26,7 @@ const kron = new Kron(JSON.parse(options) as KronOptions);
 const racer =
   raceLedger === undefined ? undefined : new Racer(kron, new Ledger(raceLedger), new Seeded(Number(raceSeed)));
 const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: 10, backoff: "fixed" } as const;
+const transientCodes = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_STOPPED", "KRON_DISK_FULL"];
 const loadPauseMs = 200;
 let load: Promise<void> | undefined;
 let isLoading = false;
@@ -50,8 +51,7 @@ async function enqueue(): Promise<string | undefined> {
     record({ kind: "acknowledged", timerId: id });
     return id;
   } catch (error) {
-    if (isKronError(error) && ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_STOPPED"].includes(error.code))
-      return undefined;
+    if (isKronError(error) && transientCodes.includes(error.code)) return undefined;
     throw error;
   }
 }

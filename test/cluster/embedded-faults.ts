@@ -3,11 +3,12 @@
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { DiskFault } from "../support/disk-switch.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { AppProcess, EmbeddedLab } from "./embedded-lab.ts";
-import type { NodeNetwork } from "./node-network.ts";
+import type { ProxyNetwork } from "./proxy-network.ts";
 
-type Fault = (lab: EmbeddedLab, random: Seeded, network: NodeNetwork) => Promise<void>;
+type Fault = (lab: EmbeddedLab, random: Seeded, network: ProxyNetwork) => Promise<void>;
 
 /** libfaketime, from Debian's `faketime` package. Unlike a stub for `Date.now`, it also affects the node's thread. */
 const faketime = (existsSync("/usr/lib") ? readdirSync("/usr/lib") : [])
@@ -69,7 +70,7 @@ export const embeddedFaults = {
     await lab.checkProgress([victim]);
   },
 
-  /** Cuts one node off in both directions, or in just one. */
+  /** Cuts all of one node's connections, or only those that it dials or accepts. */
   async partitioned(lab, random, network) {
     const { victim, others } = await pickVictim(lab, random);
     lab.allowLostLeases([victim]);
@@ -77,6 +78,21 @@ export const embeddedFaults = {
     for (const { endpoints } of others) {
       if (direction !== "inbound") network.cut(victim.endpoints, endpoints);
       if (direction !== "outbound") network.cut(endpoints, victim.endpoints);
+    }
+    await lab.checkProgress(others);
+    await sleep(random.pick(lingerMs));
+    network.heal();
+    await lab.checkProgress([victim]);
+  },
+
+  /** Makes one node mute or deaf, so that each of its connections only works one way. */
+  async partitionedOneWay(lab, random, network) {
+    const { victim, others } = await pickVictim(lab, random);
+    lab.allowLostLeases([victim]);
+    const isMute = random.chance(0.5);
+    for (const { endpoints } of others) {
+      if (isMute) network.mute(victim.endpoints, endpoints);
+      else network.mute(endpoints, victim.endpoints);
     }
     await lab.checkProgress(others);
     await sleep(random.pick(lingerMs));
@@ -118,6 +134,17 @@ export const embeddedFaults = {
     await lab.checkProgress();
   },
 
+  diskFull: (lab, random) => breakOneDisk(lab, random, "full"),
+  diskStalled: (lab, random) => breakOneDisk(lab, random, "stalled"),
+  allDisksFull: (lab, random) => breakAllDisks(lab, random, "full"),
+  allDisksStalled: (lab, random) => breakAllDisks(lab, random, "stalled"),
+
+  async allDisksSlow(lab) {
+    for (const { disk } of lab.apps) disk.inject("slow");
+    await lab.checkProgress();
+    for (const { disk } of lab.apps) disk.heal("slow");
+  },
+
   async blankDisk(lab, random) {
     const app = random.pick(lab.apps);
     await app.stop();
@@ -151,6 +178,25 @@ export const embeddedFaults = {
     await lab.restart([wrong]);
   },
 } satisfies Readonly<Record<string, Fault>>;
+
+async function breakOneDisk(lab: EmbeddedLab, random: Seeded, fault: DiskFault): Promise<void> {
+  const { victim, others } = await pickVictim(lab, random);
+  // A blocking sync stops the node's thread, which carries its app's heartbeats.
+  if (fault === "stalled") lab.allowLostLeases([victim]);
+  victim.disk.inject(fault);
+  await lab.checkProgress(others);
+  await sleep(random.pick(lingerMs));
+  victim.disk.heal(fault);
+  await lab.checkProgress([victim]);
+}
+
+async function breakAllDisks(lab: EmbeddedLab, random: Seeded, fault: DiskFault): Promise<void> {
+  if (fault === "stalled") lab.allowLostLeases(lab.apps);
+  for (const { disk } of lab.apps) disk.inject(fault);
+  await sleep(3_000 + random.pick(lingerMs));
+  for (const { disk } of lab.apps) disk.heal(fault);
+  await lab.checkProgress();
+}
 
 /** Picks a fault's victim, usually the leader. */
 async function pickVictim(

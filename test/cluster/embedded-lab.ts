@@ -15,6 +15,7 @@ import { systemClock } from "../../src/system/system.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { checkRaces } from "../races/check-races.ts";
 import { Ledger } from "../races/ledger.ts";
+import { DiskSwitch } from "../support/disk-switch.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { KronOptions } from "../support/shipped.ts";
@@ -37,6 +38,8 @@ interface Races {
 export class AppProcess {
   readonly name: string;
   readonly dataDir = freshDirectory();
+  /** Only works in a lab with the racing workload. */
+  readonly disk = new DiskSwitch(this.dataDir);
   readonly endpoints: NodeEndpoints;
   child: ChildProcess | undefined;
   stderr = "";
@@ -64,7 +67,7 @@ export class AppProcess {
   spawn(env: NodeJS.ProcessEnv = {}): void {
     const raceArgs = this.#races ? [this.#races.ledger.path, String(this.#races.random.int(0, 2 ** 30))] : [];
     const child = fork(new URL("./embedded-app.js", import.meta.url), [...this.#args, ...raceArgs], {
-      env: { ...process.env, KRON_LOG_LEVEL: "info", ...env },
+      env: { ...process.env, KRON_LOG_LEVEL: "info", ...(this.#races && this.disk.env), ...env },
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
     child.stderr?.on("data", (chunk) => (this.stderr += chunk));

@@ -35,6 +35,12 @@ export class ProxyNetwork implements NodeNetwork {
     this.#link(from.address, to.address).cut();
   }
 
+  /** Holds back everything that `from` sends to `to`, whichever of them dialed. The other direction still works. */
+  mute(from: NodeEndpoints, to: NodeEndpoints): void {
+    this.#link(from.address, to.address).mute("client");
+    this.#link(to.address, from.address).mute("server");
+  }
+
   delay(from: NodeEndpoints, to: NodeEndpoints, ms: number): void {
     this.#link(from.address, to.address).delayMs = ms;
   }

@@ -6,41 +6,53 @@
 
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 
+type Side = "client" | "server";
+
 /** A set of connections that are delayed or cut together. */
 export class SlowLink {
   delayMs = 0;
-  #isCut = false;
+  readonly #mutedSides = new Set<Side>();
   #cutAtMs = 0;
-  readonly #sockets = new Set<Socket>();
+  readonly #sockets = new Map<Socket, Side>();
+
+  get #isCut(): boolean {
+    return this.#mutedSides.size > 0;
+  }
 
   cut(): void {
+    this.mute("client");
+    this.mute("server");
+  }
+
+  /** Holds back only what one side sends. */
+  mute(side: Side): void {
     if (!this.#isCut) this.#cutAtMs = performance.now();
-    this.#isCut = true;
-    for (const socket of this.#sockets) socket.pause();
+    this.#mutedSides.add(side);
+    for (const [socket, sender] of this.#sockets) if (sender === side) socket.pause();
   }
 
   restore(): void {
     const sockets = [...this.#sockets];
     const resume = (): void => {
       // The link may have been cut again.
-      if (!this.#isCut) for (const socket of sockets) socket.resume();
+      for (const [socket, side] of sockets) if (!this.#mutedSides.has(side)) socket.resume();
     };
     if (this.#isCut) setTimeout(resume, performance.now() - this.#cutAtMs);
-    this.#isCut = false;
+    this.#mutedSides.clear();
     this.delayMs = 0;
   }
 
   /** Pipes two sockets together in both directions. */
   join(clientSocket: Socket, serverSocket: Socket): void {
     for (const socket of [clientSocket, serverSocket]) socket.on("error", ignore);
-    this.#forward(clientSocket, serverSocket);
-    this.#forward(serverSocket, clientSocket);
+    this.#forward(clientSocket, serverSocket, "client");
+    this.#forward(serverSocket, clientSocket, "server");
   }
 
   /** Forwards data from `from` to `to`, in order and with the link's delay. */
-  #forward(from: Socket, to: Socket): void {
+  #forward(from: Socket, to: Socket, side: Side): void {
     const delayed: Buffer[] = [];
-    this.#sockets.add(from);
+    this.#sockets.set(from, side);
     from.on("data", (chunk: Buffer) => {
       if (this.delayMs === 0 && delayed.length === 0) to.write(chunk);
       else {
@@ -48,7 +60,7 @@ export class SlowLink {
         setTimeout(() => to.write(delayed.shift() ?? ""), this.delayMs);
       }
     });
-    if (this.#isCut) from.pause();
+    if (this.#mutedSides.has(side)) from.pause();
     else from.resume();
     from.once("close", () => {
       this.#sockets.delete(from);
@@ -58,7 +70,7 @@ export class SlowLink {
 
   /** Destroys all connections. */
   close(): void {
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.keys()) socket.destroy();
   }
 }
 

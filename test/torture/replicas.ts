@@ -1,8 +1,8 @@
 /**
  * Runs three processes that share a database or a data directory. While jobs are enqueued and timers run, the processes
  * and the database are randomly killed, suspended, partitioned, and restarted. The database is also dumped, held open
- * by long transactions, and rolled back by a restore or a failover. Finally, one more process waits for all runs to
- * finish, and the results must be consistent.
+ * by long transactions, and rolled back by a restore or a failover. A directory's disk fills up and stalls. Finally, one
+ * more process waits for all runs to finish, and the results must be consistent.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -20,6 +20,7 @@ import { readHolder } from "../../src/journal/fs/lock.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { checkRaces } from "../races/check-races.ts";
 import { Ledger } from "../races/ledger.ts";
+import { DiskSwitch } from "../support/disk-switch.ts";
 import { Relay } from "../support/link.ts";
 import { listAll } from "../support/list-all.ts";
 import { type Pooler, startRequestedPooler } from "../support/pooler.ts";
@@ -37,6 +38,8 @@ const stallMs = 500;
 const maxSuspensionMs = 10_000;
 /** Outlasts an attached app's lease. */
 const longSuspensionMs = 14_000;
+/** The longer ones count as a stall, and the longest outlasts an attached app's lease. */
+const diskFaultMs = [2_000, 7_000, 14_000] as const;
 const maxReadOnlyMs = 4_000;
 /** The number of handler calls that shows progress after a fault. */
 const minProgress = 30;
@@ -83,6 +86,7 @@ class Fleet {
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
   readonly #checker = new ReplicaChecker();
+  readonly #disk: DiskSwitch;
   readonly #ledger: Ledger;
   readonly #replicas = new Map<string, Replica>();
   readonly #starting = new Set<string>();
@@ -92,6 +96,7 @@ class Fleet {
     this.#random = new Seeded(seed);
     this.#directory = directory;
     this.#ledger = new Ledger(`${directory}-races.log`);
+    this.#disk = new DiskSwitch(directory);
     this.#server = server;
   }
 
@@ -120,9 +125,9 @@ class Fleet {
     const random = this.#random;
     const randomReplica = random.pick([...this.#replicas.keys()]);
     const victim = (random.chance(0.5) ? await this.#findLeader() : undefined) ?? randomReplica;
-    const databaseFaults =
+    const storageFaults =
       this.#server === undefined
-        ? []
+        ? (["full", "full", "stalled", "stalled"] as const)
         : ([
             "minor-fault",
             "minor-fault",
@@ -139,7 +144,7 @@ class Fleet {
       "kill",
       "suspend",
       "suspend",
-      ...databaseFaults,
+      ...storageFaults,
       "stop",
       "stop-all",
       "long-suspend",
@@ -195,6 +200,11 @@ class Fleet {
         await new Promise((resolve) => setTimeout(resolve, random.int(0, maxSuspensionMs)));
         this.#heal();
         break;
+      case "full":
+      case "stalled":
+        this.stats[fault === "full" ? "fullDisks" : "stalledDisks"] += 1;
+        await this.#injectDiskFault(fault, victim);
+        break;
       case "disconnect":
         this.stats.disconnects += 1;
         this.#replicas.get(victim)?.relay?.link.cut();
@@ -224,6 +234,23 @@ class Fleet {
     if (random.chance(0.7)) await this.#waitForProgress(`after round ${this.stats.rounds} (${fault} ${victim})`);
     await new Promise((resolve) => setTimeout(resolve, random.int(0, maxPauseMs)));
     if (random.chance(0.5)) this.#heal();
+  }
+
+  /** Sometimes kills a process halfway, so that another has to take over on the bad disk. */
+  async #injectDiskFault(fault: "full" | "stalled", victim: string): Promise<void> {
+    const halfMs = this.#random.pick(diskFaultMs) / 2;
+    await until(() => this.#starting.size === 0, "all processes have started");
+
+    this.#disk.inject(fault);
+    await new Promise((resolve) => setTimeout(resolve, halfMs));
+    if (this.#random.chance(0.3)) {
+      this.stats.kills += 1;
+      await this.#stop(victim, "SIGKILL");
+    }
+    await new Promise((resolve) => setTimeout(resolve, halfMs));
+    this.#disk.heal(fault);
+
+    if (this.#replicas.size < replicaCount) await this.#start();
   }
 
   async #injectMinorFault(minorFault: MinorFault, victim: string): Promise<void> {
@@ -438,7 +465,12 @@ class Fleet {
     const isRemote = server !== undefined && plan.seed % 2 === 0;
     const child = spawn(process.execPath, [program, JSON.stringify(plan)], {
       stdio: ["ignore", "inherit", "inherit", "pipe"],
-      env: { ...process.env, TMPDIR: this.#tempDirectory, ...(isRemote && this.#fakeContainer()) },
+      env: {
+        ...process.env,
+        TMPDIR: this.#tempDirectory,
+        ...(server === undefined && this.#disk.env),
+        ...(isRemote && this.#fakeContainer()),
+      },
     });
     this.#addToTrace({ name, pid: child.pid, isRemote });
     this.#replicas.set(name, { child, relay });

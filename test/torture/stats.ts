@@ -6,6 +6,7 @@ export interface TortureStats {
   kills: number;
   tears: number;
   fullDisks: number;
+  stalledDisks: number;
   failedSyncs: number;
   /** Process suspensions. */
   suspensions: number;
@@ -38,6 +39,7 @@ export function emptyStats(): TortureStats {
     kills: 0,
     tears: 0,
     fullDisks: 0,
+    stalledDisks: 0,
     failedSyncs: 0,
     suspensions: 0,
     disconnects: 0,
@@ -89,6 +91,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
     ...(isLong && {
       kills,
       suspensions,
+      ...(shared === "directory" && { fullDisks, stalledDisks: stats.stalledDisks }),
       ...(shared === "store" && { disconnects, minorFaults, crashes, dumps, rollbacks, openTransactions }),
     }),
   };
@@ -107,6 +110,7 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   kills: "kills",
   tears: "tears",
   fullDisks: "full disks",
+  stalledDisks: "stalled disks",
   failedSyncs: "failed syncs",
   suspensions: "suspensions",
   disconnects: "cut connections",
