@@ -120,7 +120,9 @@ export class AppLiveness {
 
     // An app that's suspended or partitioned, rather than blocked, gets its whole lease to deliver its results.
     const isExpired = app.missedChecks - (app.heartbeatAtCheck ?? 0) > leaseChecks;
-    const isBlocked = app.heartbeatAtCheck !== undefined && app.missedChecks >= unresponsiveAfterChecks;
+    // So does one that's reconnecting, since its thread heartbeats then too.
+    const blockedAfterChecks = app.session === undefined ? leaseChecks + 1 : unresponsiveAfterChecks;
+    const isBlocked = app.heartbeatAtCheck !== undefined && app.missedChecks >= blockedAfterChecks;
 
     if ((isBlocked || isExpired) && leases.isPastDeadline(app)) markLost(app, "stopped responding", true);
     else if (isExpired) markLost(app, `was unresponsive for ${app.missedChecks - 1} s`);

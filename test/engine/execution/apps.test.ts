@@ -386,6 +386,19 @@ test("a process blocked past a handler's timeout and grace period is reported an
   );
 });
 
+test("an app that's slow to reconnect keeps its results, even if a timeout has passed in the meantime", async () => {
+  const { rig, app } = await startBusyApp(500, {}, { timeout: "1s", grace: "1s" });
+  app.cut();
+  rig.restart();
+  for (let second = 0; second < 8; second += 1) {
+    await rig.clock.advance("1s");
+    rig.engine.apps.onThreadHeartbeat(app.attempts.id);
+  }
+
+  await app.connect();
+  equal(rig.runEvents("t"), singleRunEvents);
+});
+
 test("an engine that was suspended reads an app's pending messages before declaring it blocked", async () => {
   const { rig, app } = await startBusyApp(1_000);
   await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
