@@ -184,7 +184,8 @@ test("detects an attempt that starts twice, out of order, or after its run finis
   );
   const early = [started("r3", 1, 30, 1_150), started("r3", 2, 31, 1_150)];
   assertFinds(findProblems([...setup, ...early], [survey(rows, 1_200)]), /before attempt 1 reported a result/);
-  assertFinds(findProblems([...setup, started("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
+  assertFinds(findProblems([...setup, started("r3", 1, 20, 1_150)], [survey(rows, 1_200)]), /reuses token 20/);
+  assertFinds(findProblems(setup, [started("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
   const withoutFailure = row("r3", 1_150, 31, { attempts: 2 });
   const processes = [[...setup, started("r3", 1, 30, 1_150)], [started("r3", 2, 31, 1_150)]] as const;
   assertFinds(

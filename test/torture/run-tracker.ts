@@ -32,7 +32,9 @@ export class RunTracker {
   readonly #runs = new Map<string, KnownRun>();
   readonly #report: (problem: string) => void;
   #processNumber = 0;
-  #lastToken = 0;
+  /** The highest token of any earlier process, and those that this one has used. */
+  #inheritedToken = 0;
+  readonly #tokens = new Set<number>();
   /** The number of attempts that were lost. */
   lost = 0;
 
@@ -51,6 +53,8 @@ export class RunTracker {
   /** Call when the process exits. Some of its changes may have gone unreported. */
   onProcessExit(): void {
     this.#processNumber += 1;
+    for (const token of this.#tokens) this.#inheritedToken = Math.max(token, this.#inheritedToken);
+    this.#tokens.clear();
   }
 
   onStarted({ timerId, runId, attempt, token }: Started): void {
@@ -64,8 +68,12 @@ export class RunTracker {
     if (last > 0 && run.processNumber === this.#processNumber && !run.ended.has(last)) {
       this.#report(`${name} started before attempt ${last} reported a result`);
     }
-    if (token <= this.#lastToken) this.#report(`${name} has token ${token} after ${this.#lastToken}`);
-    this.#lastToken = Math.max(token, this.#lastToken);
+
+    // Another run's handler can be called first if this one was prefetched.
+    const lastToken = Math.max(this.#inheritedToken, ...run.tokensByAttempt.values());
+    if (token <= lastToken) this.#report(`${name} has token ${token} after ${lastToken}`);
+    if (this.#tokens.has(token)) this.#report(`${name} reuses token ${token}`);
+    this.#tokens.add(token);
     run.tokensByAttempt.set(attempt, token);
     run.processNumber = this.#processNumber;
   }
