@@ -17,7 +17,6 @@
 import { outlivesRuntime } from "../../core/apply/apply.ts";
 import { Kind } from "../../core/model/record.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
-import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { attemptAgeMs } from "../execution/lease-table.ts";
 import { type App, unresponsiveAfterChecks } from "./app.ts";
@@ -28,7 +27,6 @@ import { AppRegistry, type AppRegistryDeps } from "./app-registry.ts";
 import { type AppLink, AppSession } from "./app-session.ts";
 
 export interface AppsDeps extends AppRegistryDeps, AppLeasesDeps {
-  readonly clock: Clock;
   readonly probe: ProcessProbe;
 }
 
