@@ -1,6 +1,7 @@
-import { mkdirSync, symlinkSync, unlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, statSync, symlinkSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { isBehind } from "../../../src/cluster/replace-state.ts";
 import { voteName } from "../../../src/journal/fs/files.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
@@ -50,6 +51,37 @@ if (process.platform === "win32") {
     const code = await codeOf(() => kron.start());
     await kron.shutdown();
     assert.is(code, "KRON_DIR_UNUSABLE");
+  });
+}
+
+const waysToFree: Record<string, (path: string) => void> = {
+  removed: (path) => nodeDisk.remove(path),
+  replaced(path) {
+    writeFileSync(`${path}.next`, "");
+    nodeDisk.rename(`${path}.next`, path);
+  },
+  "closed after its removal"(path) {
+    const file = nodeDisk.openRead(path);
+    unlinkSync(path);
+    nodeDisk.close(file);
+  },
+};
+
+// Only Linux lists open files in /proc.
+for (const [way, free] of process.platform === "linux" ? Object.entries(waysToFree) : []) {
+  test(`a large file that's ${way} loses its name at once, and is freed in the background`, async () => {
+    const path = join(createDirectory(), "large");
+    writeFileSync(path, Buffer.alloc(4 << 20));
+    const { ino, dev } = statSync(path);
+    const isAt = (other: string): boolean => {
+      const stats = statSync(other, { throwIfNoEntry: false });
+      return stats?.ino === ino && stats.dev === dev;
+    };
+    const isOpen = (): boolean => readdirSync("/proc/self/fd").some((name) => isAt(`/proc/self/fd/${name}`));
+
+    free(path);
+    assert.equal([isAt(path), isOpen()], [false, true]);
+    await until(() => !isOpen(), "the file is closed");
   });
 }
 
