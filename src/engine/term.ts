@@ -260,7 +260,7 @@ export class Term {
   /** Requeues the timers that changed, which is how a new job reaches its lane. */
   updateDeadlines(entry: Entry, applied: Applied): void {
     const { scheduler, clockMonitor, healthSchedule } = this.#engine;
-    for (const timerIndex of applied.timerIndexes) scheduler.timeline.arm(timerIndex);
+    scheduler.timeline.armChanged(applied);
 
     this.#alerts.applied(entry, applied);
     clockMonitor.onApplied();
