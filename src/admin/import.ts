@@ -1,6 +1,9 @@
 /**
  * Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the
  * first.
+ *
+ * Nothing is imported until every line has been validated, and a pipe can only be read once, so the timers' lines wait
+ * in spill files.
  */
 
 import type { InputOf } from "../api/contract/operations.ts";
@@ -22,13 +25,14 @@ import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
 import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
+import { SpillFiles } from "../snapshot/spill-files.ts";
 import { exportFormat, statusNames } from "./export.ts";
 
 /** A timer to create. */
 export interface ImportedTimer {
   readonly id: string;
-  /** The options to pass to `schedule`. */
-  readonly options: RawOptions;
+  /** Its line, or a handle to it in the spill files. See `ImportParser.readOptions`. */
+  readonly line: string | number;
   /**
    * The time to compute the schedule from, chosen so that the next due time matches the export's. Undefined means now.
    */
@@ -61,6 +65,8 @@ export interface LineProblem {
 }
 
 const maxProblems = 20;
+/** An import of up to this many characters needs no temporary file. */
+const maxResidentLength = 4 << 20;
 
 const headerFields: ReadonlySet<string> = new Set([
   ...["kind", "version", "format", "source", "asOfEntry", "asOfMs", "exportedAtMs", "timers", "history"],
@@ -75,7 +81,7 @@ const pauseFields: ReadonlySet<string> = new Set(["untilMs", "reason", "by"]);
 const groupPauseFields: ReadonlySet<string> = new Set([...pauseFields, "group"]);
 const overrideFields: ReadonlySet<string> = new Set(["limits", "by"]);
 
-/** Parses an export line by line. */
+/** Parses an export line by line. The caller must close it. */
 export class ImportParser {
   readonly timers: ImportedTimer[] = [];
   readonly queues: ImportedQueue[] = [];
@@ -92,6 +98,8 @@ export class ImportParser {
   readonly #recurrences: Recurrences;
   readonly #lineOfId = new Map<string, number>();
   readonly #unfinishedJobIds = new Set<string>();
+  readonly #spill = new SpillFiles();
+  #storedLength = 0;
   #hasHeader = false;
   #timersExpected: number | undefined;
 
@@ -101,7 +109,7 @@ export class ImportParser {
 
   addLine({ number, text }: NumberedLine): void {
     try {
-      this.#parseRecord(parseLine(text), number);
+      this.#parseRecord({ number, text });
     } catch (error) {
       if (!isKronError(error)) throw error;
       this.#addProblem(number, error.hint === undefined ? error.message : `${error.message} (${error.hint})`);
@@ -122,12 +130,28 @@ export class ImportParser {
     );
   }
 
+  /** Returns the options to pass to `schedule`. */
+  readOptions({ line }: ImportedTimer): RawOptions {
+    return optionsOf(parseLine(typeof line === "string" ? line : new TextDecoder().decode(this.#spill.read(line))));
+  }
+
+  close(): void {
+    this.#spill.close();
+  }
+
+  #store(text: string): ImportedTimer["line"] {
+    this.#storedLength += text.length;
+    if (this.#storedLength <= maxResidentLength) return text;
+    return this.#spill.write(Buffer.from(text)) ?? text;
+  }
+
   #addProblem(line: number, message: string): void {
     this.problemCount += 1;
     if (this.problems.length < maxProblems) this.problems.push({ line, message });
   }
 
-  #parseRecord(line: RawOptions, number: number): void {
+  #parseRecord(source: NumberedLine): void {
+    const line = parseLine(source.text);
     const { kind } = line;
     if (!this.#hasHeader) {
       this.#hasHeader = true;
@@ -136,7 +160,7 @@ export class ImportParser {
       return;
     }
 
-    if (kind === "timer") this.#parseTimer(validateOptions(line, "a timer's line", "", timerFields), number);
+    if (kind === "timer") this.#parseTimer(validateOptions(line, "a timer's line", "", timerFields), source);
     else if (kind === "queue") this.queues.push(parseQueue(validateOptions(line, "a queue's line", "", queueFields)));
     else if (kind === "history") this.historyLines += 1;
     else throw invalidKindError('"timer", "queue", or "history"', kind);
@@ -153,10 +177,9 @@ export class ImportParser {
     this.#asOfMs = parseTime(asOfMs, "asOfMs");
   }
 
-  #parseTimer(line: RawOptions, number: number): void {
+  #parseTimer(line: RawOptions, { number, text }: NumberedLine): void {
     const { status, unfinishedRuns } = line;
-    if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
-    const options = { ...upgradeRetry(line.options), payload: fromTaggedJson(line.options.payload) };
+    const options = optionsOf(line);
 
     const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
     const name = importedNameOf(exportedName);
@@ -190,7 +213,7 @@ export class ImportParser {
     const fromMs = this.#scheduleOriginMs(id, definition, anchorMs, nextAtMs);
     this.timers.push({
       id,
-      options,
+      line: this.#store(text),
       fromMs,
       isPaused: status === "paused",
       runCount,
@@ -226,6 +249,11 @@ export class ImportParser {
     this.rescheduled += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
   }
+}
+
+function optionsOf({ options }: RawOptions): RawOptions {
+  if (!isPlainObject(options)) throw optionError("options", "Expected options to be an object");
+  return { ...upgradeRetry(options), payload: fromTaggedJson(options.payload) };
 }
 
 /** An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own. */

@@ -9,6 +9,7 @@ import { dependencyIdsOf } from "../../../src/engine/commands/registration.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Progress } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
+import type { RawOptions } from "../../../src/primitives/guards.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { createRecurrences } from "../../connect/recurrences.ts";
 import type { CommandContext, Options } from "../../context.ts";
@@ -31,12 +32,12 @@ export async function importLines(
   { onConflict = "fail", dryRun = false }: Options<never, "dryRun"> & { readonly onConflict?: OnConflict },
 ): Promise<ExitCodeValue> {
   const parser = new ImportParser(createRecurrences());
-  for await (const line of readLines(file ?? "-", context.progress)) parser.addLine(line);
-  parser.finish();
-  if (parser.problemCount > 0) return reportProblems(context, parser);
-
   const counts: ImportCounts = { created: 0, replaced: 0, skipped: 0 };
   try {
+    for await (const line of readLines(file ?? "-", context.progress)) parser.addLine(line);
+    parser.finish();
+    if (parser.problemCount > 0) return reportProblems(context, parser);
+
     await importInto(context, parser, { onConflict, isDryRun: dryRun }, counts);
   } catch (error) {
     const importedCount = dryRun ? 0 : counts.created + counts.replaced;
@@ -44,6 +45,8 @@ export async function importLines(
     const note = `note: already imported at least ${pluralize(importedCount, "timer")}; rerun with --on-conflict ${rerunMode} to continue`;
     if (importedCount > 0) context.output.message(note);
     throw error;
+  } finally {
+    parser.close();
   }
 
   printSummary(context, parser, counts, dryRun);
@@ -53,10 +56,11 @@ export async function importLines(
 /** Writes the timers, updating `counts` as it goes so that the counts survive a failure. */
 function importInto(
   context: CommandContext,
-  { timers, queues }: ImportParser,
+  parser: ImportParser,
   { onConflict, isDryRun }: { readonly onConflict: OnConflict; readonly isDryRun: boolean },
   counts: ImportCounts,
 ): Promise<ImportCounts> {
+  const { timers, queues } = parser;
   // If the runtime exits partway through, the callback runs again on the stored data, and continues where it left off.
   let existingIds: ReadonlySet<string> | undefined;
   const remaining = new Set(timers);
@@ -75,7 +79,8 @@ function importInto(
       await inBatches(stage, concurrency, async (timer) => {
         const exists = existing.has(timer.id);
         const isChanged =
-          !(exists && onConflict === "skip") && (isDryRun || (await importTimer(store.caller, timer, exists)));
+          !(exists && onConflict === "skip") &&
+          (isDryRun || (await importTimer(store.caller, timer, parser.readOptions(timer), exists)));
         const change = exists ? "replaced" : "created";
         counts[isChanged ? change : "skipped"] += 1;
         remaining.delete(timer);
@@ -108,7 +113,8 @@ async function importQueue(client: Caller, { pauses, update }: ImportedQueue, no
 /** Creates or replaces one timer, and resolves to whether anything changed. */
 async function importTimer(
   client: Caller,
-  { id, options, fromMs, isPaused, runCount, isScheduled, dependsOn }: ImportedTimer,
+  { id, fromMs, isPaused, runCount, isScheduled, dependsOn }: ImportedTimer,
+  options: RawOptions,
   exists: boolean,
 ): Promise<boolean> {
   const imported = { fromMs, isPaused, runCount, isScheduled, ...(dependsOn && { dependsOn: { ...dependsOn } }) };
