@@ -7,7 +7,7 @@ import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { State } from "../core/state/state.ts";
 import { portFileName, socketFileName } from "../ipc/endpoint.ts";
-import { lockName } from "../journal/fs/files.ts";
+import { lockName, voteName } from "../journal/fs/files.ts";
 import { isAlive, readHolder } from "../journal/fs/lock.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
@@ -23,6 +23,12 @@ export interface RuntimePresence {
 
 /** Determines a directory's `RuntimePresence` from its state and its lock file. */
 export function findRuntime(directory: string, state: State): RuntimePresence {
+  // A cluster's log is about its leaders, who hand over without recording a stop. It can't tell how this node exited.
+  if (state.runtimeId !== "" && existsSync(join(directory, voteName))) {
+    const pid = findLockHolder(directory);
+    return { state: pid === undefined ? "stopped" : "running", pid };
+  }
+
   const pid = state.isRunning ? findLockHolder(directory) : undefined;
   return { ...presenceOf(state, pid !== undefined), pid };
 }

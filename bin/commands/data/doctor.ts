@@ -24,6 +24,7 @@ import { redactValue } from "../../../src/core/views/redact.ts";
 import { runStatusOf } from "../../../src/core/views/timer-status.ts";
 import { type DroppedTotals, removedRowsOf } from "../../../src/history/pruning.ts";
 import type { Series } from "../../../src/history/summary.ts";
+import { voteName } from "../../../src/journal/fs/files.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import type { InspectedSnapshot } from "../../../src/snapshot/inspect-snapshots.ts";
@@ -84,10 +85,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
 
   if (store === undefined) line("data_dir", printable(dataDir));
   else line("store", printable(String(redactValue(store))));
-  line(
-    "runtime",
-    `${runtime.state}${pid}, started ${formatOnceOrTimes(verifier.startCount)}, ${formatOnceOrTimes(verifier.crashCount)} after a crash`,
-  );
+  line("runtime", `${runtime.state}${pid}, ${formatStarts(diagnosis)}`);
   const probeStatus = formatProbe(probe);
   if (probeStatus !== undefined) line("status", probeStatus);
 
@@ -231,6 +229,17 @@ function findingLines(findings: readonly ReportLine[], count: number): string[] 
   return count > lines.length ? [...lines, `… and ${count - lines.length} more`] : lines;
 }
 
+function formatStarts(diagnosis: Diagnosis): string {
+  const { startCount, crashCount } = diagnosis.verifier;
+  if (isClusterNode(diagnosis)) return `its cluster has elected a leader ${formatOnceOrTimes(startCount)}`;
+  return `started ${formatOnceOrTimes(startCount)}, ${formatOnceOrTimes(crashCount)} after a crash`;
+}
+
+/** In a cluster's log, each start is an election, and looks the same whether or not the previous leader crashed. */
+function isClusterNode({ files }: Diagnosis): boolean {
+  return files.some(({ name }) => name === voteName);
+}
+
 function formatOnceOrTimes(count: number): string {
   return count === 1 ? "once" : `${count} times`;
 }
@@ -256,7 +265,8 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     start,
   } = diagnosis;
   const { problems, problemCount, notes, noteCount } = report;
-  const { startCount, crashCount } = verifier;
+  const { startCount } = verifier;
+  const crashCount = isClusterNode(diagnosis) ? 0 : verifier.crashCount;
   const nowMs = now();
 
   return {
