@@ -6,8 +6,11 @@
 import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";
 import { createLocalCaller } from "../api/handlers/local-caller.ts";
 import { createServiceMethods } from "../api/handlers/service.ts";
+import { parseKronOptions } from "../config/kron-options.ts";
+import type { BacklogLimits } from "../engine/commands/back-pressure.ts";
 import type { Engine } from "../engine/engine.ts";
 import { createBacklogLimits } from "../host/backlog-limits.ts";
+import { DiskBudget } from "../host/storage/disk-budget.ts";
 import { createOfflineContext } from "../host/storage/offline-engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
@@ -44,9 +47,7 @@ export function createOfflineClient(
   const notRunning = (): KronError => new KronError("KRON_STOPPED", `Kron isn't running ${location}`);
   const clock = isWritable || nowMs === undefined ? systemClock() : { ...systemClock(), nowMs };
 
-  // We don't know the app's `maxBacklog`, but this machine's memory and disk still limit what it can load.
-  const settings = { maxBacklogBytes: Number.POSITIVE_INFINITY, clock, disk: undefined };
-  const backlogLimits = isWritable ? createBacklogLimits(data.directory, state, settings) : undefined;
+  const backlogLimits = isWritable ? offlineBacklogLimits(data) : undefined;
   const context = createOfflineContext(data, clock, backlogLimits);
   if (isWritable) data.openLog(context.engine);
 
@@ -76,4 +77,11 @@ export function createOfflineClient(
   };
 
   return { ...createLocalCaller(find), onClose: noop, close: () => data.close() };
+}
+
+/** We don't know the app's options, but this machine's memory and disk still limit what it can load. */
+function offlineBacklogLimits({ directory, state }: WritableState): BacklogLimits {
+  const budget = new DiskBudget(directory, parseKronOptions({}));
+  budget.spill = state.spill;
+  return createBacklogLimits(budget, Number.POSITIVE_INFINITY);
 }

@@ -135,7 +135,7 @@ export interface KronOptions {
   readonly timezone?: string | undefined;
   /**
    * The snapshot format: `"lmdb"`, a plain `"file"`, or `"auto"` (the default), which switches to LMDB at 4 MiB where
-   * it's available.
+   * it's available, unless Kron has less than 1 GiB of disk space.
    */
   readonly snapshot?: "auto" | "lmdb" | "file" | undefined;
   /**
@@ -191,7 +191,10 @@ export interface OutputOptions {
   readonly runs?: number | undefined;
   /** How long to keep output. Default: 7 days. */
   readonly age?: DurationInput | undefined;
-  /** The maximum total across all timers, at least 4 KiB. The oldest output is deleted first. Default: 64 MiB. */
+  /**
+   * The maximum total across all timers, at least 4 KiB. The oldest output is deleted first. Default: 64 MiB. It never
+   * gets more than a sixteenth of Kron's disk space.
+   */
   readonly size?: SizeInput | undefined;
 }
 

@@ -53,7 +53,7 @@ interface EngineView {
   readonly healthSchedule: HealthSchedule;
   readonly phase: EnginePhase;
   readonly isInService: boolean;
-  readonly isHistoryBehind: boolean;
+  readonly isStorageBehind: boolean;
   readableFormat(): number;
 }
 
@@ -170,7 +170,7 @@ export class Term {
       {
         run: () => dependencyFailures.pump(),
         isEager: true,
-        isEnabled: () => engine.isInService && !engine.isHistoryBehind,
+        isEnabled: () => engine.isInService && !engine.isStorageBehind,
       },
       {
         run: (now) => scheduler.pump(now.wallMs),

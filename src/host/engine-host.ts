@@ -46,6 +46,7 @@ import { resolvesWithin, withRealTime } from "../system/waiting.ts";
 import { createBacklogLimits } from "./backlog-limits.ts";
 import { createBusyCheck } from "./idle-detector.ts";
 import { createOutputRecorder } from "./output-recorder.ts";
+import { DiskBudget } from "./storage/disk-budget.ts";
 import { lockLocalJournal } from "./storage/local-journal.ts";
 import {
   createCheckpointer,
@@ -85,6 +86,8 @@ export interface EngineHostDeps {
   /** Limits what this process executes. By default, it trusts everything in the log. */
   readonly guard?: TargetGuard | undefined;
 }
+
+type BudgetedDeps = EngineHostDeps & { readonly budget: DiskBudget };
 
 /** An open directory and the components that run its timers. */
 interface EngineComponents extends OpenedDirectory<RuntimeJournal> {
@@ -151,8 +154,12 @@ export class EngineHost {
   }
 
   /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */
-  static async open(directory: string, deps: EngineHostDeps): Promise<EngineHost> {
-    const { settings } = deps;
+  static async open(directory: string, given: EngineHostDeps): Promise<EngineHost> {
+    const hasOwnFiles = given.isTemporary !== true && given.settings.disk === undefined;
+    const budget = new DiskBudget(directory, given.settings);
+    const settings = hasOwnFiles ? budget.fitSettings() : given.settings;
+    const deps = { ...given, settings, budget };
+
     // Startup takes real time, even under a virtual clock.
     const realClock = systemClock();
     const startMs = realClock.monotonicMs();
@@ -162,7 +169,6 @@ export class EngineHost {
     const opener = new DirectoryOpener<RuntimeJournal>(directory, directorySettings);
     let opened: EngineComponents;
     const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
-    const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
     let origin: DataOrigin | undefined;
     const awaitedApps = new Set<string>();
 
@@ -173,6 +179,7 @@ export class EngineHost {
 
       // 2. Load the state from the snapshot.
       const snapshot = await opener.loadSnapshot(log);
+      budget.spill = snapshot.state.spill;
 
       // 3. Create the engine and its runners.
       const components = createEngine(directory, snapshot.state, () => opened.history, origin, awaitedApps, deps);
@@ -192,7 +199,7 @@ export class EngineHost {
 
     // 5. Start checkpointing.
     const snapshots = createCheckpointer(directory, opened, directorySettings, journal.members?.bind(journal));
-    engine.onSettled(() => snapshots.onApplied());
+    engine.setCheckpointer(snapshots);
     listeners.onLowSpace = () => snapshots.reclaimSpace();
 
     // An app that stopped along with its cluster may have left results in another node's directory.
@@ -439,7 +446,7 @@ interface DirectoryListeners {
 }
 
 function createDirectorySettings(
-  { settings, isTemporary }: EngineHostDeps,
+  { settings, isTemporary, budget }: BudgetedDeps,
   listeners: DirectoryListeners,
 ): DirectorySettings {
   const { logger } = settings;
@@ -451,6 +458,7 @@ function createDirectorySettings(
     },
     reportSnapshot: (notice) => logNotice(logger, notice),
     isTemporary,
+    maxJournalBytes: isTemporary === true ? undefined : () => budget.shareOf("journal"),
     // Deferred, because we may be inside a journal call.
     onLost: (error) => inMicrotask(() => listeners.onLost?.(error)),
   };
@@ -477,7 +485,7 @@ function createEngine(
   history: () => HistorySource,
   origin: DataOrigin | undefined,
   awaitedApps: ReadonlySet<string>,
-  deps: EngineHostDeps,
+  deps: BudgetedDeps,
 ): Omit<EngineComponents, keyof OpenedDirectory> {
   const { settings, events, recurrences } = deps;
   const output: OutputSink = createOutputRecorder(deps.output, () => engine, deps.attemptAdopter);
@@ -510,7 +518,8 @@ function createEngine(
     recurrences,
     concurrency,
     isConcurrencyCeiling,
-    backlogLimits: createBacklogLimits(dataDir, state, settings),
+    backlogLimits: createBacklogLimits(deps.budget, settings.maxBacklogBytes),
+    maxFinishedBytes: deps.budget.shareOf("finishedPayloads"),
     orphanAfterMs,
     keepAlive,
     process: formatProcess(processName()),
@@ -561,7 +570,7 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "history-missing":
     "Some history is missing because it was truncated or deleted. No timers were lost. Run `kron doctor`",
   "dead-runs-pruned":
-    "Dead runs have filled history.size, so the oldest are being pruned. Fix the failures or raise the limit",
+    "Dead runs have filled the history, so the oldest are being pruned. Fix the failures, raise history.size, or free up disk space",
   "history-not-dropped": "Cannot prune old history. Kron will retry",
   "checkpoint-failed": "Cannot write a snapshot. Kron will retry, and everything is still in the journal",
 };

@@ -47,6 +47,8 @@ interface FinishedTimer {
 
 interface FinishedTimersDeps {
   readonly history: () => HistorySource;
+  /** Lowers `maxPayloadBytesPerBudget`. */
+  readonly maxBytes?: number | undefined;
   /** Releases a timer's callbacks in all processes. */
   readonly free: (timerIndex: number, reference: number) => void;
   /** Throws if changes can't be made right now. */
@@ -64,13 +66,14 @@ export class FinishedTimers {
   readonly #logWriter: LogWriter;
   readonly #state: State;
   readonly #deps: FinishedTimersDeps;
+  readonly #maxBytes: number;
   /** A ring buffer of the most recently finished timers, whose callbacks we retain. */
   readonly #recentlyFinished: FinishedTimer[] = [];
   #next = 0;
   /** Check for a surplus again once the state holds this many finished timers. */
   #nextCheckAtCount: number;
   /** Or once their payloads reach this size. */
-  #nextCheckAtBytes = maxPayloadBytesPerBudget;
+  #nextCheckAtBytes: number;
   /** The number of timers that have finished since the last check. */
   #newCount = 0;
   /** The number of timers that the last check left in the state. */
@@ -95,6 +98,8 @@ export class FinishedTimers {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
     this.#deps = deps;
+    this.#maxBytes = Math.min(maxPayloadBytesPerBudget, deps.maxBytes ?? Number.POSITIVE_INFINITY);
+    this.#nextCheckAtBytes = this.#maxBytes;
     this.#nextCheckAtCount = Math.min(timersPerCheck, logWriter.state.limits.maxEvictable + 1);
   }
 
@@ -109,7 +114,7 @@ export class FinishedTimers {
     this.#newCount += applied.evictable.length;
     const { size } = this.#state.evictable;
     const isTooLarge = this.#finishedBytes >= this.#nextCheckAtBytes;
-    this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, this.#finishedBytes + maxPayloadBytesPerBudget);
+    this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, this.#finishedBytes + this.#maxBytes);
 
     if ((isTooLarge || size >= this.#nextCheckAtCount) && this.#evicting === undefined) {
       // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the
@@ -354,7 +359,7 @@ export class FinishedTimers {
     this.#nextCheckAtCount = retainedCount + (timerIndexes.length < maxEvictions ? interval : 0);
 
     const evictedBytes = timerIndexes.reduce((sum, timerIndex) => sum + this.#bytesOf(timerIndex), 0);
-    this.#nextCheckAtBytes = this.#finishedBytes - evictedBytes + maxPayloadBytesPerBudget;
+    this.#nextCheckAtBytes = this.#finishedBytes - evictedBytes + this.#maxBytes;
 
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
     this.#proposeEviction(timerIndexes);
@@ -406,7 +411,7 @@ export class FinishedTimers {
     const { timers, evictable, limits } = this.#state;
     const createBudget = (factor = 1) => ({
       count: factor * limits.maxEvictable,
-      bytes: factor * maxPayloadBytesPerBudget,
+      bytes: factor * this.#maxBytes,
     });
     const others = createBudget();
     const failedDependents = createBudget(failedDependentFactor);

@@ -21,8 +21,8 @@ export interface SchedulerDeps
   readonly orphanDeadlines: OrphanDeadlines;
   /** See `ClockMonitor.isInSync`. */
   readonly isClockInSync: () => boolean;
-  /** See `HistorySource.catchingUp`. */
-  readonly isHistoryBehind: () => boolean;
+  /** See `Engine.waitForStorage`. */
+  readonly isStorageBehind: () => boolean;
   readonly logger: Logger;
 }
 

@@ -136,8 +136,8 @@ export class Scheduler implements SchedulerParts {
    * `RUNTIME_STARTED`.
    */
   #canStart(): boolean {
-    const { logWriter, isClockInSync, isHistoryBehind } = this.#deps;
-    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind();
+    const { logWriter, isClockInSync, isStorageBehind } = this.#deps;
+    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isStorageBehind();
   }
 
   // Reacting to changes

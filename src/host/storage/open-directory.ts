@@ -34,6 +34,8 @@ export interface DirectorySettings
   readonly logger?: Logger | undefined;
   /** Receives progress while loading, and later for checkpoints. */
   readonly progress?: Progress;
+  /** See `CheckpointerContext`. */
+  readonly maxJournalBytes?: (() => number) | undefined;
 }
 
 /** A directory that this process has locked and loaded. Its journal hasn't been started yet. */
@@ -164,7 +166,7 @@ function diskClock(clock: Clock): Clock {
 export function createCheckpointer(
   directory: string,
   { journal, snapshot, history, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
-  { clock, checkpoint, reportSnapshot, progress, logger }: DirectorySettings,
+  { clock, checkpoint, maxJournalBytes, reportSnapshot, progress, logger }: DirectorySettings,
   members?: () => Uint8Array,
 ): Checkpointer {
   return new Checkpointer(
@@ -175,6 +177,7 @@ export function createCheckpointer(
       clock: diskClock(clock),
       history: new HistoryWriter(history, reportSnapshot),
       triggers: checkpoint,
+      maxJournalBytes,
       olderPath: (kind) => olderSnapshotPath(directory, kind),
       report: reportSnapshot,
       isJournalDamaged,
