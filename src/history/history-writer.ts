@@ -32,6 +32,7 @@ const maxWaitingBytes = 128 << 20;
 /** Writes the history for the process that holds the log. */
 export class HistoryWriter implements CheckpointedHistory {
   onFull: () => void = () => undefined;
+  droppedCount = 0;
   readonly #history: History;
   readonly #archive: Archive;
   readonly #report: ReportSnapshotNotice;
@@ -102,6 +103,7 @@ export class HistoryWriter implements CheckpointedHistory {
       if (codeOf(error) !== "ENOSPC" && codeOf(error) !== "EDQUOT") throw error;
     });
     for (const [segment] of chosen) await this.#archive.drop(segment);
+    this.droppedCount += chosen.length;
     await this.#savePruneRecord();
 
     const prunedThrough = (series: Series): number =>

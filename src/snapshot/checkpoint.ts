@@ -35,6 +35,8 @@ const pageBytes = 4_096;
  * dropped.
  */
 export interface CheckpointedHistory {
+  /** How many segments `prune` has dropped so far. */
+  readonly droppedCount: number;
   /**
    * The size of the rows added since the snapshot was loaded. A replay has to rebuild those since the last checkpoint.
    * Default: 0.

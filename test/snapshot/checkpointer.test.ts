@@ -35,7 +35,7 @@ class Fixture extends StateLab {
   constructor(
     triggers: CheckpointTriggers = { records: 10, bytes: 1_000, everyMs: 60_000 },
     history?: CheckpointedHistory,
-    { isJournalDamaged = false } = {},
+    { isJournalDamaged = false, maxJournalBytes = Number.POSITIVE_INFINITY } = {},
   ) {
     super();
     this.checkpointer = new Checkpointer(
@@ -47,6 +47,7 @@ class Fixture extends StateLab {
         clock: this.clock,
         triggers,
         isJournalDamaged,
+        maxJournalBytes: () => maxJournalBytes,
         olderPath: (kind) => `${kind}.1`,
         report: (notice) => this.notices.push(notice),
       },
@@ -315,6 +316,7 @@ test("prunes history when it expires, even if nothing is written for weeks", asy
   const prune = async (nowMs: number) =>
     prunedAt.push(nowMs) === 1 ? nowMs + 20 * 86_400_000 : Number.POSITIVE_INFINITY;
   const fixture = new Fixture(undefined, {
+    droppedCount: 0,
     closeBlocks: done,
     flush: done,
     acceptMissingRows: done,
@@ -401,7 +403,7 @@ test("a rewrite waits until the journal has grown by as much as the payloads tha
 
 test("history counts toward the byte threshold", async () => {
   const done = (): Promise<void> => Promise.resolve();
-  const stubs = { closeBlocks: done, flush: done, acceptMissingRows: done, onFull: done, close: done };
+  const stubs = { droppedCount: 0, closeBlocks: done, flush: done, acceptMissingRows: done, onFull: done, close: done };
   const fixture = new Fixture(undefined, { ...stubs, addedBytes: 1_000, prune: async () => Number.POSITIVE_INFINITY });
 
   for (let round = 0; round < 2; round++) {
@@ -409,6 +411,37 @@ test("history counts toward the byte threshold", async () => {
     await fixture.idle();
     assert.is(fixture.written, 1);
   }
+});
+
+test("compacts at half of the journal's share, and holds back runs if the rest fills up meanwhile", async () => {
+  const fixture = new Fixture(undefined, undefined, { maxJournalBytes: 200 });
+  const { checkpointer, journal } = fixture;
+  journal.writtenBytes = 100;
+  fixture.change();
+  assert.equal([checkpointer.isBusy, checkpointer.catchingUp], [true, undefined]);
+
+  journal.writtenBytes = 200;
+  await checkpointer.catchingUp;
+  assert.equal([fixture.dropped, checkpointer.catchingUp], [[2], undefined]);
+});
+
+test("on a full disk, skips the backoff once pruning has made room", async () => {
+  const done = async (): Promise<void> => undefined;
+  const stubs = { closeBlocks: done, flush: done, acceptMissingRows: done, onFull: done, close: done };
+  const history = { ...stubs, addedBytes: 0, droppedCount: 0, prune: async () => Number.POSITIVE_INFINITY };
+  const fixture = new Fixture(undefined, history);
+  fixture.store.failCommit = true;
+  fixture.change(10);
+  await fixture.idle();
+
+  fixture.store.failCommit = false;
+  fixture.change();
+  assert.not.ok(fixture.checkpointer.isBusy);
+
+  history.droppedCount += 1;
+  fixture.change();
+  await fixture.idle();
+  assert.is(fixture.written, 12);
 });
 
 test.run();
