@@ -169,6 +169,24 @@ test("a job that's held up by a full backlog, or was rejected, is never reported
   await Promise.all([producer.shutdown(), worker.shutdown()]);
 });
 
+test("a small job doesn't overtake one of its group that doesn't fit in the backlog", async () => {
+  const worker = stores.createFactory({ maxBacklog: 1_500 })();
+  const script = createProducer();
+  const sizes: number[] = [];
+  worker.task<string>("step", { ordered: true }, ({ payload }) => void sizes.push(payload.length));
+  await worker.start();
+  await worker.enqueue("ballast", "a".repeat(1_000));
+
+  const step = (id: string, group: string, size: number) => ({ task: "step", id, group, payload: "b".repeat(size) });
+  await script.enqueueMany([step("large", "a", 1_000), step("small", "a", 1), step("other", "b", 2)]);
+  await worker.jobs.finished("other");
+  await worker.queue("ballast").clear();
+
+  await Promise.all(["large", "small"].map((id) => worker.jobs.finished(id)));
+  equal(sizes, [2, 1_000, 1]);
+  await Promise.all([script.shutdown(), worker.shutdown()]);
+});
+
 test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {
   const worker = stores.createFactory()();
   const script = createProducer();

@@ -225,7 +225,7 @@ export class Jobs {
 
   /** Writes the batch, and resolves to its outcome. Throws `KRON_QUEUE_FULL`. */
   #commit(batch: readonly PlannedJob[], receipt: Receipt | undefined): Promise<Outcome> {
-    const { backPressure, mergesInFlight } = this.#engine;
+    const { backPressure, mergesInFlight, outboxOrder, clock } = this.#engine;
 
     // A job's dependencies go in a separate `TIMER_BLOCKED` record.
     const blocks = batch
@@ -238,7 +238,10 @@ export class Jobs {
     const invalid = checkDependencies(this.#engine.state, records);
     if (invalid !== undefined) return Promise.resolve(invalid);
 
-    const growth = backPressure.reserve(records);
+    const first = batch[0]?.request;
+    const growth = first?.isOutboxRow
+      ? outboxOrder.reserve(first, records, backPressure, clock.monotonicMs())
+      : backPressure.reserve(records);
     for (const job of batch) if (isMerge(job)) mergesInFlight.add(job.request);
 
     // A callback, unlike an `await`, runs before the engine acts on the entry.
