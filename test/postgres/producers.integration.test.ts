@@ -3,12 +3,14 @@
 import { deepStrictEqual, rejects } from "node:assert";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
+import type { DriverPool } from "../../src/postgres/database.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -185,6 +187,52 @@ test("a small job doesn't overtake one of its group that doesn't fit in the back
   await Promise.all(["large", "small"].map((id) => worker.jobs.finished(id)));
   equal(sizes, [2, 1_000, 1]);
   await Promise.all([script.shutdown(), worker.shutdown()]);
+});
+
+/** Returns a pool that waits for `intercept` before each statement outside a transaction. */
+function interceptedPool(intercept: (text: string) => unknown): PgPool {
+  const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => DriverPool };
+  const pool = new Pool({ connectionString: stores.url, allowExitOnIdle: true });
+  pool.on("error", () => undefined);
+
+  const query: PgPool["query"] = async (text, values) => {
+    await intercept(text);
+    return pool.query(text, values);
+  };
+  // Kron doesn't reserve the only connection of a pool, so it calls `query`.
+  return { query, connect: () => pool.connect(), options: { max: 1 } } as PgPool;
+}
+
+test("calls that wait for rows share their statements, and can be aborted while the database hangs", async () => {
+  const worker = stores.createFactory({ maxBacklog: 1_500 })();
+  await worker.start();
+  await worker.enqueue("ballast", "a".repeat(1_000));
+
+  let searchCount = 0;
+  let checkCount = 0;
+  let endHang: (() => void) | undefined;
+  const pool = interceptedPool(async (text) => {
+    if (text.includes("strpos")) searchCount += 1;
+    if (searchCount === 0 || !text.includes("min(id)") || ++checkCount !== 3) return;
+    await new Promise<void>((resolve) => {
+      endHang = resolve;
+    });
+  });
+  const producer = createProducer({ store: { pool, schema: stores.schema } });
+  await producer.start();
+
+  const jobs = await producer.enqueueMany(
+    Array.from({ length: 200 }, () => ({ task: "note", payload: "b".repeat(1_000) })),
+  );
+  const controller = new AbortController();
+  const results = Promise.allSettled(jobs.map((job) => job.result({ signal: controller.signal })));
+  await until(() => endHang !== undefined, "the database hangs");
+  controller.abort();
+
+  const first = await Promise.race([results.then(() => "aborted"), sql("select 1")]);
+  endHang?.();
+  equal([first, searchCount < jobs.length], ["aborted", true]);
+  await Promise.all([producer.shutdown(), worker.shutdown()]);
 });
 
 test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {

@@ -11,6 +11,7 @@ import type { Database } from "../../postgres/database.ts";
 import { type FoundRow, type RowRange, readWaitingRange, searchOutbox } from "../../postgres/tables/outbox-table.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { withLinkedSignal } from "../../system/link-signals.ts";
 import { systemClock } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 
@@ -35,6 +36,8 @@ type QueuedJob = FoundRow & { readonly timer: Registration };
 /** The interval between checks, which doubles. */
 const minCheckMs = 5;
 const maxCheckMs = 320;
+/** A search may read the whole table, so any more calls than this take turns. */
+const searchesPerCheck = 10;
 
 export class QueuedJobs {
   readonly #deps: QueuedJobsDeps;
@@ -42,6 +45,9 @@ export class QueuedJobs {
   #lastRead: Promise<unknown> = Promise.resolve();
   /** A read that has yet to start, so more calls can share it. */
   #nextRead: Promise<RowRange | undefined> | undefined;
+  #nextCheck: Promise<void> | undefined;
+  #reachingLeader: Promise<unknown> | undefined;
+  #waitingCount = 0;
 
   constructor(deps: QueuedJobsDeps) {
     this.#deps = deps;
@@ -51,11 +57,25 @@ export class QueuedJobs {
    * Resolves once the rows that are committed by now have been picked up. If they stop moving, or time runs out, it
    * rejects with `KRON_DEADLINE` for an `id`, and otherwise resolves, so that a full backlog can still be cleared.
    */
-  async waitForPickup({ id, timeoutMs, signal }: PickupOptions): Promise<void> {
+  waitForPickup(options: PickupOptions): Promise<void> {
+    return withLinkedSignal([options.signal], (signal) => {
+      signal.throwIfAborted();
+      return new Promise((resolve, reject) => {
+        // An abort doesn't wait for the database or a leader to respond.
+        signal.addEventListener("abort", () => reject(signal.reason));
+        this.#watch(options, this.#waitingCount++)
+          .finally(() => this.#waitingCount--)
+          .then(resolve, reject);
+      });
+    });
+  }
+
+  async #watch({ id, timeoutMs, signal }: PickupOptions, firstTurn: number): Promise<void> {
     const clock = this.#clock;
     const deadlineMs = clock.monotonicMs() + timeoutMs;
     let range = await this.#readRange();
     let last = range?.last ?? 0;
+    let turn = firstTurn;
     let moved: { readonly first: number; readonly atMs: number } | undefined;
 
     for (
@@ -65,27 +85,43 @@ export class QueuedJobs {
     ) {
       // Rows usually leave within moments, and searching for one is slower than watching the oldest.
       if (waitMs === maxCheckMs) {
-        const job = id === undefined ? undefined : await this.#find(id, last);
-        if (id !== undefined && (job === undefined || job.error !== undefined)) return;
-        last = job?.id ?? last;
-
         // Nothing moves during a failover, so only count the time with a leader.
         if (moved?.first !== range.first) {
-          await this.#deps.reachLeader();
+          await this.#reachLeader();
           moved = { first: range.first, atMs: clock.monotonicMs() };
         }
 
         const stalledAtMs = Number.isFinite(timeoutMs) ? moved.atMs + databaseTimeoutMs : deadlineMs;
-        if (clock.monotonicMs() >= Math.min(deadlineMs, stalledAtMs)) {
-          if (id === undefined) return;
-          throw stillQueuedError(id);
+        const isOver = clock.monotonicMs() >= Math.min(deadlineMs, stalledAtMs);
+        const hasTurn = turn++ % Math.ceil(this.#waitingCount / searchesPerCheck) === 0;
+        if (id !== undefined && (hasTurn || isOver)) {
+          const job = await this.#find(id, last);
+          if (job === undefined || job.error !== undefined) return;
+          if (isOver) throw stillQueuedError(id);
+          last = job.id;
         }
+        if (isOver) return;
       }
 
-      await sleep(clock, waitMs, signal);
+      await (waitMs === maxCheckMs ? this.#waitForCheck() : sleep(clock, waitMs));
       signal?.throwIfAborted();
       range = await this.#readRange();
     }
+  }
+
+  /** Wakes the calls together, so that they share a read. */
+  #waitForCheck(): Promise<void> {
+    this.#nextCheck ??= sleep(this.#clock, maxCheckMs).then(() => {
+      this.#nextCheck = undefined;
+    });
+    return this.#nextCheck;
+  }
+
+  #reachLeader(): Promise<unknown> {
+    this.#reachingLeader ??= this.#deps.reachLeader().finally(() => {
+      this.#reachingLeader = undefined;
+    });
+    return this.#reachingLeader;
   }
 
   /** Describes a job from its row, which doesn't have its task's defaults. One that was rejected is dead. */
