@@ -235,6 +235,22 @@ test("calls that wait for rows share their statements, and can be aborted while 
   await Promise.all([producer.shutdown(), worker.shutdown()]);
 });
 
+test("get finds a row that SQL wrote, and doesn't fetch those that only mention the ID", async () => {
+  stores.createFactory();
+  let searchCount = 0;
+  const pool = interceptedPool((text) => text.includes("strpos") && searchCount++);
+  const producer = createProducer({ store: { pool, schema: stores.schema } });
+  await producer.start();
+
+  const ids = ["note", "größe:(1)+😀"];
+  for (const id of [...ids, "other"])
+    await sql(`insert into kron.outbox (job) values (json_build_object('task', 'note', 'id', '${id}'))`);
+
+  for (const id of ids) is((await producer.jobs.get(id))?.id, id);
+  is(searchCount, ids.length);
+  await producer.shutdown();
+});
+
 test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {
   const worker = stores.createFactory()();
   const script = createProducer();
