@@ -251,6 +251,20 @@ test("get finds a row that SQL wrote, and doesn't fetch those that only mention 
   await producer.shutdown();
 });
 
+test("without a worker, an old rejected row doesn't make a job look dead", async () => {
+  const worker = stores.createFactory()();
+  const producer = createProducer();
+  await startWithTask(worker);
+  await producer.enqueue("note", null, { id: "twice", dependsOn: ["unknown"] });
+  await producer.enqueue("note", null, { id: "twice" });
+  is((await worker.jobs.finished("twice")).state, "completed");
+  await worker.shutdown();
+
+  await producer.start();
+  is(await codeOf(() => producer.jobs.get("twice")), "KRON_UNREACHABLE");
+  await producer.shutdown();
+});
+
 test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {
   const worker = stores.createFactory()();
   const script = createProducer();
