@@ -295,16 +295,22 @@ export class Database {
 
   /**
    * Retries `work` for up to 30 seconds while the database is unavailable. Gives up after one second if we've never
-   * connected, since the address may be wrong. Rejects with the last error from `work`.
+   * connected, since the address may be wrong, unless `isWorthWaiting` says otherwise. Rejects with the last error from
+   * `work`.
    */
-  async retryWhileUnavailable<Result>(work: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
+  async retryWhileUnavailable<Result>(
+    work: () => Promise<Result>,
+    signal?: AbortSignal,
+    isWorthWaiting?: (error: unknown) => boolean,
+  ): Promise<Result> {
     const clock = systemClock();
     for (const sinceMs = clock.monotonicMs(); ; await sleep(clock, retryDelayMs, signal)) {
       try {
         return await work();
       } catch (error) {
-        const isTimedOut =
-          clock.monotonicMs() - sinceMs > (this.#hasConnected ? outageRetryWindowMs : firstConnectRetryWindowMs);
+        const windowMs =
+          this.#hasConnected || isWorthWaiting?.(error) ? outageRetryWindowMs : firstConnectRetryWindowMs;
+        const isTimedOut = clock.monotonicMs() - sinceMs > windowMs;
         if (isTimedOut || this.#isClosed || signal?.aborted === true || !isServerUnavailable(error)) throw error;
       }
     }
@@ -600,6 +606,11 @@ export function mayHaveExecuted(error: unknown): boolean {
 /** Whether an error from `throwStoreError` means the server is temporarily unavailable, as opposed to misconfigured. */
 export function isServerUnavailable(error: unknown): boolean {
   return isKronError(error, "KRON_STORE_FAILED") && isTransient(error.cause) && !isTlsError(error.cause);
+}
+
+/** Whether an error from `throwStoreError` came from a server that's starting, or is out of connections. */
+export function isServerBusy(error: unknown): boolean {
+  return isKronError(error) && /^(53300|57P03)$/.test(String(codeOf(error.cause)));
 }
 
 /** Wraps a failed statement's error in a user-facing `KRON_STORE_FAILED` and throws it. */

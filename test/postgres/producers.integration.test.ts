@@ -265,6 +265,21 @@ test("without a worker, an old rejected row doesn't make a job look dead", async
   await producer.shutdown();
 });
 
+test("a script's first enqueue waits for a server that's starting or out of connections", async () => {
+  const enqueue = async (code: string) => {
+    let attemptCount = 0;
+    const query = async () => ({ rows: [], rowCount: 1 });
+    const connect = async () => {
+      if (++attemptCount < 9) throw Object.assign(new Error("Not now"), { code });
+      return { query, release: () => undefined };
+    };
+    const script = createProducer({ store: { pool: { query, connect } } });
+    is((await script.enqueue("note")).action, "queued");
+    await script.shutdown();
+  };
+  await Promise.all(["53300", "57P03"].map(enqueue));
+});
+
 test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {
   const worker = stores.createFactory()();
   const script = createProducer();
