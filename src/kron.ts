@@ -5,7 +5,7 @@
  */
 
 import { EventEmitter } from "node:events";
-import { type EnqueuedJob, toEnqueuedJob } from "./api/contract/finished.ts";
+import { type EnqueuedJob, limitToTask, toEnqueuedJob } from "./api/contract/finished.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -43,7 +43,7 @@ import { readInstanceMetrics, readInstanceStats } from "./app/instance-stats.ts"
 import { registerInternals } from "./app/kron-internals.ts";
 import { Lifecycle } from "./app/lifecycle.ts";
 import { createListenerSink } from "./app/listener-sink.ts";
-import { Outbox, type WithinTransaction } from "./app/outbox/outbox.ts";
+import { type JobResult, Outbox, type WithinTransaction } from "./app/outbox/outbox.ts";
 import type { Transaction } from "./app/outbox/transaction.ts";
 import { ScheduleWarnings } from "./app/schedule-warnings.ts";
 import { bindToTask, type Task, Tasks } from "./app/tasks.ts";
@@ -461,7 +461,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #enqueueFor<Enqueued>(
     tenant: Tenant,
     call: EnqueueCall,
-    onEnqueued: (results: readonly ScheduleResult[]) => Enqueued,
+    onEnqueued: (results: readonly JobResult[]) => Enqueued,
   ): Promise<Enqueued> {
     try {
       return this.#calls.enqueue(call, tenant).then(onEnqueued);
@@ -471,9 +471,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   // These complete an `#enqueueFor` call. They're fields so that each call doesn't have to allocate closures.
-  readonly #onJobEnqueued = (results: readonly ScheduleResult[]) => this.#onJobsEnqueued(results)[0] as EnqueuedJob;
-  readonly #onJobsEnqueued = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] =>
-    results.map(({ id, action }) => toEnqueuedJob(id, action, this.jobs));
+  readonly #onJobEnqueued = (results: readonly JobResult[]) => this.#onJobsEnqueued(results)[0] as EnqueuedJob;
+  readonly #onJobsEnqueued = (results: readonly JobResult[]): readonly EnqueuedJob[] =>
+    results.map((result) => this.#toJob(result, null, this.jobs));
+
+  #toJob({ id, action, task }: JobResult, tenant: Tenant, jobs: Jobs): EnqueuedJob {
+    if (task === undefined) return toEnqueuedJob(id, action, jobs);
+    const taskJobs = () => createJobsHandle(this.#callsFor(tenant), task);
+    return toEnqueuedJob(id, action, limitToTask(task, jobs, taskJobs));
+  }
 
   /**
    * Returns an API scoped to one tenant, such as a customer of your app. Each tenant has its own ID namespace.
@@ -490,7 +496,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const jobs = createJobsHandle(calls);
     const timers = createTimersHandle(calls, jobs);
     const enqueue = (call: EnqueueCall) =>
-      this.#enqueueFor(tenant, call, (results) => results.map(({ id, action }) => toEnqueuedJob(id, action, jobs)));
+      this.#enqueueFor(tenant, call, (results) => results.map((result) => this.#toJob(result, tenant, jobs)));
 
     const members: Record<keyof TenantKron, unknown> = {
       jobs,

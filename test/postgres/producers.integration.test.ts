@@ -152,7 +152,8 @@ test("a job that's held up by a full backlog, or was rejected, is never reported
   await startWithTask(worker);
   await producer.start();
 
-  const orphan = await producer.enqueue("note", null, { dependsOn: ["unknown"] });
+  const orphan = await producer.enqueue("note", null, { id: "orphan", dependsOn: ["unknown"] });
+  is(await codeOf(() => orphan.cancel()), "KRON_JOB_STATE");
   is(await codeOf(() => orphan.result()), "KRON_JOB_STATE");
   is((await orphan.get())?.state, "dead");
 
@@ -278,6 +279,22 @@ test("a script's first enqueue waits for a server that's starting or out of conn
     await script.shutdown();
   };
   await Promise.all(["53300", "57P03"].map(enqueue));
+});
+
+test("a job whose ID is taken doesn't stand for the other task's job", async () => {
+  const worker = stores.createFactory()();
+  const producer = createProducer();
+  await startWithTask(worker);
+  await producer.start();
+  await worker.enqueue("note", null, { id: "done" });
+  const original = await producer.enqueue("note", null, { id: "pending", after: "1h" });
+
+  const done = await producer.enqueue("other", null, { id: "done" });
+  const pending = await producer.enqueue("other", null, { id: "pending" });
+  const codes = await Promise.all([done.result, done.get, pending.cancel].map((call) => codeOf(() => call())));
+  const { changed } = await original.cancel();
+  await Promise.all([producer.shutdown(), worker.shutdown()]);
+  equal([...codes, changed], ["KRON_ID_TAKEN", "KRON_ID_TAKEN", "KRON_JOB_STATE", true]);
 });
 
 test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {

@@ -41,6 +41,7 @@ import {
   checkOutboxRowChange,
   type Registration,
   rejectTakenIds,
+  taskOf,
 } from "../../engine/commands/registration.ts";
 import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { withActiveTrace } from "../../engine/execution/tracing.ts";
@@ -89,6 +90,9 @@ export interface PreparedJobs {
   readonly jobs: readonly Registration[];
   readonly rows: readonly string[];
 }
+
+/** `task` is set if nothing has checked yet that the ID is free for it. */
+export type JobResult = ScheduleResult & { readonly task?: string | undefined };
 
 export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect"> {
   readonly outbox: OutboxSettings;
@@ -230,10 +234,14 @@ export class Outbox {
   }
 
   /** Enqueues a producer's jobs. Rejects like `createOutbox` or `commitToOutbox`. */
-  async enqueue({ jobs, rows }: PreparedJobs): Promise<readonly ScheduleResult[]> {
+  async enqueue({ jobs, rows }: PreparedJobs, areIdsNew: boolean): Promise<readonly JobResult[]> {
     for (const { id } of jobs) this.#rememberId(id);
     if (rows.length > 0) await this.#writer.write(rows);
-    return jobs.map(({ id }) => ({ id, action: "queued" }));
+    return jobs.map(({ id, definition }) => ({
+      id,
+      action: "queued",
+      task: areIdsNew ? undefined : taskOf(definition),
+    }));
   }
 
   /** The table nearly always exists, so a script's first job doesn't wait for a check. */
