@@ -163,7 +163,7 @@ test("a task name can't refer to another tenant's queue", async () => {
 });
 
 test.slow("clear() cancels pending jobs with a history entry each, and leaves everything else alone", async () => {
-  const kron = createKron();
+  const kron = createKron({ orphanAfter: "1h" });
   kron.task("doomed", { retry: false }, fail);
   await kron.start();
   for (let batch = 0; batch < 3; batch++) await kron.enqueueMany(Array.from({ length: 900 }, () => ({ task: "mail" })));
@@ -174,7 +174,7 @@ test.slow("clear() cancels pending jobs with a history entry each, and leaves ev
   is((await kron.tenant("acme").queue("mail").clear()).changedCount, 1);
   is((await mail.clear({ state: "scheduled", dryRun: true })).changedCount, 1);
   is((await mail.clear()).changedCount, 2_701);
-  equal([await mail.counts(), (await kron.status("digest"))?.state], [none, "orphaned"]);
+  equal([await mail.counts(), (await kron.status("digest"))?.state], [none, "scheduled"]);
   equal(
     (await kron.timers.history("later")).map(({ outcome }) => outcome),
     ["CANCELLED"],
