@@ -22,8 +22,6 @@ export function isTermination(value: unknown): value is Termination {
   return terminations.has(value);
 }
 
-const attemptOutcomes: readonly AttemptOutcome[] = ["SUCCEEDED", "FAILED", "TIMED_OUT", "LOST", "CANCELLED"];
-
 /** Every `RunOutcome`. */
 export const runOutcomes: readonly RunOutcome[] = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"];
 
@@ -35,16 +33,6 @@ export function outcomeCode(outcome: RunOutcome): number {
 /** The inverse of `outcomeCode`. Returns undefined for 0. */
 export function outcomeOf(code: number): RunOutcome | undefined {
   return runOutcomes[code - 1];
-}
-
-/** Encodes an attempt outcome as 1 to 5. */
-export function attemptOutcomeCode(outcome: AttemptOutcome): number {
-  return attemptOutcomes.indexOf(outcome) + 1;
-}
-
-/** The inverse of `attemptOutcomeCode`. Returns undefined for any other number. */
-export function attemptOutcomeOf(code: number): AttemptOutcome | undefined {
-  return attemptOutcomes[code - 1];
 }
 
 /** A timer's stored status. Whether it's orphaned, running, or retrying is derived rather than stored. */
