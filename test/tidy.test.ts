@@ -34,7 +34,7 @@ const allowedImporters: Readonly<Record<string, readonly string[]>> = {
   "cron-parser": ["src/core/time/load-cron-packages.cts"],
   fastify: ["src/server/http/"],
   lmdb: ["src/snapshot/backends/lmdb-database.ts"],
-  msgpackr: ["src/core/values/msgpack.ts"],
+  msgpackr: ["src/core/values/msgpack.ts", "src/core/values/msgpackr.d.ts"],
   piscina: ["src/runners/module/module-pool.ts"],
 };
 

@@ -8,6 +8,7 @@
  */
 
 import { continuationBytesAfter } from "../../primitives/bytes.ts";
+import type { NodeBuffer } from "./built-ins.ts";
 
 /** Maximum nesting of arrays and maps: enough for a payload plus the record or message that wraps it. */
 export const maxDepth = 40;
@@ -27,6 +28,8 @@ export type ScanFault =
   | "forbidden key"
   | "invalid UTF-8";
 
+/** A decoded string can keep this much of its surroundings in memory. */
+const maxExtractedBytes = 512;
 /** Maps up to this size are checked for duplicate keys pairwise. Larger ones use a `Set`. */
 const maxPairwiseKeys = 16;
 /** Room for the keys of one small map per nesting level. */
@@ -39,12 +42,6 @@ const keyCount = new Int32Array(maxDepth + 1);
 const keyStart = new Int32Array(keyCapacity);
 const keyEnd = new Int32Array(keyCapacity);
 const largeKeys: (Set<string> | undefined)[] = new Array(maxDepth + 1).fill(undefined);
-let foundByteOrderMark = false;
-
-/** Whether the most recent scan found a string that starts with a byte order mark. */
-export function hasByteOrderMark(): boolean {
-  return foundByteOrderMark;
-}
 
 /**
  * Each possible first byte maps to an action. Actions 0 to 15 skip that many bytes (nil, booleans, and numbers). The
@@ -111,7 +108,6 @@ export function scanMsgpack(
 ): ScanFault | undefined {
   if (start >= end) return "empty";
 
-  foundByteOrderMark = false;
   let containers = 0;
   let at = start;
   let depth = 0;
@@ -188,6 +184,48 @@ export function scanMsgpack(
     keyCount[depth] = 0;
     largeKeys[depth] = isMapHeader && length > maxPairwiseKeys ? new Set() : undefined;
   }
+}
+
+/**
+ * Decodes the first few strings in `bytes[from, to)`, which is valid msgpack that starts with one. Consecutive ASCII
+ * strings come back as one, with a character for each byte between them, and msgpackr slices them out of it.
+ */
+export function extractStrings(bytes: NodeBuffer, from: number, to: number): string[] {
+  const limit = Math.min(to, from + maxExtractedBytes);
+  const strings: string[] = [];
+  let asciiStart = 0;
+  let asciiEnd = 0;
+
+  for (let at = from; at < limit; ) {
+    const first = bytes[at] as number;
+    const action = actions[first] as number;
+    if (action >= timestamp4 || (action >= binary8 && action <= binary32)) break;
+
+    const width = lengthWidths[action] as number;
+    at += 1 + (action < fixString ? action : width);
+    const isString = action === fixString || (action >= string8 && action <= string32);
+    if (!isString) continue;
+
+    const end = at + (width === 0 ? first & 0x1f : readLength(bytes, at - width, width));
+    if (end <= limit && isAscii(bytes, at, end)) {
+      asciiStart ||= at;
+      asciiEnd = end;
+    } else {
+      if (asciiStart > 0) strings.push(bytes.toString("latin1", asciiStart, asciiEnd));
+      strings.push(bytes.toString("utf8", at, end));
+      asciiStart = 0;
+    }
+    at = end;
+  }
+
+  if (asciiStart > 0) strings.push(bytes.toString("latin1", asciiStart, asciiEnd));
+  return strings;
+}
+
+function isAscii(bytes: Uint8Array, start: number, end: number): boolean {
+  let bits = 0;
+  for (let at = start; at < end; at += 1) bits |= bytes[at] as number;
+  return bits < 0x80;
 }
 
 function readLength(bytes: Uint8Array, at: number, width: number): number {
@@ -287,7 +325,6 @@ function scanUtf8(bytes: Uint8Array, start: number, end: number): ScanFault | un
     if (first < 0xc2 || first > 0xf4 || at + continuationBytes > end) return "invalid UTF-8";
 
     const second = bytes[at] as number;
-    if (first === 0xef && second === 0xbb && bytes[at + 1] === 0xbf && at === start + 1) foundByteOrderMark = true;
     const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90);
     const isSurrogate = first === 0xed && second > 0x9f;
     const isTooLarge = first === 0xf4 && second > 0x8f;

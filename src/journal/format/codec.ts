@@ -5,7 +5,7 @@
 
 import type { Entry } from "../../core/model/record.ts";
 import { pack, type ReusedBuffer, unpack } from "../../core/values/msgpack.ts";
-import { hasByteOrderMark, type ScanFault, scanMsgpack } from "../../core/values/msgpack-scan.ts";
+import { type ScanFault, scanMsgpack } from "../../core/values/msgpack-scan.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger, isPlainObject } from "../../primitives/guards.ts";
 import { maxBodyBytes } from "./frame.ts";
@@ -98,7 +98,7 @@ export function unpackValue(
 ): unknown {
   const fault = scanMsgpack(bytes, start, end, maxContainers, allowUndefined);
   if (fault !== undefined) throw new KronError("KRON_FRAME_INVALID", `Invalid msgpack: ${fault}`);
-  return unpack(bytes, start, end, hasByteOrderMark());
+  return unpack(bytes, start, end);
 }
 
 /** Size of a journal's UUID. */
@@ -123,7 +123,7 @@ export function tryUnpackEntry(bytes: Uint8Array, start: number, end: number): E
   const fault = scanMsgpack(bytes, start, end);
   if (fault !== undefined) return `Invalid msgpack: ${fault}`;
 
-  const value = unpack(bytes, start, end, hasByteOrderMark());
+  const value = unpack(bytes, start, end);
   return isEntry(value) ? value : "Expected an entry: a timestamp followed by record tuples";
 }
 
