@@ -7,7 +7,6 @@ import { truncateText } from "../../../primitives/describe.ts";
 import { isNonNegativeInteger } from "../../../primitives/guards.ts";
 import { maxInstantMs } from "../../time/instant.ts";
 import { copyValue, type EncodedValue } from "../../values/encoded-value.ts";
-import { toPlainData } from "../../values/plain-data.ts";
 import { isSecretName, redactedPlaceholder, redactText } from "../../views/redact-text.ts";
 import type { StoredDependent } from "../timers/dependent.ts";
 import { wellFormed } from "./logged-error.ts";
@@ -247,7 +246,7 @@ function sanitizeText(text: string): string {
 function parseFields(json: string, maxChars = maxLineChars): LogLine["fields"] {
   if (json.length > maxChars) return undefined;
   try {
-    const fields = toPlainData(JSON.parse(json), "fields", maxChars);
+    const fields = copyValue(JSON.parse(json), "fields", Number.POSITIVE_INFINITY);
     return json.startsWith("{") && depthOf(fields) <= maxFieldsDepth ? (fields as LogLine["fields"]) : undefined;
   } catch {
     // Invalid JSON, or a `__proto__` key.
