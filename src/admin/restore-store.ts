@@ -6,8 +6,8 @@
 import { join } from "node:path";
 import { parseStore } from "../config/store-options.ts";
 import { hex } from "../journal/format/base.ts";
+import { toOpenError } from "../journal/format/errors.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { toOpenError } from "../journal/opening.ts";
 import { withReadProgress } from "../journal/reader.ts";
 import type { Progress } from "../ports.ts";
 import { type Query, throwStoreError } from "../postgres/database.ts";

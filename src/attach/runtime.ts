@@ -63,8 +63,8 @@ export interface Runtime {
   stats(): Promise<RuntimeStats>;
   /** Lets runs start in this process. Call it once the changes queued before the start have been applied. */
   ready(): Promise<void>;
-  /** Call when the event listeners have changed. */
-  onListenersChanged(): void;
+  /** Call when the event listeners have changed. A local engine has no need, since it checks before each event. */
+  onListenersChanged?(): void;
   /** Stops starting runs in this process, and resolves once its runs have finished. Calls still work. Never rejects. */
   drain(): Promise<void>;
   /** Gives runs `timeoutMs` to finish, stops the rest, and closes everything. Rejects like `kron.shutdown()`. */

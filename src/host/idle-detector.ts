@@ -14,7 +14,7 @@ import { isHandlerTarget } from "../core/model/timers/definition.ts";
 import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { RunAttemptSpec } from "../engine/execution/attempt.ts";
+import type { RunAttemptSpec } from "../engine/execution/run-attempt-spec.ts";
 import type { AttemptHandle } from "../ports.ts";
 import type { CallbackRunner } from "../runners/callback.ts";
 import { systemClock } from "../system/system.ts";

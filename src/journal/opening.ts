@@ -6,11 +6,11 @@
 import { join } from "node:path";
 import type { Disk } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
-import { isKronError, KronError } from "../primitives/errors.ts";
+import { KronError } from "../primitives/errors.ts";
 import type { Steps } from "../system/time-slice.ts";
 import { type Base, type JournalInfo, missingSnapshotError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
-import { isDiskFull } from "./format/errors.ts";
+import { toOpenError } from "./format/errors.ts";
 import { createSyncMarker } from "./format/sync-marker.ts";
 import { prepareDirectory } from "./fs/directory.ts";
 import { activeName, ignoreErrors, removeIfExists, syncMarkerName, voteName } from "./fs/files.ts";
@@ -68,27 +68,6 @@ export function clusteredError(directory: string): KronError {
   return new KronError("KRON_DIR_CLUSTERED", `${directory} belongs to a cluster node and can't be opened on its own`, {
     hint: "Start the node with `kron server start`, so that changes are replicated to the rest of the cluster",
   });
-}
-
-/** Wraps a file system error in a `KronError`. Returns any other error unchanged. */
-export function toOpenError(error: unknown, directory: string, action = "open the journal in"): unknown {
-  if (isKronError(error) || !(error instanceof Error) || !("code" in error)) return error;
-
-  const isFull = isDiskFull(error);
-  const hint =
-    "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
-  return new KronError(
-    isFull ? "KRON_DISK_FULL" : "KRON_DIR_UNUSABLE",
-    `Cannot ${action} ${directory}: ${error.message}`,
-    { cause: error, hint: isFull ? "Free up disk space" : hint },
-  );
-}
-
-/**
- * Like `toOpenError`, for work that can also fail with the network's or the application's errors, which have no `path`.
- */
-export function toDirectoryError(error: unknown, directory: string): unknown {
-  return error instanceof Error && "syscall" in error && "path" in error ? toOpenError(error, directory, "use") : error;
 }
 
 /** Options for an empty journal that starts after a snapshot, as when restoring a backup. */

@@ -1,6 +1,7 @@
 /** Opens a journal in one step, for tests that don't load a snapshot between locking and recovery. */
 
 import type { Base } from "../../src/journal/format/base.ts";
+import { toOpenError } from "../../src/journal/format/errors.ts";
 import {
   type FileJournal,
   type JournalOptions,
@@ -8,7 +9,6 @@ import {
   lockJournal,
   type Replay,
 } from "../../src/journal/journal.ts";
-import { toOpenError } from "../../src/journal/opening.ts";
 import { type FileReplicaJournal, lockReplica, type ReplicaOptions } from "../../src/journal/replica/replica.ts";
 
 /** Locks and recovers a journal. See `lockJournal` for errors. */

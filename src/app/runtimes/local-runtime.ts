@@ -150,10 +150,6 @@ export class LocalRuntime implements Runtime {
     this.#host.markStarted();
   }
 
-  onListenersChanged(): void {
-    // Nothing to do, because a local engine checks for listeners before each event.
-  }
-
   async finished(id: string, { signal }: FinishedOptions): Promise<RunResult> {
     const closed = this.#closed.signal;
     const wait = async (until: AbortSignal) =>

@@ -1,5 +1,5 @@
 /**
- * Chooses an app's deployment mode, and opens its runtime. Only the embedded mode's code is loaded up front.
+ * Chooses an app's deployment mode, and opens its runtime. A mode's code is only loaded once it's chosen.
  *
  * | mode      | chosen by                                 | the engine runs in       | when the leader exits, the app |
  * | --------- | ----------------------------------------- | ------------------------ | ------------------------------ |
@@ -20,8 +20,11 @@ import type { ClusterNode } from "../../host/nodes/cluster-node.ts";
 import { checkNotReserved } from "../../host/storage/service-files.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
+import { lazily } from "../../system/process/package-files.ts";
 import { type HotReloadContext, openWithHotReload } from "../hot-reload.ts";
-import { LocalRuntime, type LocalRuntimeDeps } from "./local-runtime.ts";
+import type { LocalRuntime, LocalRuntimeDeps } from "./local-runtime.ts";
+
+const importLocalRuntime = lazily(() => import("./local-runtime.ts"));
 
 /** What the modes need to know about a start. */
 export interface StartContext {
@@ -53,6 +56,7 @@ export function openRuntime(context: StartContext): Promise<Runtime> {
 }
 
 async function openEmbedded({ dataDir, deps, hotReload }: StartContext): Promise<LocalRuntime> {
+  const { LocalRuntime } = await importLocalRuntime();
   if (!deps.isService) checkNotReserved(dataDir);
   return openWithHotReload(dataDir, hotReload, () => LocalRuntime.open(dataDir, deps));
 }

@@ -18,6 +18,7 @@
 import type { IssueReport } from "../health/issue-report.ts";
 import { lookupId } from "../model/ids.ts";
 import {
+  maxRuleIntervalMs,
   type NotificationFacts,
   type NotifiedTimer,
   type NotifyEvent,
@@ -33,8 +34,6 @@ import { encodeTrusted } from "../values/encoded-value.ts";
 import type { Applied } from "./applied.ts";
 import { applyTimer } from "./apply-timer.ts";
 
-/** The upper limit for a rule's `batchWindow` and `repeat`. */
-export const maxRuleIntervalMs = 86_400_000;
 /** A task has recovered once no attempt has failed for this long after a success. */
 const recoveryMs = 60_000;
 /** Critical issues that begin within this time share an alert, and an issue has recovered once it's been over this long. */

@@ -136,3 +136,6 @@ export interface DeadJob<Payload = unknown> {
   /** Set instead of `payload` if the original is too large or too deeply nested to embed. */
   readonly payloadOmitted?: true;
 }
+
+/** The upper limit for a rule's `batchWindow` and `repeat`. */
+export const maxRuleIntervalMs = 86_400_000;

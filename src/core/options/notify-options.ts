@@ -2,8 +2,7 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
-import { maxRuleIntervalMs } from "../apply/apply-notifications.ts";
-import { defaultNotifyEvents, type NotifyEvent, notifyEvents } from "../model/notification.ts";
+import { defaultNotifyEvents, maxRuleIntervalMs, type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
 import { oneShotMisfire, type TargetSpec } from "../model/timers/definition.ts";
 import { encodeDefinition } from "../model/timers/definition-codec.ts";

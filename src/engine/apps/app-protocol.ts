@@ -53,8 +53,9 @@ import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../../primitives/guards.ts";
-import type { RunAttemptSpec, StoppableSpec } from "../execution/attempt.ts";
+import type { StoppableSpec } from "../execution/attempt.ts";
 import type { ResultReport } from "../execution/result-recorder.ts";
+import type { RunAttemptSpec } from "../execution/run-attempt-spec.ts";
 import { parseTraceparent } from "../execution/tracing.ts";
 
 /** The kinds of messages that the engine sends. */

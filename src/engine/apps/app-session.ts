@@ -2,7 +2,7 @@
 
 import type { Clock, Link } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";
-import type { RunAttemptSpec } from "../execution/attempt.ts";
+import type { RunAttemptSpec } from "../execution/run-attempt-spec.ts";
 import { type Message, MessageSender, ToApp } from "./app-protocol.ts";
 
 /** A connection, as its transport provides it. */

@@ -25,8 +25,8 @@ import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
-import { RunAttemptSpec } from "./attempt.ts";
 import type { LostKind, ResultRecorder, ResultReport } from "./result-recorder.ts";
+import { RunAttemptSpec } from "./run-attempt-spec.ts";
 
 /** A holder's right to execute one attempt. Times are monotonic. */
 export interface Lease<Holder, Reason extends AbortReason = AbortReason> {

@@ -11,7 +11,7 @@ import { type TickingApp, watchTicks } from "../../attach/event-loop-ticks.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
 import { toKronError } from "../../ipc/protocol.ts";
-import { toDirectoryError } from "../../journal/opening.ts";
+import { toDirectoryError } from "../../journal/format/errors.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
 import { systemClock } from "../../system/system.ts";

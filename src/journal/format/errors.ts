@@ -85,3 +85,24 @@ export function writeFailedError(what: string, cause: unknown): KronError {
     },
   );
 }
+
+/** Wraps a file system error in a `KronError`. Returns any other error unchanged. */
+export function toOpenError(error: unknown, directory: string, action = "open the journal in"): unknown {
+  if (isKronError(error) || !(error instanceof Error) || !("code" in error)) return error;
+
+  const isFull = isDiskFull(error);
+  const hint =
+    "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
+  return new KronError(
+    isFull ? "KRON_DISK_FULL" : "KRON_DIR_UNUSABLE",
+    `Cannot ${action} ${directory}: ${error.message}`,
+    { cause: error, hint: isFull ? "Free up disk space" : hint },
+  );
+}
+
+/**
+ * Like `toOpenError`, for work that can also fail with the network's or the application's errors, which have no `path`.
+ */
+export function toDirectoryError(error: unknown, directory: string): unknown {
+  return error instanceof Error && "syscall" in error && "path" in error ? toOpenError(error, directory, "use") : error;
+}

@@ -1,0 +1,124 @@
+import { tenantOf } from "../../core/model/ids.ts";
+import type { NotificationContext } from "../../core/model/notification.ts";
+import { payloadToSend } from "../../core/model/render-notification.ts";
+import {
+  attemptLimitOf,
+  formatRunId,
+  idempotencyKeyOf,
+  keyRunOf,
+  limitsOf,
+  type Run,
+} from "../../core/model/runs/run.ts";
+import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
+import type { NotificationFormat, TargetSpec } from "../../core/model/timers/definition.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import { payloadOfRun, type State } from "../../core/state/state.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import type { AttemptSpan } from "../../ports.ts";
+import type { StoppableSpec } from "./attempt.ts";
+
+/** The spec for a run's current attempt. Most properties are lazy getters, since few runners need them. */
+export class RunAttemptSpec implements StoppableSpec {
+  readonly timerId: string;
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  readonly fencingToken: number;
+  readonly startedAtMs: number;
+  readonly group: string | undefined;
+  readonly snoozeCount: number;
+  readonly cursor: EncodedValue | undefined;
+  readonly timeoutMs: number;
+  readonly graceMs: number;
+  readonly run: Run;
+  readonly definition: TimerDefinition;
+  span: AttemptSpan | undefined;
+  readonly #payload: EncodedValue | undefined;
+  readonly #notificationContext: NotificationContext;
+
+  constructor(state: State, run: Run, startedAtMs: number, notificationContext: NotificationContext) {
+    this.#notificationContext = notificationContext;
+    this.run = run;
+    this.definition = state.definitionOf(run.timerIndex);
+    this.timerId = state.timers.idOf(run.timerIndex) ?? "";
+    // The run object is reused for the next attempt, so copy the values that belong to this one.
+    this.attempt = run.attempt;
+    this.snoozeCount = run.metadata?.snoozeCount ?? 0;
+    this.cursor = run.metadata?.cursor;
+    this.fencingToken = run.token;
+    this.maxAttempts = attemptLimitOf(run, this.definition.retry);
+    this.timeoutMs = limitsOf(run, this.definition).timeoutMs;
+    this.graceMs = limitsOf(run, this.definition).graceMs;
+    this.startedAtMs = startedAtMs;
+    this.group = state.timers.groups.get(run.timerIndex);
+    this.#payload = payloadOfRun(state, run);
+  }
+
+  get timerIndex(): number {
+    return this.run.timerIndex;
+  }
+
+  get target(): TargetSpec {
+    return this.definition.target;
+  }
+
+  get jobId(): string {
+    return isOneShot(this.definition) ? this.timerId : timerJobIdOf(this);
+  }
+
+  get task(): string | undefined {
+    return this.target.kind === "task" ? this.target.task : undefined;
+  }
+
+  get queue(): string | undefined {
+    return this.task && this.#notificationContext.queueOf(this.task, tenantOf(this.timerId));
+  }
+
+  get runNumber(): number {
+    return this.run.id;
+  }
+
+  get runId(): string {
+    return formatRunId(this.run.id);
+  }
+
+  get isManual(): boolean {
+    return this.run.isManual;
+  }
+
+  get scheduledAtMs(): number {
+    return this.run.scheduledAtMs;
+  }
+
+  get dueAtMs(): number {
+    return this.run.dueAtMs;
+  }
+
+  get missedCount(): number {
+    return this.run.missedCount;
+  }
+
+  get priority(): number | undefined {
+    return this.definition.priority;
+  }
+
+  get payload(): EncodedValue | undefined {
+    return payloadToSend(this, this.#payload, this.#notificationContext);
+  }
+
+  get notification(): NotificationFormat | undefined {
+    return this.definition.notification;
+  }
+
+  get traceparent(): string | undefined {
+    return this.run.metadata?.traceparent;
+  }
+
+  get keyRun(): number {
+    return keyRunOf(this.run);
+  }
+
+  get idempotencyKey(): string {
+    return idempotencyKeyOf(this);
+  }
+}
