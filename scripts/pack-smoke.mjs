@@ -38,13 +38,13 @@ function run(command, args) {
   return execFileSync(command, args, { cwd: directory, encoding: "utf8", stdio: ["ignore", "pipe", "inherit"] });
 }
 
-/** The package must contain only code, type declarations, and docs, with no tests or tooling. */
+/** The package must contain no tests, tooling, source maps, or guides. */
 function checkContents(installed) {
   const names = readdirSync(installed, { recursive: true, encoding: "utf8" });
   const unexpected = names.filter((name) =>
-    /(^|\/)(test|bench|scripts|examples|node_modules|\.ci)(\/|$)|\.tgz$/.test(name),
+    /(^|\/)(test|docs|bench|scripts|examples|node_modules|\.ci)(\/|$)|\.(tgz|map)$/.test(name),
   );
-  assert.deepEqual(unexpected.sort(), ["bench", "bench/RESULTS.md"], "files that should not be in the package");
+  assert.deepEqual(unexpected, [], "files that should not be in the package");
   for (const name of ["LICENSE", "README.md", "SECURITY.md"]) assert.ok(names.includes(name), `${name} is missing`);
   const files = filesIn(installed);
   const bytes = files.reduce((sum, { size }) => sum + size, 0);

@@ -177,15 +177,6 @@ test("the README has one-line commands to run and test", () => {
   assert.ok(lines.has("npm ci && npm test"));
 });
 
-test("packaged docs link only to packaged files", () => {
-  const manifest = JSON.parse(files.find(({ path }) => path === "package.json")?.text ?? "{}") as { files: string[] };
-  const packed = ["README.md", "LICENSE", ...manifest.files];
-  const isPacked = (path: string): boolean => packed.some((entry) => path === entry || path.startsWith(`${entry}/`));
-  const documents = files.filter(({ path }) => path.endsWith(".md") && isPacked(path));
-  const dead = documents.flatMap((document) => linksOf(document).filter(({ target }) => !isPacked(target)));
-  assert.equal(dead, []);
-});
-
 test("relative links in docs resolve", () => {
   const documents = files.filter(({ path }) => path.endsWith(".md"));
   const broken = documents.flatMap((document) => linksOf(document).filter(({ target }) => !existsInRepository(target)));

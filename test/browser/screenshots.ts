@@ -36,5 +36,5 @@ await browser.close();
 await shop.close();
 removeDirectories();
 console.log(
-  "The screenshots ship in the package, so compress them: pngquant --nofs --strip --force --ext .png docs/images/ui-*.png",
+  "The screenshots are checked in, so compress them: pngquant --nofs --strip --force --ext .png docs/images/ui-*.png",
 );
