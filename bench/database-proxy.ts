@@ -11,10 +11,10 @@ export interface DatabaseProxy {
 }
 
 /** Starts a proxy that lasts as long as this process. */
-export async function startDatabaseProxy(databaseUrl: string, delayMs = 0): Promise<DatabaseProxy> {
+export async function startDatabaseProxy(databaseUrl: string): Promise<DatabaseProxy> {
   const url = new URL(databaseUrl);
   const target = { host: url.hostname, port: Number(url.port), noDelay: true };
-  const proxy = { url: "", delayMs, statementCount: 0 };
+  const proxy = { url: "", delayMs: 0, statementCount: 0 };
   const later = (action: () => void) => (proxy.delayMs === 0 ? action() : setTimeout(action, proxy.delayMs));
 
   const server = createServer({ noDelay: true }, (client) => {

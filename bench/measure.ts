@@ -11,6 +11,5 @@ const [name, row = "", context = ""] = process.argv.slice(2);
 const { workload } = (await import(`./workloads/${name}.js`)) as { readonly workload: Workload };
 const samples = [await workload.measure(row, JSON.parse(context))].flat();
 
-// plainjob wouldn't let a write's callback run until it had drained the whole backlog.
 writeSync(1, `\n${JSON.stringify(samples)}\n`);
 process.exit(0);

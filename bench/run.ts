@@ -1,5 +1,5 @@
 /**
- * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its charts, and the table in README.md.
+ * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its chart, and the table in README.md.
  *
  *     npm run bench -- [--quick] [--render] [workload …]
  *
@@ -22,72 +22,38 @@ import { canSlowSyncs, withSlowSyncs } from "./disk/slow-syncs.ts";
 import { preparePeer } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
 import { writeReport } from "./report/report.ts";
-import {
-  describeMachine,
-  loadResults,
-  type Results,
-  type RowResult,
-  saveResults,
-  type WorkloadResult,
-} from "./report/results.ts";
-import type { Sample, Workload } from "./workload.ts";
+import { describeMachine, loadResults, type RowResult, saveResults, type WorkloadResult } from "./report/results.ts";
+import { type Sample, sampleCount, type Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as batches } from "./workloads/batches.ts";
-import { workload as dependencies } from "./workloads/dependencies.ts";
-import { workload as deploy } from "./workloads/deploy.ts";
-import { workload as drain } from "./workloads/drain.ts";
-import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
-import { workload as fleet } from "./workloads/fleet.ts";
-import { workload as flows } from "./workloads/flows.ts";
-import { workload as gigabyte } from "./workloads/gigabyte.ts";
 import { workload as health } from "./workloads/health.ts";
-import { workload as idleCluster } from "./workloads/idle-cluster.ts";
-import { workload as jobs } from "./workloads/jobs.ts";
+import { workload as importing } from "./workloads/import.ts";
 import { workload as latency } from "./workloads/latency.ts";
 import { workload as ordered } from "./workloads/ordered.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
-import { workload as pool } from "./workloads/pool.ts";
 import { workload as producer } from "./workloads/producer.ts";
-import { workload as queues } from "./workloads/queues.ts";
-import { workload as replicas } from "./workloads/replicas.ts";
-import { workload as scaling } from "./workloads/scaling.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
-import { workload as waitingGroups } from "./workloads/waiting-groups.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
 const workloads = [
   payloads2Kb,
-  slowDisk,
   payloads10Kb,
-  gigabyte,
-  enqueue,
-  drain,
+  slowDisk,
   latency,
+  importing,
   startup,
   failover,
-  deploy,
-  replicas,
-  scaling,
-  fleet,
-  queues,
-  waitingGroups,
   ordered,
   batches,
-  flows,
-  dependencies,
-  producer,
-  webAndWorkers,
-  pool,
   backlog,
-  jobs,
   health,
-  idleCluster,
+  webAndWorkers,
+  producer,
 ];
-const defaultTimeoutSeconds = 75;
-const timeoutPrefix = "Timed out after";
+const timeoutSeconds = 300;
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -97,41 +63,37 @@ const unknown = names.find((name) => !workloads.some((workload) => workload.name
 if (unknown !== undefined)
   throw new Error(`Unknown workload: ${unknown}. Choose from ${workloads.map(({ name }) => name).join(", ")}`);
 const root = repositoryPath(flags.quick ? ".bench" : ".");
-const saved = loadResults(root);
-if (flags.render) writeReport(root, workloads, saved);
+if (flags.render) writeReport(root, workloads, loadResults(root));
 else await run(workloads.filter(({ name }) => names.length === 0 || names.includes(name)));
 
 async function run(selected: readonly Workload[]): Promise<void> {
-  const results: Results = { workloads: names.length === 0 ? {} : { ...saved?.workloads } };
-  // Install before the clock starts.
   const rowIds = new Set(selected.flatMap(({ rows }) => Object.keys(rows)));
-  const programs = new Map([...rowIds].map((row) => [row, preparePeer(row)]));
+  const installErrors = new Map([...rowIds].map((row) => [row, preparePeer(row)]));
 
-  // Time that one workload doesn't use carries over to the next.
-  const startMs = performance.now();
-  let deadlineMs = startMs;
   for (const workload of selected) {
-    const { name, budgetSeconds, syncDelayMs } = workload;
+    const { name, syncDelayMs } = workload;
     if (syncDelayMs !== undefined && !canSlowSyncs) {
       console.error(`Skipping ${name}, which requires Linux and a C compiler`);
       continue;
     }
 
-    deadlineMs += budgetSeconds * 1_000;
-    const start = () => runWorkload(workload, deadlineMs, programs);
-    results.workloads[name] = await (syncDelayMs === undefined ? start() : withSlowSyncs(syncDelayMs, start));
+    const startMs = performance.now();
+    const start = () => runWorkload(workload, installErrors);
+    const result = await (syncDelayMs === undefined ? start() : withSlowSyncs(syncDelayMs, start));
+    console.log(`${name} took ${Math.round((performance.now() - startMs) / 1_000)} s`);
+
+    const results = { workloads: { ...loadResults(root)?.workloads, [name]: result } };
     saveResults(root, results);
     writeReport(root, workloads, results);
   }
 
-  console.log(`Wrote ${join(root, "bench/RESULTS.md")} in ${Math.round((performance.now() - startMs) / 1_000)} s`);
+  console.log(`Wrote ${join(root, "bench/RESULTS.md")}`);
 }
 
 /** Each workload starts its own servers, so that they have the same sync delay as the app. */
 async function runWorkload(
   workload: Workload,
-  deadlineMs: number,
-  programs: ReadonlyMap<string, string | Error | undefined>,
+  installErrors: ReadonlyMap<string, Error | undefined>,
 ): Promise<WorkloadResult> {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
@@ -140,7 +102,10 @@ async function runWorkload(
   const machine = describeMachine(directory);
   const services = await Services.start(directory);
   try {
-    const rows = await runRounds(workload, deadlineMs, (row) => measure(workload, row, programs.get(row), services));
+    const rows = await runRounds(workload, (row) => {
+      if (installErrors.get(row)) throw installErrors.get(row);
+      return measure(workload, row, services);
+    });
     return { date: new Date().toISOString().slice(0, 10), machine, rows };
   } finally {
     await services.stop();
@@ -150,27 +115,24 @@ async function runWorkload(
 }
 
 /**
- * Measures every row once per round, so that a slow spell on the machine affects them all. A row that times out isn't
+ * Measures every row once per round, so that a slow spell on the machine affects them all. A row that fails isn't
  * retried.
  */
 async function runRounds(
   workload: Workload,
-  deadlineMs: number,
   measureRow: (row: string) => Promise<readonly Sample[]>,
 ): Promise<Record<string, RowResult>> {
   const rows: Record<string, RowResult> = Object.fromEntries(
     Object.keys(workload.rows).map((row) => [row, { samples: [] }]),
   );
-  for (let round = 1; round <= (flags.quick ? 1 : workload.maxRounds); round++) {
-    let roundMs = 0;
+  for (let round = 1; round <= (flags.quick ? 1 : sampleCount); round++) {
     for (const [row, result] of Object.entries(rows)) {
-      if (result.error?.startsWith(timeoutPrefix)) continue;
+      if (result.error !== undefined || result.samples.length >= sampleCount) continue;
       const startMs = performance.now();
       try {
         const samples = await measureRow(row);
         result.samples.push(...samples);
         const durationMs = performance.now() - startMs;
-        roundMs += durationMs;
         const values = JSON.stringify(samples, (_, value) => (Number.isFinite(value) ? +value.toPrecision(3) : value));
         console.log(`${workload.name} ${round} ${row} (${(durationMs / 1_000).toFixed(1)} s): ${values}`);
       } catch (error) {
@@ -179,21 +141,14 @@ async function runRounds(
         process.exitCode = 1;
       }
     }
-    if (round >= (workload.minRounds ?? 1) && performance.now() + roundMs > deadlineMs) break;
   }
   return rows;
 }
 
-async function measure(
-  { name, timeoutSeconds = defaultTimeoutSeconds }: Workload,
-  row: string,
-  program: string | Error | undefined,
-  services: Services,
-): Promise<readonly Sample[]> {
-  if (program instanceof Error) throw program;
+async function measure({ name }: Workload, row: string, services: Services): Promise<readonly Sample[]> {
   const context = { ...(await services.reset()), scale: flags.quick ? 0.1 : 1 };
   const script = fileURLToPath(new URL("./measure.js", import.meta.url));
-  const child = spawn(program ?? process.execPath, ["--expose-gc", script, name, row, JSON.stringify(context)], {
+  const child = spawn(process.execPath, ["--expose-gc", script, name, row, JSON.stringify(context)], {
     // Loading extra certificates would count toward startup time and memory.
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
     stdio: ["ignore", "pipe", "pipe"],
@@ -206,7 +161,7 @@ async function measure(
   const [code] = await once(child, "exit");
   killGroup(child.pid as number);
   const [stdout, stderr] = await output;
-  if (child.killed) throw new Error(`${timeoutPrefix} ${timeoutSeconds} s`);
+  if (child.killed) throw new Error(`Timed out after ${timeoutSeconds} s`);
   if (code !== 0) throw new Error(stderr.trim() || `Exited with ${code ?? child.signalCode}`);
   return JSON.parse(stdout.trim().split("\n").at(-1) ?? "");
 }

@@ -5,6 +5,9 @@
 
 import { median } from "./stats.ts";
 
+/** Every published number is the median of at least this many. */
+export const sampleCount = 3;
+
 /** One measurement of a row, keyed by column. */
 export type Sample = Readonly<Record<string, number>>;
 
@@ -12,17 +15,17 @@ export interface Column {
   readonly title: string;
   /** Higher is better for `/s`, and lower for the rest. */
   readonly unit: "/s" | "ms" | "MB" | "%" | "";
+  /** Splits a workload's columns into several tables, and names this one's. */
+  readonly table?: string;
 }
 
-/** The environment for one measurement. The directory, the database, and both Redis servers start out empty. */
+/** The environment for one measurement. The directory, the database, and Redis start out empty. */
 export interface Context {
   readonly directory: string;
   readonly postgresUrl: string;
-  readonly redisPorts: Readonly<Record<"always" | "everysec", number>>;
+  readonly redisPort: number;
   /** Multiplies counts and durations. It's 1 except in a smoke test. */
   readonly scale: number;
-  /** Overrides the number of slots in Kron and Graphile Worker. */
-  readonly concurrency?: number;
   /** Turns on a queue's options that trade throughput for latency. */
   readonly isTunedForLatency?: boolean;
   /** Set for a process that only enqueues, once the tables exist. A cold one skips any optional setup. */
@@ -40,14 +43,10 @@ export interface Workload {
   readonly rows: Readonly<Record<string, string>>;
   /** Added to every disk sync, in the app and in the servers. */
   readonly syncDelayMs?: number;
-  /** This many rounds run even if they exceed the budget. The default is 1. */
-  readonly minRounds?: number;
-  /** Rounds repeat up to this many times, for as long as another one fits in `budgetSeconds`. */
-  readonly maxRounds: number;
-  readonly budgetSeconds: number;
-  /** Overrides how long one measurement may take. */
-  readonly timeoutSeconds?: number;
-  /** Measures one row. The process exits afterward, so this needn't clean up. */
+  /**
+   * Measures one row. It's repeated, each time in a new process, until the row has `sampleCount` samples. The process
+   * exits afterward, so this needn't clean up.
+   */
   measure(row: string, context: Context): Promise<Sample | readonly Sample[]>;
 }
 
@@ -65,7 +64,12 @@ export function rssMb(): number {
 
 /** Calls `action` `count` times, and resolves to the median of the milliseconds that it took. */
 export async function medianMs(count: number, action: () => Promise<unknown>): Promise<number> {
-  const durationsMs: number[] = [];
-  while (durationsMs.length < count) durationsMs.push(await timeMs(action));
-  return median(durationsMs);
+  return median(await repeat(count, () => timeMs(action)));
+}
+
+/** Calls `action` `count` times, one after another. */
+export async function repeat<Result>(count: number, action: () => Promise<Result>): Promise<Result[]> {
+  const results: Result[] = [];
+  while (results.length < count) results.push(await action());
+  return results;
 }

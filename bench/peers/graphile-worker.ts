@@ -1,4 +1,4 @@
-import { concurrency as defaultConcurrency, type OpenPeer } from "./peer.ts";
+import { concurrency, type OpenPeer } from "./peer.ts";
 
 /** The subset of Graphile Worker's API that we use. */
 interface GraphileWorker {
@@ -9,10 +9,10 @@ interface GraphileWorker {
     addJobs(jobs: readonly object[]): Promise<unknown>;
     withPgClient(use: (client: { query(text: string): Promise<unknown> }) => Promise<unknown>): Promise<unknown>;
   }>;
-  run(options: object): Promise<unknown>;
+  run(options: object): Promise<{ stop(): Promise<void> }>;
 }
 
-export const openGraphileWorker: OpenPeer = async ({ postgresUrl, concurrency = defaultConcurrency, role }, load) => {
+export const openGraphileWorker: OpenPeer = async ({ postgresUrl, role }, load) => {
   const { Logger, makeWorkerUtils, run } = load<GraphileWorker>("graphile-worker");
   const options = { connectionString: postgresUrl, logger: new Logger(() => () => undefined) };
   const utils = await makeWorkerUtils(options);
@@ -24,15 +24,22 @@ export const openGraphileWorker: OpenPeer = async ({ postgresUrl, concurrency = 
       return utils.addJobs(payloads.map((payload) => ({ identifier: "job", payload, runAt })));
     },
     async work(job) {
-      // In production, autovacuum would have collected these statistics.
-      await utils.withPgClient((client) => client.query("analyze graphile_worker._private_jobs"));
+      // In production, autovacuum would have done this.
+      await utils.withPgClient((client) => client.query("vacuum analyze graphile_worker._private_jobs"));
       const worker = {
         concurrentJobs: concurrency,
         localQueue: { size: 500 },
         completeJobBatchDelay: 1,
         failJobBatchDelay: 1,
       };
-      await run({ ...options, concurrency, noHandleSignals: true, preset: { worker }, taskList: { job } });
+      const runner = await run({
+        ...options,
+        concurrency,
+        noHandleSignals: true,
+        preset: { worker },
+        taskList: { job },
+      });
+      return () => runner.stop();
     },
   };
 };

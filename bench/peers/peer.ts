@@ -20,8 +20,8 @@ export interface Peer {
   add(payload: Payload): Promise<unknown>;
   /** Enqueues a batch with the queue's bulk API. The jobs are due at `dueMs`, or immediately. */
   addMany(payloads: readonly Payload[], dueMs?: number): Promise<unknown>;
-  /** Starts processing jobs. Until then, they wait. */
-  work(handler: Handler): Promise<unknown>;
+  /** Starts processing jobs. Until then, they wait. Resolves to a function that stops, until the next call. */
+  work(handler: Handler): Promise<() => Promise<unknown>>;
   /** Like `work`, for a queue that can pass several jobs to one call. */
   workInBatches?(plan: BatchPlan, handler: (payloads: readonly Payload[]) => Promise<void>): Promise<unknown>;
 }

@@ -10,6 +10,7 @@ interface PgBossModule {
     createQueue(name: string, options: object): Promise<void>;
     send(name: string, data: Payload): Promise<unknown>;
     insert(name: string, jobs: readonly object[]): Promise<unknown>;
+    offWork(name: string): Promise<void>;
     work(
       name: string,
       options: object,
@@ -35,8 +36,8 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
   const boss = new PgBoss({ connectionString: postgresUrl, ...options });
   await boss.start();
   if (role === undefined) await boss.createQueue(name, { notify: isTunedForLatency });
-  // In production, autovacuum would have collected these statistics.
-  const analyze = () => boss.getDb().executeSql("analyze pgboss.job");
+  // In production, autovacuum would have done this.
+  const analyze = () => boss.getDb().executeSql("vacuum analyze pgboss.job");
 
   return {
     add: (payload) => boss.send(name, payload),
@@ -54,6 +55,7 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
         };
         await Promise.all(Array.from({ length: concurrency / workOptions.localConcurrency }, slot));
       });
+      return () => boss.offWork(name);
     },
     async workInBatches({ size, concurrentCalls }, handler) {
       await analyze();

@@ -12,24 +12,21 @@ import type { Context } from "../workload.ts";
 export class Services {
   readonly #directory: string;
   readonly #postgres: PostgresServer;
-  readonly #redisServers: ChildProcess[] = [];
-  readonly #redisPorts = { always: 0, everysec: 0 };
+  #redis: ChildProcess | undefined;
+  #redisPort = 0;
 
   private constructor(directory: string, postgres: PostgresServer) {
     this.#directory = directory;
     this.#postgres = postgres;
   }
 
-  /**
-   * Starts PostgreSQL, and a Redis server for each fsync policy. If a program is missing, the error says what to
-   * install.
-   */
+  /** If a program is missing, the error says what to install. */
   static async start(directory: string): Promise<Services> {
     if (findProgram("redis-server") === undefined)
       throw new Error("Redis isn't installed (on Debian: apt-get install redis-server)");
     const services = new Services(directory, await PostgresServer.start("max_connections=400"));
     try {
-      for (const policy of ["always", "everysec"] as const) await services.#startRedis(policy);
+      await services.#startRedis();
     } catch (error) {
       await services.stop();
       throw error;
@@ -37,13 +34,13 @@ export class Services {
     return services;
   }
 
-  async #startRedis(policy: "always" | "everysec"): Promise<void> {
+  async #startRedis(): Promise<void> {
     const port = await freePort();
     const directory = mkdtempSync(join(this.#directory, "redis-"));
     const args = ["--port", `${port}`, "--bind", "127.0.0.1", "--dir", directory, "--save", ""];
-    const persistence = ["--appendonly", "yes", "--appendfsync", policy];
-    this.#redisServers.push(spawn("redis-server", [...args, ...persistence], { stdio: "ignore" }));
-    this.#redisPorts[policy] = port;
+    const persistence = ["--appendonly", "yes", "--appendfsync", "always"];
+    this.#redis = spawn("redis-server", [...args, ...persistence], { stdio: "ignore" });
+    this.#redisPort = port;
     await until(() => isListening(port), `Redis on port ${port}`);
   }
 
@@ -53,26 +50,25 @@ export class Services {
     rmSync(directory, { recursive: true, force: true });
     mkdirSync(directory);
 
-    for (const port of Object.values(this.#redisPorts)) {
-      execFileSync("redis-cli", ["-p", `${port}`, "flushall"]);
-      await until(() => readRedisInfo(port, "aof_rewrite_in_progress") === 0, "Redis to finish rewriting its log");
-    }
+    const port = this.#redisPort;
+    execFileSync("redis-cli", ["-p", `${port}`, "flushall"]);
+    await until(() => readRedisInfo(port, "aof_rewrite_in_progress") === 0, "Redis to finish rewriting its log");
 
     await this.#postgres.sql(`
       select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid();
       drop schema if exists kron, graphile_worker, pgboss cascade;
       checkpoint;`);
-    return { directory, postgresUrl: this.#postgres.url, redisPorts: this.#redisPorts };
+    return { directory, postgresUrl: this.#postgres.url, redisPort: port };
   }
 
   async stop(): Promise<void> {
     await this.#postgres.remove();
-    await Promise.all(this.#redisServers.map((server) => server.kill("SIGKILL") && once(server, "exit")));
+    if (this.#redis?.kill("SIGKILL")) await once(this.#redis, "exit");
   }
 }
 
 /** Reads a numeric field from Redis's `INFO`. */
-export function readRedisInfo(port: number, field: string): number {
+function readRedisInfo(port: number, field: string): number {
   const info = execFileSync("redis-cli", ["-p", `${port}`, "info"], { encoding: "utf8" });
   return Number(new RegExp(`^${field}:(\\d+)`, "m").exec(info)?.[1]);
 }

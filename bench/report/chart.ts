@@ -24,14 +24,13 @@ const style = `svg { --page: #fff; --text: #1f2328; --muted: #59636e; --kron: #0
 @media (prefers-color-scheme: dark) { svg { --page: #0d1117; --text: #f0f6fc; --muted: #9198a1; --kron: #4493f8; --peer: #6e7681 } }
 text { font: 13px system-ui, sans-serif; fill: var(--text) }
 .page { fill: var(--page) } .bold { font-weight: 600 } .muted { fill: var(--muted) } .range { stroke: var(--text) }
-.kron { fill: var(--kron) } .synced { fill: var(--peer) } .unsynced { fill: none; stroke: var(--peer); stroke-width: 1.5 }`;
+.kron { fill: var(--kron) } .peer { fill: var(--peer) }`;
 
 /** Each panel has its own linear scale, starting at zero. */
 export function drawChart(title: string, peerIds: readonly string[], panels: readonly Panel[]): string {
   const height = top + peerIds.length * rowHeight + 36;
   const panelWidth = (width - labelWidth - 2 * margin) / panels.length;
-  const legend =
-    "Bars are medians, and lines span all samples. Hollow bars don't sync a job to disk before acknowledging it.";
+  const legend = "Bars are medians, and lines span all samples.";
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" role="img">`,
     `<title>${title}</title>`,
@@ -56,7 +55,7 @@ function drawPanel(
   const bars = peerIds.flatMap((id, row) => {
     const [summary, x, y] = [summaryOf(id), Math.round(left), middleOf(row)];
     if (summary === undefined) return drawText(x, y + 4, "no result", "muted");
-    const kind = id.startsWith("kron") ? "kron" : peers[id]?.isSynced ? "synced" : "unsynced";
+    const kind = id.startsWith("kron") ? "kron" : "peer";
     return [
       `<rect class="${kind}" x="${x}" y="${y - barHeight / 2}" width="${xOf(summary.median) - x}" height="${barHeight}"/>`,
       `<path class="range" d="M${xOf(summary.min)} ${y}H${xOf(summary.max)}"/>`,

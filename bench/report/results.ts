@@ -17,7 +17,7 @@ export interface Machine {
 
 export interface RowResult {
   readonly samples: Sample[];
-  /** The most recent failure, if any round failed. */
+  /** Why a round failed. The row's samples then aren't published, since there are too few. */
   error?: string;
 }
 
@@ -50,15 +50,16 @@ export function saveResults(root: string, results: Results): void {
   writeFileSync(join(root, "bench/results.json"), `${JSON.stringify(results, round, 2)}\n`);
 }
 
-/** Returns undefined if the cell has no samples. */
+/** Returns undefined if the cell has no samples, or its row failed. */
 export function summarize(
   results: Results | undefined,
   workload: string,
   row: string,
   column: string,
 ): Summary | undefined {
-  const values = results?.workloads[workload]?.rows[row]?.samples.flatMap((sample) => sample[column] ?? []) ?? [];
-  return values.length === 0
+  const result = results?.workloads[workload]?.rows[row];
+  const values = result?.samples.flatMap((sample) => sample[column] ?? []) ?? [];
+  return values.length === 0 || result?.error !== undefined
     ? undefined
     : { median: median(values), min: Math.min(...values), max: Math.max(...values) };
 }

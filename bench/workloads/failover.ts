@@ -2,7 +2,7 @@ import { join } from "node:path";
 import type { KronOptions } from "kron-scheduler";
 import { startApp, startCluster, waitUntilHealthy } from "../cluster.ts";
 import { startReplica } from "../replica.ts";
-import { type Sample, timeMs, type Workload } from "../workload.ts";
+import { type Sample, sampleCount, timeMs, type Workload } from "../workload.ts";
 
 export const workload: Workload = {
   name: "failover",
@@ -16,10 +16,8 @@ suspended leader looks like a machine that has lost power. On PostgreSQL, that c
     killed: "Three-node cluster, `kill -9`",
     suspended: "Three-node cluster, suspended",
   },
-  maxRounds: 1,
-  budgetSeconds: 45,
   measure(row, { directory, postgresUrl, scale }) {
-    const count = Math.ceil(5 * scale);
+    const count = Math.ceil(sampleCount * scale);
     if (row === "killed" || row === "suspended") return measureCluster(directory, row, count);
     return measureReplicas(row === "postgres" ? { store: postgresUrl } : { dataDir: join(directory, "data") }, count);
   },

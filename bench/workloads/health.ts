@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Workload } from "../workload.ts";
-import { startWithBacklog } from "./queues.ts";
+import { startWithBacklog } from "../start-with-backlog.ts";
+import { repeat, sampleCount, type Workload } from "../workload.ts";
 
 /** Long enough for the backlog's checkpoint and garbage collection to finish. */
 const settleMs = 20_000;
@@ -14,8 +14,6 @@ export const workload: Workload = {
 whole process's, over one interval.`,
   columns: { cpu: { title: "Share of one core", unit: "%" } },
   rows: { million: "1,000,000 waiting jobs" },
-  maxRounds: 1,
-  budgetSeconds: 70,
   async measure(_, context) {
     const kron = await startWithBacklog(context, 1_000_000 * context.scale, () => ({}));
     kron.task("work", { rate: "1/10s" }, () => undefined);
@@ -23,9 +21,11 @@ whole process's, over one interval.`,
     await kron.health();
     await sleep(settleMs * context.scale);
 
-    const before = process.cpuUsage();
-    await sleep(measureMs * context.scale);
-    const { user, system } = process.cpuUsage(before);
-    return { cpu: (100 * (user + system)) / (1_000 * measureMs * context.scale) };
+    return repeat(sampleCount, async () => {
+      const before = process.cpuUsage();
+      await sleep(measureMs * context.scale);
+      const { user, system } = process.cpuUsage(before);
+      return { cpu: (100 * (user + system)) / (1_000 * measureMs * context.scale) };
+    });
   },
 };

@@ -2,26 +2,21 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createPayload, fill, type Payload } from "../peers/peer.ts";
 import { openPeer, peerRows } from "../peers/peers.ts";
 import { quantile } from "../stats.ts";
-import { timeMs, type Workload } from "../workload.ts";
+import { repeat, sampleCount, timeMs, type Workload } from "../workload.ts";
 
 export const workload: Workload = {
   name: "latency",
   title: "Latency",
-  description: `**Idle** is the time from calling enqueue until the handler starts, for 100 jobs enqueued 10 ms apart. **Burst** is how late
-the handlers start when 5,000 delayed jobs come due at the same instant. For a queue that polls, latency mostly reflects the
-polling interval: 1 s for plainjob, and for delayed jobs, 500 ms for pg-boss and 2 s for Graphile Worker. You can shorten all but pg-boss's.`,
+  description: `**Idle** is the time from calling enqueue until the handler starts. **Burst** is how late the handlers start when 2,000 delayed jobs come due at
+once. Graphile Worker polls for those, every 2 seconds by default.`,
   columns: {
-    idleP50: { title: "Idle p50", unit: "ms" },
-    idleP99: { title: "Idle p99", unit: "ms" },
-    burstP50: { title: "Burst p50", unit: "ms" },
-    burstP99: { title: "Burst p99", unit: "ms" },
+    idle: { title: "Idle, p50", unit: "ms" },
+    burst: { title: "Burst, p99", unit: "ms" },
   },
-  rows: peerRows("bullmq-everysec", "plainjob-full"),
-  maxRounds: 3,
-  budgetSeconds: 90,
+  rows: peerRows("pg-boss"),
   async measure(row, context) {
-    const peer = await openPeer(row, { ...context, isTunedForLatency: true });
-    const [burstSize, idleCount] = [5_000 * context.scale, 100 * context.scale];
+    const peer = await openPeer(row, context);
+    const [burstSize, idleCount] = [2_000 * context.scale, 30 * context.scale];
     let onCall: (payload: Payload) => void;
     /** Resolves to `delayMs` for each of the next `count` handler calls. */
     const collect = (count: number, delayMs: (payload: Payload) => number) =>
@@ -36,24 +31,20 @@ polling interval: 1 s for plainjob, and for delayed jobs, 500 ms for pg-boss and
     await warmedUp;
     await sleep(100);
 
-    const enqueuedAtMs: number[] = [];
-    const idle = collect(idleCount, ({ number }) => performance.now() - (enqueuedAtMs[number] as number));
-    for (let number = 0; number < idleCount; number++) {
-      enqueuedAtMs.push(performance.now());
-      await Promise.all([peer.add(createPayload(number)), sleep(10)]);
-    }
-    const idleMs = await idle;
+    return repeat(sampleCount, async () => {
+      const enqueuedAtMs: number[] = [];
+      const idle = collect(idleCount, ({ number }) => performance.now() - (enqueuedAtMs[number] as number));
+      for (let number = 0; number < idleCount; number++) {
+        enqueuedAtMs.push(performance.now());
+        await Promise.all([peer.add(createPayload(number)), sleep(10)]);
+      }
+      const idleMs = await idle;
 
-    const dueMs = Date.now() + Math.ceil(700 + 2 * fillMs);
-    const burst = collect(burstSize, () => Date.now() - dueMs);
-    await fill(peer, burstSize, { dueMs });
-    if (Date.now() > dueMs) throw new Error("The jobs came due before they had all been enqueued");
-    const burstMs = await burst;
-    return {
-      idleP50: quantile(idleMs, 0.5),
-      idleP99: quantile(idleMs, 0.99),
-      burstP50: quantile(burstMs, 0.5),
-      burstP99: quantile(burstMs, 0.99),
-    };
+      const dueMs = Date.now() + Math.ceil(500 + fillMs);
+      const burst = collect(burstSize, () => Date.now() - dueMs);
+      await fill(peer, burstSize, { dueMs });
+      if (Date.now() > dueMs) throw new Error("The jobs came due before they had all been enqueued");
+      return { idle: quantile(idleMs, 0.5), burst: quantile(await burst, 0.99) };
+    });
   },
 };

@@ -5,7 +5,7 @@ import type { Workload } from "../workload.ts";
 export const workload: Workload = {
   name: "producer",
   title: "A producer's memory",
-  description: `The resident memory of a process that only enqueues, on PostgreSQL. A worker builds a backlog of 50,000 jobs with 2 KB payloads,
+  description: `The resident memory of a process that only enqueues, on PostgreSQL. A worker builds a backlog of 20,000 jobs with 2 KB payloads,
 and then restarts. Unless the process is a producer, it becomes the leader at that point.`,
   columns: {
     empty: { title: "No backlog", unit: "MB" },
@@ -13,8 +13,6 @@ and then restarts. Unless the process is a producer, it becomes the leader at th
     restarted: { title: "After the restart", unit: "MB" },
   },
   rows: { producer: "Producer", worker: "Default role" },
-  maxRounds: 1,
-  budgetSeconds: 40,
   async measure(row, { postgresUrl, scale }) {
     const options = { store: postgresUrl, logger: false } as const;
     const worker = new Kron(options);
@@ -27,7 +25,7 @@ and then restarts. Unless the process is a producer, it becomes the leader at th
     const empty = await measureMemory();
 
     const batch = Array.from({ length: 500 }, () => ({ task: "work", payload: "x".repeat(2_048) }));
-    for (let count = 0; count < 50_000 * scale; count += batch.length) await worker.enqueueMany(batch);
+    for (let count = 0; count < 20_000 * scale; count += batch.length) await worker.enqueueMany(batch);
     const filled = await measureMemory();
 
     await worker.shutdown();

@@ -1,41 +1,26 @@
-import { createPayload, type Peer } from "../peers/peer.ts";
-import { openPeer, syncedPeerRows } from "../peers/peers.ts";
+import { createPayload } from "../peers/peer.ts";
+import { openPeer, peerRows } from "../peers/peers.ts";
 import { median } from "../stats.ts";
-import { timeMs, type Workload } from "../workload.ts";
-import { workload as fastDisk, jobCount2Kb, measurePayloads } from "./payloads-2kb.ts";
+import { measureBacklog, rateColumns } from "../throughput.ts";
+import { repeat, timeMs, type Workload } from "../workload.ts";
 
 const syncDelayMs = 2;
 const kilobytes = 2;
-const singleJobCount = 50;
 
 export const workload: Workload = {
   name: "slow-disk",
-  title: "2 KB payloads on a slow disk",
-  description: `The same workload on a disk that syncs about as slowly as a cloud volume. First, one caller enqueues ${singleJobCount} jobs in a row.
-
-The disk is emulated. A small library (\`bench/disk/slow-sync.c\`) sleeps for ${syncDelayMs} ms after each real \`fsync\`, \`fdatasync\`, or \`pwrite\` with \`O_DSYNC\`. \`LD_PRELOAD\` loads
-it into Redis, PostgreSQL, and the app, where Kron and SQLite run. As a check, a row fails if any of that caller's jobs is acknowledged in
-less than ${syncDelayMs} ms. A real volume also has slower reads, and limits on bandwidth and IOPS, which we don't emulate.`,
-  columns: { one: { title: "One enqueue, p50", unit: "ms" }, ...fastDisk.columns },
-  rows: syncedPeerRows(),
+  title: "A slow disk",
+  description: `A cold backlog of 6,000 jobs with 2 KB payloads, after 50 from a single caller. To emulate a cloud volume, a preloaded library adds ${syncDelayMs} ms to
+every sync in the app, Redis, and PostgreSQL.`,
+  columns: { one: { title: "One caller's enqueue", unit: "ms" }, ...rateColumns },
+  rows: peerRows("pg-boss"),
   syncDelayMs,
-  minRounds: 3,
-  maxRounds: 5,
-  budgetSeconds: 140,
   async measure(row, context) {
     const peer = await openPeer(row, context);
-    const one = await measureOneEnqueueMs(peer);
-    return { one, ...(await measurePayloads(peer, kilobytes, jobCount2Kb * context.scale)) };
+    const durationsMs = await repeat(50, () => timeMs(() => peer.add(createPayload(0, kilobytes))));
+    if (Math.min(...durationsMs) < syncDelayMs)
+      throw new Error("A job was acknowledged without waiting for the slow disk");
+
+    return { one: median(durationsMs), ...(await measureBacklog(peer, kilobytes, 6_000 * context.scale)) };
   },
 };
-
-async function measureOneEnqueueMs(peer: Peer): Promise<number> {
-  const durationsMs: number[] = [];
-  for (let number = 0; number < singleJobCount; number++) {
-    durationsMs.push(await timeMs(() => peer.add(createPayload(number, kilobytes))));
-  }
-
-  if (Math.min(...durationsMs) < syncDelayMs)
-    throw new Error("A job was acknowledged without waiting for the slow disk");
-  return median(durationsMs);
-}

@@ -2,9 +2,8 @@ import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { Kron } from "kron-scheduler";
 import { formatNumber } from "../stats.ts";
-import type { Sample, Workload } from "../workload.ts";
+import { type Sample, sampleCount, type Workload } from "../workload.ts";
 
-const starts = 5;
 const report = `const start = performance.now();
   await new Promise((resolve) => setTimeout(resolve, 200));
   console.log(JSON.stringify({ start, memory: process.memoryUsage().rss / 2 ** 20 }));`;
@@ -26,17 +25,15 @@ export const workload: Workload = {
   },
   rows: {
     0: "Node.js alone",
-    ...Object.fromEntries([10, 10_000, 100_000, 1_000_000].map((count) => [count, `${formatNumber(count)} timers`])),
+    ...Object.fromEntries([10, 100_000].map((count) => [count, `${formatNumber(count)} timers`])),
   },
-  maxRounds: 1,
-  budgetSeconds: 45,
   async measure(row, { directory, scale }) {
     const dataDir = join(directory, "data");
     const count = Number(row) * scale;
     if (count > 0) await createTimers(dataDir, count);
     const args = ["--input-type=module", "-e", count > 0 ? app : report, dataDir];
     const start = (): Sample => JSON.parse(execFileSync(process.execPath, args, { encoding: "utf8" }));
-    return Array.from({ length: Math.ceil(starts * scale) }, start);
+    return Array.from({ length: Math.ceil(sampleCount * scale) }, start);
   },
 };
 

@@ -10,11 +10,11 @@ import { startDatabaseProxy } from "../database-proxy.ts";
 import { concurrency, createPayload, type Peer } from "../peers/peer.ts";
 import { openPeer } from "../peers/peers.ts";
 import { median } from "../stats.ts";
-import type { Context, Workload } from "../workload.ts";
+import { type Context, repeat, sampleCount, type Workload } from "../workload.ts";
 
 const roundTripMs = 100;
-const tripCount = 5;
-const idleMs = 20_000;
+const tripCount = 2;
+const idleMs = 10_000;
 const settleMs = 5_000;
 const msPerTick = 10;
 
@@ -34,9 +34,6 @@ one job, with as little setup as its queue allows. pg-boss has \`notify\` on. Th
     cold: { title: "A cold producer's CPU", unit: "ms" },
   },
   rows: { "kron-postgres": "Kron on PostgreSQL", "graphile-worker": "Graphile Worker", "pg-boss": "pg-boss" },
-  maxRounds: 1,
-  budgetSeconds: 140,
-  timeoutSeconds: 180,
   async measure(row, context) {
     const proxy = await startDatabaseProxy(context.postgresUrl);
     const start = async (role: Context["role"]): Promise<ChildProcess> => {
@@ -49,26 +46,34 @@ one job, with as little setup as its queue allows. pg-boss has \`notify\` on. Th
     const workers = [await start(undefined), await start(undefined)];
     for (const worker of workers) await call(worker, "work");
     await sleep(settleMs * context.scale);
-    proxy.statementCount = 0;
-    await sleep(idleMs * context.scale);
-    const idle = (proxy.statementCount * 3_600_000) / (idleMs * context.scale);
+    const idle = await repeat(sampleCount, async () => {
+      proxy.statementCount = 0;
+      await sleep(idleMs * context.scale);
+      return { idle: (proxy.statementCount * 3_600_000) / (idleMs * context.scale) };
+    });
 
-    const coldProducer = await start("cold-producer");
-    await enqueueAndWait(coldProducer, workers, 1);
-    const cold = await call(coldProducer, "cpuMs");
-    coldProducer.kill("SIGKILL");
+    const cold = await repeat(sampleCount, async () => {
+      const coldProducer = await start("cold-producer");
+      await enqueueAndWait(coldProducer, workers, 1);
+      const cpuMs = await call(coldProducer, "cpuMs");
+      coldProducer.kill("SIGKILL");
+      return { cold: cpuMs };
+    });
 
     const web = await start("producer");
-    const jobCount = 4_000 * context.scale;
+    const jobCount = 1_000 * context.scale;
     const cpuMs = async () => (await sumOf([web, ...workers], "cpuMs")) + (await databaseCpuMs(context.postgresUrl));
     // The first jobs are a warm-up.
-    await enqueueAndWait(web, workers, jobCount / 4);
-    const beforeMs = await cpuMs();
     await enqueueAndWait(web, workers, jobCount);
-    const cpu = ((await cpuMs()) - beforeMs) / jobCount;
+    const cpu = await repeat(sampleCount, async () => {
+      const beforeMs = await cpuMs();
+      await enqueueAndWait(web, workers, jobCount);
+      return { cpu: ((await cpuMs()) - beforeMs) / jobCount };
+    });
 
     proxy.delayMs = roundTripMs;
-    return { ...(await measureRoundTrips(web, workers)), cpu, idle, cold };
+    const trips = await repeat(sampleCount, () => measureRoundTrips(web, workers));
+    return trips.map((sample, i) => ({ ...sample, ...cpu[i], ...idle[i], ...cold[i] }));
   },
 };
 
