@@ -22,9 +22,9 @@ export const upgradeDelayMs = 15_000;
 
 const nextFormat = maxFormat + 1;
 const writeRecord = `
-  if (this.state.format >= ${nextFormat} && this.isInService && !(this.notedAtMs > monotonicMs - 1000)) {
+  if (state.format >= ${nextFormat} && !(this.notedAtMs > monotonicMs - 1000)) {
     this.notedAtMs = monotonicMs;
-    this.logWriter.propose([Kind.${newRecord}]);
+    logWriter.propose([Kind.${newRecord}]);
   }`;
 const optionRow = `{ type: integer(1, 9), help: "", field: "${newOption}", logIndex: ${optionalPolicies.length + 2}, sinceFormat: ${nextFormat} }`;
 const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
@@ -37,7 +37,7 @@ const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
     shapesByFormat[${nextFormat - minFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
-  [/if \(this\.state\.format < maxFormat/, `${writeRecord} $&`],
+  [/if \(state\.format === maxFormat/, `${writeRecord} $&`],
   [/var formatUpgradeDelayMs = .*;/, `var formatUpgradeDelayMs = ${upgradeDelayMs};`],
 ];
 
