@@ -457,7 +457,7 @@ function createDirectorySettings(
     },
     reportSnapshot: (notice) => logNotice(logger, notice),
     isTemporary,
-    maxJournalBytes: isTemporary === true ? undefined : () => budget.shareOf("journal"),
+    budget: isTemporary === true ? undefined : budget,
     // Deferred, because we may be inside a journal call.
     onLost: (error) => inMicrotask(() => listeners.onLost?.(error)),
   };
@@ -518,7 +518,7 @@ function createEngine(
     concurrency,
     isConcurrencyCeiling,
     backlogLimits: createBacklogLimits(deps.budget, settings.maxBacklogBytes),
-    maxFinishedBytes: deps.budget.shareOf("finishedPayloads"),
+    maxFinishedBytes: () => deps.budget.shareOf("finishedPayloads"),
     orphanAfterMs,
     keepAlive,
     process: formatProcess(processName()),

@@ -47,6 +47,8 @@ export interface JournalOptions {
   readonly logger?: Pick<Logger, "debug"> | undefined;
   /** Overrides for the profile's limits. */
   readonly limits?: Partial<JournalLimits>;
+  /** Lowers `maxSegmentBytes` to what the disk has room for now. */
+  readonly maxNextSegmentBytes?: (() => number) | undefined;
   /** Defaults to `acquireLock`. */
   readonly acquireLock?: AcquireLock;
 }

@@ -37,6 +37,7 @@ interface AllocatorContext {
   readonly random: Random;
   readonly uuid: Uint8Array;
   readonly limits: JournalLimits;
+  readonly maxNextSegmentBytes?: (() => number) | undefined;
   readonly report: ReportNotice;
   /** Called if a background sync fails after the segment has become active. */
   readonly onSyncFailed: (cause: Error) => void;
@@ -100,7 +101,7 @@ export class SegmentAllocator {
   /** Paces preallocation against the active segment. The next segment is twice as large, up to `maxBytes`. */
   prepareNext(segment: SegmentUsage, maxBytes: number): void {
     if (segment.fill < preallocateThreshold) return;
-    this.prepare(Math.min(maxBytes, segment.capacity * 2));
+    this.prepare(Math.min(maxBytes, this.#context.maxNextSegmentBytes?.() ?? maxBytes, segment.capacity * 2));
     // Finish by the time the active segment is 75% full, which leaves time for the sync.
     this.fillTo((segment.fill - preallocateThreshold) / (0.75 - preallocateThreshold));
   }

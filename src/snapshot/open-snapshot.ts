@@ -22,6 +22,7 @@ export interface SnapshotContext {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly preference: BackendPreference;
+  readonly hasRoomForLmdb?: (() => boolean) | undefined;
   /** Defaults to `State`'s own limits. */
   readonly limits?: StateLimits | undefined;
   readonly report: ReportSnapshotNotice;
@@ -94,6 +95,7 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
     disk,
     clock,
     preference,
+    hasRoomForLmdb: context.hasRoomForLmdb,
     // A standby has loaded its state from this file, and every process is waiting for it to lead.
     isVerified: journal.state !== undefined,
     recency: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,

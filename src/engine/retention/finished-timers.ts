@@ -48,7 +48,7 @@ interface FinishedTimer {
 interface FinishedTimersDeps {
   readonly history: () => HistorySource;
   /** Lowers `maxPayloadBytesPerBudget`. */
-  readonly maxBytes?: number | undefined;
+  readonly maxBytes?: (() => number) | undefined;
   /** Releases a timer's callbacks in all processes. */
   readonly free: (timerIndex: number, reference: number) => void;
   /** Throws if changes can't be made right now. */
@@ -66,7 +66,6 @@ export class FinishedTimers {
   readonly #logWriter: LogWriter;
   readonly #state: State;
   readonly #deps: FinishedTimersDeps;
-  readonly #maxBytes: number;
   /** A ring buffer of the most recently finished timers, whose callbacks we retain. */
   readonly #recentlyFinished: FinishedTimer[] = [];
   #next = 0;
@@ -98,7 +97,6 @@ export class FinishedTimers {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
     this.#deps = deps;
-    this.#maxBytes = Math.min(maxPayloadBytesPerBudget, deps.maxBytes ?? Number.POSITIVE_INFINITY);
     this.#nextCheckAtBytes = this.#maxBytes;
     this.#nextCheckAtCount = Math.min(timersPerCheck, logWriter.state.limits.maxEvictable + 1);
   }
@@ -125,6 +123,10 @@ export class FinishedTimers {
     }
 
     this.syncWithHistory();
+  }
+
+  get #maxBytes(): number {
+    return Math.min(maxPayloadBytesPerBudget, this.#deps.maxBytes?.() ?? Number.POSITIVE_INFINITY);
   }
 
   get #finishedBytes(): number {

@@ -17,6 +17,7 @@ import { type CheckpointedJournal, Checkpointer } from "../../snapshot/checkpoin
 import type { SnapshotNotice } from "../../snapshot/errors.ts";
 import { type OpenedSnapshot, openSnapshot, type SnapshotContext } from "../../snapshot/open-snapshot.ts";
 import { systemClock } from "../../system/system.ts";
+import type { DiskBudget } from "./disk-budget.ts";
 import { GuardedDirectory, type GuardOptions } from "./guarded-directory.ts";
 
 /** Options for opening a data directory. */
@@ -33,8 +34,8 @@ export interface DirectorySettings
   readonly logger?: Logger | undefined;
   /** Receives progress while loading, and later for checkpoints. */
   readonly progress?: Progress;
-  /** See `CheckpointerContext`. */
-  readonly maxJournalBytes?: (() => number) | undefined;
+  /** Default: no limits. */
+  readonly budget?: DiskBudget | undefined;
 }
 
 /** A directory that this process has locked and loaded. Its journal hasn't been started yet. */
@@ -76,7 +77,7 @@ export class DirectoryOpener<Journal> {
 
   /** Locks the log with `lockLog`, and rejects if that does. */
   async lock(lockLog: LockLog<Journal>): Promise<LockedLog<Journal>> {
-    const { random, durability, profile, segmentBytes, logger, reportJournal } = this.#settings;
+    const { random, durability, profile, segmentBytes, budget, logger, reportJournal } = this.#settings;
     this.#log = await lockLog({
       directory: this.#directory,
       clock: this.#clock,
@@ -86,7 +87,9 @@ export class DirectoryOpener<Journal> {
       profile,
       logger,
       acquireLock: () => this.#guarded.acquireLock(),
-      ...(segmentBytes !== undefined && { limits: { maxSegmentBytes: segmentBytes } }),
+      ...(segmentBytes === undefined
+        ? { maxNextSegmentBytes: budget && (() => budget.shareOf("segment")) }
+        : { limits: { maxSegmentBytes: segmentBytes } }),
       report: (notice) => {
         this.#isJournalDamaged ||= notice.kind === "damage-skipped";
         reportJournal(notice);
@@ -97,7 +100,7 @@ export class DirectoryOpener<Journal> {
 
   /** Loads the latest snapshot that matches the log. Rejects like `openSnapshot`. */
   async loadSnapshot({ info }: LockedLog<Journal>): Promise<OpenedSnapshot> {
-    const { disk, snapshot, reportSnapshot, progress } = this.#settings;
+    const { disk, snapshot, budget, reportSnapshot, progress } = this.#settings;
     progress?.begin("reading the snapshot", "bytes");
     const context: SnapshotContext = {
       directory: this.#directory,
@@ -105,6 +108,7 @@ export class DirectoryOpener<Journal> {
       clock: this.#clock,
       // LMDB writes to the real disk, so it can't be used with the `disk` option.
       preference: disk === undefined || snapshot !== "auto" ? snapshot : "file",
+      hasRoomForLmdb: budget && (() => budget.hasRoomForLmdb),
       report: reportSnapshot,
     };
     this.#snapshot = await openSnapshot(context, info);
@@ -165,7 +169,7 @@ function diskClock(clock: Clock): Clock {
 export function createCheckpointer(
   directory: string,
   { journal, snapshot, history, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
-  { clock, checkpoint, maxJournalBytes, reportSnapshot, progress, logger }: DirectorySettings,
+  { clock, checkpoint, budget, reportSnapshot, progress, logger }: DirectorySettings,
   members?: () => Uint8Array,
 ): Checkpointer {
   return new Checkpointer(
@@ -176,7 +180,7 @@ export function createCheckpointer(
       clock: diskClock(clock),
       history: new HistoryWriter(history, reportSnapshot),
       triggers: checkpoint,
-      maxJournalBytes,
+      maxJournalBytes: budget && (() => budget.shareOf("journal")),
       olderPath: (kind) => olderSnapshotPath(directory, kind),
       report: reportSnapshot,
       isJournalDamaged,

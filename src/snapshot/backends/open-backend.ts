@@ -44,6 +44,8 @@ export type BackendPreference = "auto" | "lmdb" | "file";
 
 export interface OpenBackendOptions extends FileBackendOptions {
   readonly preference: BackendPreference;
+  /** While this returns false, `auto` writes a plain file of any size. */
+  readonly hasRoomForLmdb?: (() => boolean) | undefined;
   /**
    * Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file
    * exist.
@@ -157,9 +159,10 @@ class SwitchingBackend implements SnapshotBackend {
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
     return this.#guard.run(async () => {
       const old = this.#backend;
-      const { preference, maxPlainBytes: threshold = maxPlainBytes } = this.#options;
-      const isSmall = preference === "auto" && old?.kind !== "lmdb" && this.bytes < threshold;
-      const kind = isSmall ? "file" : await this.chooseBackend();
+      const { preference, hasRoomForLmdb, maxPlainBytes: threshold = maxPlainBytes } = this.#options;
+      const isSmall = old?.kind !== "lmdb" && this.bytes < threshold;
+      const isPlain = preference === "auto" && (isSmall || hasRoomForLmdb?.() === false);
+      const kind = isPlain ? "file" : await this.chooseBackend();
 
       this.#guard.throwIfClosed();
       if (old?.kind === kind) await old.write(fill);

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { statfsSync, writeFileSync } from "node:fs";
+import { readdirSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { mountDisk } from "../../support/small-disk.ts";
@@ -11,9 +13,25 @@ const test = suite("disk budget", 120_000);
 const disk = mountDisk(256) ?? "";
 test.skipRest(disk === "" ? "mounting a small disk requires root" : undefined);
 
-test("with default options, runs more jobs than fit in the space that other programs leave", async () => {
+const mebibyte = 2 ** 20;
+
+/** Takes the rest of the disk, as another program would. */
+function leaveFree(bytes: number): void {
   const { bavail, bsize } = statfsSync(disk);
-  writeFileSync(join(disk, "other"), Buffer.alloc(bavail * bsize - 48 * 2 ** 20));
+  writeFileSync(join(disk, "other"), Buffer.alloc(bavail * bsize - bytes));
+}
+
+function resize(size: string): void {
+  execFileSync("mount", ["-o", `remount,size=${size}`, disk]);
+}
+
+test.afterEach(() => {
+  for (const name of readdirSync(disk)) rmSync(join(disk, name), { recursive: true });
+  resize("256m");
+});
+
+test("with default options, runs more jobs than fit in the space that other programs leave", async () => {
+  leaveFree(48 * mebibyte);
 
   const notices: unknown[] = [];
   const logger = { ...quiet, warn: (fields: object) => void notices.push(fields) };
@@ -30,6 +48,29 @@ test("with default options, runs more jobs than fit in the space that other prog
     } finally {
       await kron.shutdown();
     }
+  }
+});
+
+test("keeps to a budget that shrinks after the start", async () => {
+  resize("16g");
+  const notices: object[] = [];
+  const logger = { ...quiet, warn: (fields: object) => void notices.push(fields) };
+  const jobs = Array.from({ length: 5 }, () => ({ task: "upload", payload: randomBytes(200_000) }));
+  const kron = new Kron({ dataDir: join(disk, "data"), logger });
+  kron.task("upload", () => undefined);
+  await kron.start();
+
+  try {
+    resize("48m");
+    const limitBytes = async () => Number(/limit_bytes\{resource="disk"\} (.*)/.exec(await kron.metrics())?.[1]);
+    await until(async () => (await limitBytes()) < 48 * mebibyte, "the disk is measured again");
+
+    for (let batch = 0; batch < 50; batch++) {
+      for (const job of await kron.enqueueMany(jobs)) await job.finished();
+      assert.deepEqual(notices, []);
+    }
+  } finally {
+    await kron.shutdown();
   }
 });
 
