@@ -74,4 +74,28 @@ test("keeps to a budget that shrinks after the start", async () => {
   }
 });
 
+test("keeps its dead jobs when another program takes most of the disk", async () => {
+  const options = { dataDir: join(disk, "data"), logger: quiet };
+  const first = new Kron(options);
+  first.task("upload", { retry: false }, () => Promise.reject(new Error("Refused")));
+  await first.start();
+  for (let n = 0; n < 16; n++)
+    await (await first.enqueue("upload", randomBytes(mebibyte), { id: `job-${n}` })).finished();
+  await first.shutdown();
+
+  leaveFree(16 * mebibyte);
+  const second = new Kron(options);
+  await second.start();
+  await second.shutdown();
+
+  rmSync(join(disk, "other"));
+  const third = new Kron(options);
+  await third.start();
+  try {
+    assert.equal((await third.jobs.get("job-0"))?.state, "dead");
+  } finally {
+    await third.shutdown();
+  }
+});
+
 test.run();
