@@ -87,6 +87,29 @@ for (const ending of ["throws its error", "times out"]) {
   });
 }
 
+for (const [stallMs, expectedCalls] of [
+  [1_000, 1],
+  [4_500, 2],
+  [20_000, 2],
+] as const) {
+  test(`a timeout only counts if the disk had recovered by then (stalled for ${stallMs} ms)`, async () => {
+    const rig = new EngineRig();
+    let calls = 0;
+    await rig.add("job", { after: "1s", timeout: "5s", retry: { maxAttempts: 1 } }, async ({ signal }) => {
+      calls += 1;
+      await once(signal, "abort");
+      throw signal.reason;
+    });
+    await rig.clock.advance("1s");
+
+    rig.engine.logWriter.stalled(true);
+    await rig.clock.advance(stallMs);
+    rig.engine.logWriter.stalled(false);
+    await rig.clock.advance("30s");
+    assert.equal([calls, rig.view("job").state], [expectedCalls, "dead"]);
+  });
+}
+
 test("disk full at startup: timers run once the start record can be written", async () => {
   const rig = new EngineRig();
   await rig.add("boot", { cron: "@reboot" });

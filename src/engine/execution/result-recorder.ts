@@ -41,6 +41,9 @@ import { defaultRecordBytes } from "../log-writer.ts";
 import type { PayloadRejections } from "./payload-rejections.ts";
 import type { RunOutput } from "./run-output.ts";
 
+/** How long an attempt that was waiting for the log may take to report, once that's writable again. */
+const reportDelayMs = 1_000;
+
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
 export type ResultReport =
   | ({ readonly kind: "succeeded"; readonly durationUs: number } & StoredResult)
@@ -83,6 +86,8 @@ export class ResultRecorder {
   /** Attempts with tokens up to these had started when the log last rejected a write, and when this leader took over. */
   #tokenAtRejection = 0;
   #tokenAtTakeover = 0;
+  /** The last time that the log wasn't writable: which attempts had started, and when it ended. */
+  #outage = { token: 0, endMonotonicMs: 0 };
 
   constructor(
     state: State,
@@ -102,6 +107,11 @@ export class ResultRecorder {
 
   onWriteRejected(): void {
     this.#tokenAtRejection = this.#state.recordCount;
+  }
+
+  onWritable(isWritable: boolean): void {
+    if (isWritable) this.#outage.endMonotonicMs = this.#clock.monotonicMs();
+    else this.#outage = { token: this.#state.recordCount, endMonotonicMs: Number.POSITIVE_INFINITY };
   }
 
   onBecomeLeader(): void {
@@ -152,11 +162,16 @@ export class ResultRecorder {
    */
   #isDueToFullDisk({ token, timerIndex }: Run, kind: RunFailed[0], error: LoggedError): boolean {
     if (maxInterruptionsOf(this.#state.definitionOf(timerIndex).retry) === 0 || isNonRetriable(error)) return false;
-    if (kind === Kind.RUN_TIMED_OUT) return token <= this.#tokenAtRejection;
+    if (kind === Kind.RUN_TIMED_OUT) return token <= this.#tokenAtRejection || this.#hasEndedInOutage(token);
 
     // A full disk may be why the previous leader stepped down.
     const mayHaveBeenRejected = token <= Math.max(this.#tokenAtRejection, this.#tokenAtTakeover);
     return mayHaveBeenRejected && unwritableCodes.some((code) => code === error[3]);
+  }
+
+  /** An earlier stall is no excuse. Some disks stall so often that a long job that always hangs would repeat forever. */
+  #hasEndedInOutage(token: number): boolean {
+    return token <= this.#outage.token && this.#clock.monotonicMs() <= this.#outage.endMonotonicMs + reportDelayMs;
   }
 
   /** Returns the record and its approximate size. */
