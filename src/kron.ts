@@ -110,7 +110,7 @@ interface Parts {
 /**
  * A durable scheduler and job queue that runs inside your app, backed by a data directory or PostgreSQL.
  *
- * The constructor only validates its options, and opens nothing. See the [lifecycle](docs/guide/api.md#lifecycle)
+ * The constructor only validates its options, and opens nothing. See the [lifecycle](docs/reference/conventions.md#lifecycle)
  * for how calls behave before `start()` and after `shutdown()`. `Kron` is an `EventEmitter` for
  * [`KronEvents`](docs/reference/api/events.md#kronevents).
  *
@@ -245,7 +245,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * call is a declaration.
    *
    * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` doesn't count
-   * as a new time, so it doesn't request another run. See the [job lifecycle](docs/guide/lifecycle.md).
+   * as a new time, so it doesn't request another run. See the [job lifecycle](docs/reference/lifecycle.md).
    *
    * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`,
    *   `KRON_ZONE_INVALID`, `KRON_PAYLOAD_INVALID`, `KRON_QUEUE_FULL`, `KRON_TIMERS_FULL` @example

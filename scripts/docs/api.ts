@@ -22,7 +22,7 @@ export function apiPages(): Record<string, string> {
   const pages = topics.filter((topic) => exportsIn(topic).length > 0);
   const index = blocks(
     "# API reference",
-    "Start with the [API overview](../guide/api.md) for imports, durations, and sizes. A `?` marks an optional property.",
+    "Start with the [API overview](conventions.md) for imports, durations, and sizes. A `?` marks an optional property.",
     ...pages.flatMap((topic) => [
       `## [${topic.title}](${pathOf(topic)})`,
       topic.summary,

@@ -1,6 +1,6 @@
 /**
- * `npm run docs`: writes docs/reference/ from the code. With `--check`, it writes nothing and fails if a page is out of
- * date.
+ * `npm run docs`: writes the generated pages in docs/reference/. With `--check`, it writes nothing and fails if one is
+ * out of date.
  */
 
 import { existsSync, readFileSync, writeFileSync } from "node:fs";

@@ -16,7 +16,7 @@ export function routesPage(): string {
     );
   return blocks(
     "# HTTP routes",
-    "[The HTTP API](../guide/http-api.md) covers authentication, paging and errors. `GET /v1/openapi.json` describes every parameter and response.",
+    "[The HTTP API](http-api.md) covers authentication, paging and errors. `GET /v1/openapi.json` describes every parameter and response.",
     ...Object.keys(routeSections).flatMap((title) => [
       `## ${title}`,
       table(["Route", "Required role", "Description"], rowsOf(title)),

@@ -65,7 +65,7 @@ export default defineConfig({
             // The reference mentions every term many times, and would bury the guide that explains it.
             boostDocument: (id: string) => {
               if (/\/(internals\/|changelog|architecture|contributing|contents)/.test(id)) return 0.2;
-              if (/\/(reference\/|benchmarks|guide\/json-output)/.test(id)) return 0.5;
+              if (/\/(reference\/|benchmarks)/.test(id)) return 0.5;
               return id.includes("/guide/") ? 1.5 : 1;
             },
           },

@@ -20,7 +20,7 @@ const renamed: Readonly<Record<string, string>> = {
   LICENSE: "license.txt",
 };
 
-/** Where a file goes in the site. For example, `docs/guide/cron.md` becomes `guide/cron.md`. */
+/** Where a file goes in the site. For example, `docs/reference/cron.md` becomes `reference/cron.md`. */
 export function routeOf(path: string): string {
   return renamed[path] ?? path.replace(/^docs\//, "").toLowerCase();
 }

@@ -75,7 +75,7 @@ export const ERROR_CODES = {
    * - **When**: `schedule()`, `kron explain`, a config file, or a crontab has an invalid expression. `details` is
    *   `{ field, offset, length }` and locates the error.
    * - **What to do**: Fix the field named in the message. You can test expressions with `kron explain "<cron>"`. See
-   *   [cron.md](docs/guide/cron.md) for the syntax.
+   *   [cron.md](docs/reference/cron.md) for the syntax.
    */
   KRON_CRON_INVALID: "a cron expression is malformed, or can never match",
   /**
@@ -158,7 +158,7 @@ export const ERROR_CODES = {
    * - **When**: An option such as `every`, `timeout`, or `retry.base` has an invalid value. `details.option` says
    *   which.
    * - **What to do**: Use a string such as `"500ms"`, `"30s"`, `"1h30m"`, or `"2d"`, ISO 8601 (`"PT1H30M"`), or an
-   *   integer number of milliseconds. See [durations](docs/guide/api.md#durations-sizes-and-instants).
+   *   integer number of milliseconds. See [durations](docs/reference/conventions.md#durations-sizes-and-instants).
    */
   KRON_DURATION_INVALID: "a duration is malformed or out of range",
   /**
@@ -311,7 +311,7 @@ export const ERROR_CODES = {
    * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`,
    *   `finished()`, `retry()`, `checkpoint()`, or `metrics()`.
    * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that,
-   *   except in a producer. See the [API](docs/guide/api.md#lifecycle).
+   *   except in a producer. See the [API](docs/reference/conventions.md#lifecycle).
    */
   KRON_NOT_STARTED: "Kron hasn't been started",
   /**
@@ -484,7 +484,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: For example, you `retry()` a job that hasn't failed, `remove()` one that's running, or `pause()` one
    *   that a recurring timer created.
-   * - **What to do**: Check the `state` in `jobs.get(id)`. The [job lifecycle](docs/guide/lifecycle.md) lists what each
+   * - **What to do**: Check the `state` in `jobs.get(id)`. The [job lifecycle](docs/reference/lifecycle.md) lists what each
    *   state allows.
    */
   KRON_JOB_STATE: "the job's state doesn't allow this change",

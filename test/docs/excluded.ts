@@ -44,7 +44,7 @@ export const excluded: readonly Exclusion[] = [
     reason: "requires bash or zsh; covered by the completion tests",
   },
   {
-    page: "docs/guide/json-output.md",
+    page: "docs/reference/json-output.md",
     what: "kron ",
     reason: "requires jq; its input is checked by test/docs/json.integration.test.ts",
   },

@@ -1,5 +1,5 @@
 /**
- * Checks docs/guide/json-output.md against the CLI's real output. Each output is assigned to its documented type in a
+ * Checks docs/reference/json-output.md against the CLI's real output. Each output is assigned to its documented type in a
  * generated program, so the compiler reports missing, extra, and mistyped fields.
  */
 
@@ -16,8 +16,8 @@ import { printFromFiles, printFromStore, printWithRuntime, printWithServer } fro
 import { parsePage } from "./markdown.ts";
 import { compilePages } from "./project.ts";
 
-const test = suite("docs/guide/json-output.md");
-const path = "docs/guide/json-output.md";
+const test = suite("docs/reference/json-output.md");
+const path = "docs/reference/json-output.md";
 const page = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
 const types = typesOfCommands(path);
 // The table abbreviates the subcommands that share an output type.

@@ -1,12 +1,12 @@
 /**
- * Runs the commands and snippets in README.md and docs/, except for docs/reference, the framework guides, and those in
+ * Runs the commands and snippets in README.md and docs/, except for generated pages, the framework guides, and those in
  * excluded.ts. See test/README.md for how to write a testable page.
  * To run only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
  */
 
 // The samples start servers on fixed ports.
 import "../support/private-network.ts";
-import { copyFileSync, mkdirSync, readdirSync } from "node:fs";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
@@ -22,12 +22,10 @@ const test = suite("documents", 120_000);
 
 /** Tested against the real frameworks in `test/registry`. */
 const frameworks = ["docs/guide/frameworks.md", "docs/guide/nestjs.md"];
-/** Its blocks are signatures and help examples, not programs. */
-const generated = "docs/reference/";
 const paths = [
   "README.md",
   "site/index.md",
-  ...listDocuments("docs").filter((path) => !frameworks.includes(path) && !path.startsWith(generated)),
+  ...listDocuments("docs").filter((path) => !frameworks.includes(path) && !isGenerated(path)),
 ];
 const pages = await Promise.all(paths.map(loadPage));
 const selectedPages = pages.filter(({ path }) => process.argv.slice(2).every((part) => path.includes(part)));
@@ -86,6 +84,11 @@ test.run();
 function compiled(): Project {
   project ??= compilePages(pages);
   return project;
+}
+
+/** A generated page's blocks are signatures and help examples, not programs. */
+function isGenerated(path: string): boolean {
+  return readFileSync(repositoryPath(path), "utf8").startsWith("<!-- Generated");
 }
 
 function listDocuments(directory: string): string[] {

@@ -1,4 +1,4 @@
-/** The "Jobs" table in docs/guide/lifecycle.md, as code. */
+/** The "Jobs" table in docs/reference/lifecycle.md, as code. */
 
 import type { RunOutcome, TimerState } from "../../src/index.ts";
 import type { Settings, When } from "./sequence.ts";

@@ -1,5 +1,5 @@
 /**
- * A reference model of docs/guide/lifecycle.md. It shares no code with Kron, and knows nothing about logs, processes,
+ * A reference model of docs/reference/lifecycle.md. It shares no code with Kron, and knows nothing about logs, processes,
  * or records.
  *
  * Concurrent calls can take effect in any order, with attempts starting and stopping in between, so `race` returns

@@ -1,4 +1,4 @@
-/** The "Recurring timers" table in docs/guide/lifecycle.md, as code. */
+/** The "Recurring timers" table in docs/reference/lifecycle.md, as code. */
 
 import type { JobState, RunOutcome, TimerState } from "../../src/index.ts";
 import type { jobActions, Settings, When } from "./sequence.ts";

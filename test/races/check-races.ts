@@ -1,5 +1,5 @@
 /**
- * Checks the racing workload's ledger against docs/guarantees.md and docs/guide/lifecycle.md. It shares no code with
+ * Checks the racing workload's ledger against docs/guarantees.md and docs/reference/lifecycle.md. It shares no code with
  * Kron.
  */
 

@@ -75,7 +75,7 @@ export interface StateText {
 
 const newestFirst = "Newest first";
 
-/** Each state's list headings and actions. The actions follow docs/guide/lifecycle.md. */
+/** Each state's list headings and actions. The actions follow docs/reference/lifecycle.md. */
 export const jobStateText: Readonly<Record<JobState, StateText>> = {
   waiting: {
     order: "By priority, then oldest first",

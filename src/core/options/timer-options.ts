@@ -163,7 +163,7 @@ export interface AttemptOptions {
  * `task`.
  */
 export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetOptions {
-  /** A cron expression, such as `"0 9 * * 1-5"`. See [Cron](docs/guide/cron.md). */
+  /** A cron expression, such as `"0 9 * * 1-5"`. See [Cron](docs/reference/cron.md). */
   readonly cron?: string | undefined;
   /**
    * An interval of at least 10 ms. It's measured from the end of each run, or from its due time if `overlap` isn't
@@ -229,7 +229,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
    * read it from an environment variable.
    */
   readonly heartbeat?: string | undefined;
-  /** Data to pass to every run: JSON values, dates, bigints, and buffers, up to 4 MiB. See docs/guide/payloads.md. */
+  /** Data to pass to every run: JSON values, dates, bigints, and buffers, up to 4 MiB. See docs/reference/payloads.md. */
   readonly payload?: (Payload & Storable<Payload>) | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
  * Plans the records for every change to a timer or a one-time job besides its definition. Single and bulk
- * changes share these plans, so both follow the tables in docs/guide/lifecycle.md.
+ * changes share these plans, so both follow the tables in docs/reference/lifecycle.md.
  */
 
 import { KronError } from "../../primitives/errors.ts";

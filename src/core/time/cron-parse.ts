@@ -1,4 +1,4 @@
-/** The cron expression parser. See `docs/guide/cron.md` for the grammar. */
+/** The cron expression parser. See `docs/reference/cron.md` for the grammar. */
 
 import { BitSet } from "../../primitives/bit-set.ts";
 import { KronError } from "../../primitives/errors.ts";

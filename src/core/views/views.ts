@@ -54,7 +54,7 @@ export interface ErrorInfo {
 
 /**
  * A timer. Times are in epoch milliseconds, or undefined if they don't apply. `Kron`, `Client`,
- * [HTTP](docs/guide/http-api.md), and [`--json`](docs/guide/json-output.md) all return these fields.
+ * [HTTP](docs/reference/http-api.md), and [`--json`](docs/reference/json-output.md) all return these fields.
  */
 export interface TimerView {
   /** Unique within its tenant. */

@@ -47,7 +47,7 @@ test("next() and prev() match cronsim's DST test vectors", () => {
   }
 });
 
-test("each DST policy behaves in New York as docs/guide/cron.md describes", () => {
+test("each DST policy behaves in New York as docs/reference/cron.md describes", () => {
   // Gap: 02:00 to 03:00 on 8 March 2026, at 07:00Z. Overlap: 01:00 to 02:00 on 1 November 2026, from 05:00Z.
   const gap = ["2026-03-08T05:00Z", "2026-03-08T08:00Z"] as const;
   const overlap = ["2026-11-01T05:00Z", "2026-11-01T07:00Z"] as const;

@@ -57,7 +57,7 @@ test("documents exactly the routes that are served", () => {
 });
 
 test("POST /v1/timers documents the error statuses that the guide lists", async () => {
-  const guide = readFileSync(repositoryPath("docs/guide/http-api.md"), "utf8");
+  const guide = readFileSync(repositoryPath("docs/reference/http-api.md"), "utf8");
   // 405 applies to methods that a path doesn't support, so no operation lists it.
   const statuses = [...guide.matchAll(/^\| ([45]\d\d) /gm)]
     .map(([, status]) => status)

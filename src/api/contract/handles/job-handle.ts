@@ -144,7 +144,7 @@ export interface Change<Filter = BulkFilter, Options = { readonly dryRun?: never
 /**
  * Reads and changes jobs, whether they were enqueued or a timer created them, for as long as they're in the history. It
  * never changes a recurring timer. A change by ID rejects with `KRON_JOB_NOT_FOUND` or `KRON_JOB_STATE`. See the
- * [job lifecycle](docs/guide/lifecycle.md).
+ * [job lifecycle](docs/reference/lifecycle.md).
  */
 export interface Jobs<Payload = unknown, Result = unknown> {
   /** Returns a job, or undefined if no job has this ID. */

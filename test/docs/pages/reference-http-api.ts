@@ -1,4 +1,4 @@
-/** Keeps the server running for docs/guide/http-api.md. */
+/** Keeps the server running for docs/reference/http-api.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
