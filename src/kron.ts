@@ -110,9 +110,9 @@ interface Parts {
 /**
  * A durable scheduler and job queue that runs inside your app, backed by a data directory or PostgreSQL.
  *
- * The constructor only validates its options, and opens nothing. See the [lifecycle](docs/reference/conventions.md#lifecycle)
- * for how calls behave before `start()` and after `shutdown()`. `Kron` is an `EventEmitter` for
- * [`KronEvents`](docs/reference/api/events.md#kronevents).
+ * The constructor only validates its options, and opens nothing. See the
+ * [lifecycle](docs/reference/conventions.md#lifecycle) for how calls behave before `start()` and after `shutdown()`.
+ * `Kron` is an `EventEmitter` for [`KronEvents`](docs/reference/api/events.md#kronevents).
  *
  * @example
  * ```ts
@@ -311,10 +311,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    *
    * Pass a Standard Schema as `schema` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`,
    * `grace`, `expect`, `onDead`, `severity`, and `priority` become the defaults for the task's jobs and timers,
-   * including existing ones. See [Background jobs](docs/guide/background-jobs.md).
+   * including existing ones. See [Tasks and jobs](docs/guide/jobs.md).
    *
    * Pass `module` instead of a handler to
-   * [run the task in a thread or process](docs/guide/background-jobs.md#isolate-a-task) that Kron can terminate. A
+   * [run the task in a thread or process](docs/guide/long-jobs.md#isolate-a-task) that Kron can terminate. A
    * missing file throws `KRON_MODULE_UNUSABLE`. If the module doesn't load, `start()` rejects with that code, or Kron
    * logs the error if it has already started.
    *
@@ -383,7 +383,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Returns a handle for inspecting and operating a queue. With `options`, it also defines the queue: the limits that
    * its tasks share, and their defaults. Define it once, before those tasks, every time your app starts. A task that
    * doesn't name a queue has one of its own, with the same name. See
-   * [Queues, priorities, and fairness](docs/guide/queues.md).
+   * [Queues and priorities](docs/guide/queues.md).
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`
    * @example

@@ -11,7 +11,7 @@ export function errorsPage(): string {
   const docs = propertyDocs("ERROR_CODES");
   return blocks(
     "# Error codes",
-    "Every [`KronError`](api/errors.md#kronerror) has one of these codes. See [Errors](../guide/errors.md) for how to handle them.",
+    "Every [`KronError`](api/errors.md#kronerror) has one of these codes. See [Errors](conventions.md#errors) for how to handle them.",
     ...Object.entries(ERROR_CODES).flatMap(([name, summary]) => [
       `## ${name}`,
       `${sentence(summary)} Exit code ${exitCodeOf(new KronError(name as KronErrorCode, summary))}.`,

@@ -1,6 +1,6 @@
 /**
  * The `kron export` format: a header line, then the queues, the timers, and the run history. See
- * docs/operations/backup.md.
+ * docs/reference/file-formats.md.
  */
 
 import { splitScopedId } from "../core/model/ids.ts";

@@ -123,7 +123,7 @@ const waitMs = 20_000;
 
 /**
  * Manages a server's timers over the network. Failed calls reject with a `KronError`. See [Clients and
- * workers](docs/guide/client.md).
+ * workers](docs/guide/server-clients.md).
  *
  * @example
  * ```ts

@@ -77,8 +77,8 @@ export function Task(task: string | TaskDefinition, options: DecoratedTaskOption
 }
 
 /**
- * Runs a method on a [cron schedule](docs/reference/cron.md), in one process at a time. It receives the `RunContext`. The
- * time zone defaults to the module's `timezone`, or to UTC.
+ * Runs a method on a [cron schedule](docs/reference/cron.md), in one process at a time. It receives the `RunContext`.
+ * The time zone defaults to the module's `timezone`, or to UTC.
  */
 export function Cron(cron: string, options: DecoratedTimerOptions = {}): HandlerDecorator<(context: never) => unknown> {
   return createTimerDecorator({ cron }, options);

@@ -46,7 +46,7 @@ export const ERROR_CODES = {
    * - **When**: With `store`, logged and emitted as a `warning` event after a database failover, restore, or crash.
    *   `details` has `isCertain` and `lastChangeAtMs`, the time of the last change that the database still has.
    * - **What to do**: Repeat the calls you made after that time. See
-   *   [lost changes](docs/operations/postgres.md#lost-changes).
+   *   [lost changes](docs/reference/postgres.md#lost-changes).
    */
   KRON_CHANGES_LOST: "the database has lost, or may have lost, acknowledged changes",
   /**
@@ -117,8 +117,8 @@ export const ERROR_CODES = {
    *   `details` is `{ directory, pid }`.
    * - **What to do**: Stop that process, attach to it with `start({ attach: true })`, or use a different `dataDir`. The
    *   lock is released when the process exits, so there's no file to delete. The exception is a
-   *   [service](docs/guide/embedded.md#several-processes), which keeps its directory reserved while it's stopped.
-   *   `details.service` then has its name.
+   *   [service](docs/operations/production.md#several-processes), which keeps its directory reserved while it's
+   *   stopped. `details.service` then has its name.
    */
   KRON_DIR_LOCKED: "the data directory is locked by another process",
   /**
@@ -137,7 +137,7 @@ export const ERROR_CODES = {
    *   directory isn't writable with `store`.
    * - **What to do**: The message gives the reason. Fix the owner and mode (`chmod 700`), use a local file system, or
    *   use an empty directory. With `--permission`, an app can still
-   *   [attach to another process](docs/guide/embedded.md#several-processes).
+   *   [attach to another process](docs/operations/production.md#several-processes).
    */
   KRON_DIR_UNUSABLE: "the data directory is missing, owned by another user, or accessible to other users",
   /**
@@ -360,7 +360,7 @@ export const ERROR_CODES = {
   KRON_PROPOSAL_DROPPED:
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
-   * - **When**: A call would take the [backlog](docs/guide/queues.md#limit-the-backlog) past `maxBacklog`, or past what
+   * - **When**: A call would take the [backlog](docs/limits.md#the-backlog) past `maxBacklog`, or past what
    *   memory or the disk can hold, as `details.resource` says. Or `timers.trigger` finds that one of the timer's
    *   jobs is already waiting, and its `overlap` isn't `"allow"` or `"replace"`. You also get this code
    *   if there are too many tokens, paused tenants, paused or overridden queues, or
@@ -484,8 +484,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: For example, you `retry()` a job that hasn't failed, `remove()` one that's running, or `pause()` one
    *   that a recurring timer created.
-   * - **What to do**: Check the `state` in `jobs.get(id)`. The [job lifecycle](docs/reference/lifecycle.md) lists what each
-   *   state allows.
+   * - **What to do**: Check the `state` in `jobs.get(id)`. The [job lifecycle](docs/reference/lifecycle.md) lists what
+   *   each state allows.
    */
   KRON_JOB_STATE: "the job's state doesn't allow this change",
   /**
@@ -517,7 +517,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect.
    *   An attached app's calls also fail this way once it has been disconnected for 10 seconds. With `store`, the
-   *   message names the leader's host. See [networking](docs/operations/postgres.md#networking).
+   *   message names the leader's host. See [networking](docs/reference/postgres.md#networking).
    * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and
    *   `KRON_HOME`. Lost connections are restored automatically.
    */

@@ -7,7 +7,7 @@ import type { Callback, RunContext } from "./callback-context.ts";
  * middleware returns or throws becomes the outcome of the attempt. `context.task` is null for a timer's own callback.
  *
  * Middleware runs after payload validation and before `retry.when`, and counts toward the timeout. See
- * [Middleware](docs/guide/background-jobs.md#middleware).
+ * [Middleware](docs/guide/events.md#middleware).
  *
  * @example
  * ```ts

@@ -1,6 +1,6 @@
 /**
- * Checks docs/reference/json-output.md against the CLI's real output. Each output is assigned to its documented type in a
- * generated program, so the compiler reports missing, extra, and mistyped fields.
+ * Checks docs/reference/json-output.md against the CLI's real output. Each output is assigned to its documented type in
+ * a generated program, so the compiler reports missing, extra, and mistyped fields.
  */
 
 import { readFileSync } from "node:fs";

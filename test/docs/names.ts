@@ -20,11 +20,6 @@ export async function sendReport(_options?: { readonly signal?: AbortSignal }): 
   // Stub.
 }
 
-/** Deletes old files and returns how many. */
-export async function removeOldFiles(): Promise<number> {
-  return 3;
-}
-
 /** Sends a reminder. */
 export async function sendReminder(_data: unknown): Promise<void> {
   // Stub.

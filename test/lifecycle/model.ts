@@ -1,6 +1,6 @@
 /**
- * A reference model of docs/reference/lifecycle.md. It shares no code with Kron, and knows nothing about logs, processes,
- * or records.
+ * A reference model of docs/reference/lifecycle.md. It shares no code with Kron, and knows nothing about logs,
+ * processes, or records.
  *
  * Concurrent calls can take effect in any order, with attempts starting and stopping in between, so `race` returns
  * every model that could result. The test passes as long as one of them agrees with Kron.

@@ -1,6 +1,6 @@
 /**
- * Checks the racing workload's ledger against docs/guarantees.md and docs/reference/lifecycle.md. It shares no code with
- * Kron.
+ * Checks the racing workload's ledger against docs/guarantees.md and docs/reference/lifecycle.md. It shares no code
+ * with Kron.
  */
 
 import { isDeepStrictEqual } from "node:util";

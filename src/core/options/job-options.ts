@@ -57,7 +57,7 @@ export type WorkerTaskOptions = Pick<TaskOptions, "schema" | "tags" | "queue" | 
 /**
  * Runs a task in a worker thread or child process, in place of a handler. Each running job gets its own, so the
  * `concurrency` of the task's queue defaults to the number of cores, up to 4, or to Kron's `threads` option. See
- * [Isolate a task](docs/guide/background-jobs.md#isolate-a-task).
+ * [Isolate a task](docs/guide/long-jobs.md#isolate-a-task).
  */
 export interface TaskModuleOptions
   extends Pick<TargetOptions, "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory"> {
@@ -83,7 +83,8 @@ export interface JobOptions extends AttemptOptions {
   readonly unique?: "ever" | "waiting" | undefined;
   /**
    * Runs the job once the calls with its `id` have stopped for this long, with the latest payload. With `max`, it runs no
-   * later than that after the first of them. See [Debounce and throttle](docs/guide/debounce.md).
+   * later than that after the first of them. See
+   * [Debounce and throttle](docs/guide/deduplication.md#debounce-and-throttle).
    */
   readonly debounce?:
     | DurationInput

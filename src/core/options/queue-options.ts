@@ -40,7 +40,7 @@ export interface QueueLimitOptions {
   /**
    * Runs each `group`'s jobs one at a time, in the order that they came due. A job that has started holds up its group
    * until it finishes, through retries, snoozes, and crashes. A dead job lets the next one go. It can't be combined with
-   * `groupConcurrency` or `priority`. See [Limit each customer](docs/guide/groups.md).
+   * `groupConcurrency` or `priority`. See [Limits for each customer](docs/guide/customer-limits.md).
    */
   readonly ordered?: boolean | undefined;
 }

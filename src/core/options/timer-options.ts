@@ -101,7 +101,7 @@ export interface HistoryOptions {
   /**
    * The disk space limit, at least 4 KiB. Defaults to 256 MiB, and can't be set per timer. Above it, Kron prunes the
    * oldest runs, starting with high-frequency timers and leaving dead runs for last. In a data directory, history never
-   * gets more than an eighth of the [disk](docs/guide/queues.md#disk-space).
+   * gets more than an eighth of the [disk](docs/limits.md#disk-space).
    */
   readonly size?: SizeInput | undefined;
 }
@@ -129,7 +129,7 @@ export interface AttemptOptions {
   /**
    * A deadline: no attempt starts later than this after the job first came due, whether it was waiting or retrying. The
    * job is then `missed` if it never started, and otherwise `dead`, with `KRON_JOB_EXPIRED`. A running attempt is left to
-   * `timeout`. By default, there's no deadline. See [Deadlines](docs/guide/deadlines.md).
+   * `timeout`. By default, there's no deadline. See [Deadlines](docs/guide/retries.md#set-a-deadline).
    */
   readonly expireAfter?: DurationInput | undefined;
   /** How long an attempt has to stop after its signal is aborted. Defaults to 5 seconds. */
@@ -229,7 +229,9 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
    * read it from an environment variable.
    */
   readonly heartbeat?: string | undefined;
-  /** Data to pass to every run: JSON values, dates, bigints, and buffers, up to 4 MiB. See docs/reference/payloads.md. */
+  /**
+   * Data to pass to every run: JSON values, dates, bigints, and buffers, up to 4 MiB. See docs/reference/payloads.md.
+   */
   readonly payload?: (Payload & Storable<Payload>) | undefined;
 }
 

@@ -1,8 +1,8 @@
 /**
  * Compiles a cron expression, time zone, and daylight saving policy into a schedule that can find and count due times.
  *
- * `docs/reference/cron.md` is the reference. `cron-parse.ts` has the grammar, `cron-clock.ts` evaluates it in local time,
- * and the search below handles a time zone's gaps and overlaps.
+ * `docs/reference/cron.md` is the reference. `cron-parse.ts` has the grammar, `cron-clock.ts` evaluates it in local
+ * time, and the search below handles a time zone's gaps and overlaps.
  */
 
 import { assert } from "../../primitives/assert.ts";

@@ -1,6 +1,6 @@
 /**
  * Imports `kron.tokens.json`, the file in which Kron for Python stores its tokens, into the log. See
- * docs/operations/tokens.md.
+ * docs/reference/file-formats.md.
  *
  *     { "tokens": [{ "name": "ci", "token_sha256": "9f86…", "role": "operator", "tenant_id": "shop",
  *                    "not_before": "2026-11-24T00:00:00Z", "expires_at": "2027-11-24T00:00:00Z" }] }

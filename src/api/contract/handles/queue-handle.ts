@@ -37,7 +37,8 @@ export interface QueueClearOptions {
 
 /**
  * Inspects and operates one queue, across all processes. It works before the queue's first job or worker. Every method
- * rejects with `KRON_QUEUE_NOT_FOUND` if the name is that of a task in another queue. See [Queues, priorities, and fairness](docs/guide/queues.md).
+ * rejects with `KRON_QUEUE_NOT_FOUND` if the name is that of a task in another queue. See
+ * [Queues and priorities](docs/guide/queues.md).
  */
 export interface Queue {
   readonly name: string;

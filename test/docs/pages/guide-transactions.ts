@@ -1,4 +1,4 @@
-/** Stubs for docs/guide/background-jobs.md, which enqueues some jobs in the app's own transaction. */
+/** Stubs for docs/guide/transactions.md, which enqueues some jobs in the app's own transaction. */
 
 import { match } from "uvu/assert";
 

@@ -1,4 +1,4 @@
-/** Keeps the server and worker running for docs/guide/workers.md. */
+/** Keeps the server and worker running for docs/guide/server-clients.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
