@@ -20,7 +20,6 @@ export class JobTable<Lane> {
   /** Breaks ties between equal due times. */
   readonly rank = floatColumn();
   readonly byPriority = new PairingHeaps((a, b) => this.isBefore(a, b));
-  readonly byAge = new PairingHeaps((a, b) => this.dueMs.get(a) < this.dueMs.get(b));
   readonly #priority = wordColumn();
   readonly #timerIndex = wordColumn();
   /** Undefined for a free row. Row 0 is never used. */
@@ -71,7 +70,7 @@ export class JobTable<Lane> {
     return order < 0;
   }
 
-  /** Allocates a row. The caller sets `dueMs` and `rank`, then links it into the heaps. */
+  /** Allocates a row. The caller sets `dueMs` and `rank`, then links it into its lane's heap. */
   insert(timerIndex: number, run: Run | undefined, lane: Lane, priority: number): number {
     const row = this.#freeRows.pop() ?? this.#lanes.length;
     this.#lanes[row] = lane;

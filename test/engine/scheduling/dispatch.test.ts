@@ -179,7 +179,8 @@ function checkStarts({ engine }: EngineRig, model: Model): void {
     model.start(job, executor);
   }
   equal([model.eligibleFor("local"), model.eligibleFor("app"), runs.size], [[], [], model.running.length]);
-  is(engine.scheduler.lanes.backlogOf("a").count, model.waiting.filter((job) => queueOf(job) === "a").length);
+  for (const task of ["a1", "a2"])
+    is(engine.scheduler.lanes.countOf(task, undefined), model.waiting.filter((job) => job.task === task).length);
 }
 
 test.slow("queues without a limit take turns, and a queue with a concurrency limit has its own slots", async () => {
@@ -240,16 +241,6 @@ test("a new leader counts the attempts that apps are still running", async () =>
   equal([startOrder(work), delayOf(rig, "a2")], ["a1 b1", "globalConcurrency: 2 of 2; group a: 1 of 1"]);
   await rig.clock.advance("1m");
   equal([work.contexts.length, work.peakExecuting], [4, 2]);
-});
-
-test("reports a queue's backlog", async () => {
-  const rig = new EngineRig();
-  const dueMs = rig.clock.nowMs();
-  await enqueue(rig, { id: "old", task: "work", priority: 9 });
-  await rig.clock.advance("1s");
-  await enqueue(rig, ...grouped("a1 a2 b1 b2 b3"));
-  const { lanes } = rig.engine.scheduler;
-  equal(lanes.backlogOf("work"), { count: 6, oldestDueMs: dueMs });
 });
 
 for (const where of ["this process", "an app"]) {
