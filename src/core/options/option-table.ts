@@ -68,14 +68,12 @@ export const policyOptions = {
     help: "don't run before this time (RFC 3339, with an offset)",
     field: "startsMs",
     logIndex: 5,
-    sinceFormat: 2,
   },
   times: {
     type: integer(1, 1_000_000_000),
     help: "stop after this many runs",
     field: "times",
     logIndex: 6,
-    sinceFormat: 2,
   },
   overlap: {
     type: oneOf("policy", overlapPolicies),
@@ -111,7 +109,6 @@ export const policyOptions = {
     help: "start no attempt later than this after it came due (default: no limit)",
     field: "expireAfterMs",
     logIndex: 9,
-    sinceFormat: 2,
     inheritBit: 8_192,
   },
   jitter: { ...jitter, help: "delay due times, so that timers don't all start together" },
@@ -122,7 +119,6 @@ export const policyOptions = {
     help: "when the timer counts as late",
     field: "expectMs",
     logIndex: 0,
-    sinceFormat: 2,
     inheritBit: 8,
   },
   heartbeat: {
@@ -130,14 +126,12 @@ export const policyOptions = {
     help: "a URL to ping when a run starts and finishes (healthchecks.io, Sentry Crons)",
     field: "heartbeat",
     logIndex: 1,
-    sinceFormat: 2,
   },
   onDead: {
     type: taskName("task"),
     help: "a task to enqueue for each dead run",
     field: "onDead",
     logIndex: 2,
-    sinceFormat: 2,
     inheritBit: 16,
   },
   // logIndex 3, 7, and 10 are taken by `notification`, `isScheduled`, and `isValidated`, which aren't options.
@@ -146,7 +140,6 @@ export const policyOptions = {
     help: "the order within the queue; lower runs first (default: 0)",
     field: "priority",
     logIndex: 4,
-    sinceFormat: 2,
     inheritBit: 32,
   },
   severity: {
@@ -154,7 +147,6 @@ export const policyOptions = {
     help: "the severity of its health issues (default: depends on the issue)",
     field: "severity",
     logIndex: 8,
-    sinceFormat: 2,
     inheritBit: 4_096,
   },
   group: {

@@ -44,8 +44,8 @@ export interface OptionalField {
   readonly field: string;
   /** The field's position in the list that ends an encoded definition. It can never change. */
   readonly logIndex: number;
-  /** The format that added the option. It can't be used until the log has been upgraded that far. */
-  readonly sinceFormat: number;
+  /** The format that added the option, if it's after `minFormat`. It can't be used until the log is upgraded to it. */
+  readonly sinceFormat?: number;
   readonly default?: never;
 }
 

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { minFormat } from "../../../src/core/model/format.ts";
 import { decodeDefinition, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { retryInheritBits } from "../../../src/core/model/timers/retry.ts";
 import { identityLabel } from "../../../src/core/options/option-parser.ts";
@@ -56,7 +57,7 @@ test("an unknown option, or one that's newer than the format, is a version error
   ];
 
   assert.throws(() => decodeDefinition(withFieldAt(optionalPolicies.length + 3)), isVersionError);
-  for (const { logIndex, sinceFormat } of optionalPolicies)
+  for (const { logIndex, sinceFormat = minFormat } of optionalPolicies)
     assert.throws(() => decodeDefinition(withFieldAt(logIndex), sinceFormat - 1), isVersionError);
 });
 

@@ -2,7 +2,7 @@
 
 import { unreachable } from "../../../primitives/assert.ts";
 import { isInherited, lazyInheritBits, optionalPolicies, policyOptions } from "../../options/option-table.ts";
-import { maxFormat, newerVersionError, notUpgradedError } from "../format.ts";
+import { maxFormat, minFormat, newerVersionError, notUpgradedError } from "../format.ts";
 import {
   asArray,
   asInteger,
@@ -181,7 +181,7 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
     throw corruptDefinitionError("optional fields", `at least ${notificationIndex + 1} values`, values.length);
 
   const fields: Record<string, unknown> = {};
-  for (const { name, field, logIndex, sinceFormat, type } of optionalPolicies) {
+  for (const { name, field, logIndex, sinceFormat = minFormat, type } of optionalPolicies) {
     if (logIndex >= values.length || values[logIndex] === null) continue;
     if (sinceFormat > format) throw notUpgradedError(`The ${name} option`, sinceFormat);
     fields[field] = type.decode(values[logIndex], field);
