@@ -37,7 +37,6 @@ export interface Session {
    */
   readonly title: string;
   readonly source: string | null;
-  readonly version: string;
 }
 
 /** The status heartbeat that the browser receives every second. */

@@ -21,7 +21,6 @@ import { isKronError, KronError, type KronErrorCode } from "../primitives/errors
 import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
 import { toHttpError } from "../server/http/call.ts";
 import { isAllowedHostName, isOwnOrigin } from "../server/http/gate.ts";
-import { packageVersion } from "../system/version.ts";
 import { sleep } from "../system/waiting.ts";
 import type { ErrorBody, Login, Session } from "./browser-protocol.ts";
 import { securityHeaders, serveAsset } from "./page.ts";
@@ -179,7 +178,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
   #session({ name, canChange, tenant }: Viewer): Session {
     const { title, source } = this.#backend.about();
     const shown = tenant === null ? { title, source } : { title: tenant, source: null };
-    return { login: this.#backend.login, name, canChange, tenant, ...shown, version: packageVersion() };
+    return { login: this.#backend.login, name, canChange, tenant, ...shown };
   }
 
   async #call(

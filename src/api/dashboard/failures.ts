@@ -6,7 +6,6 @@
 import { lookupId } from "../../core/model/ids.ts";
 import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
-import { formatRunId } from "../../core/model/runs/run.ts";
 import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
 import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
@@ -61,7 +60,6 @@ interface ErrorGroup {
 /** A job's most recent failure. */
 interface UnresolvedFailure {
   readonly seq: number;
-  readonly group: ErrorGroup;
   readonly failures: GroupFailures;
   readonly run: DeadRun;
 }
@@ -84,7 +82,7 @@ class FailureAggregate implements Aggregate {
   }
 
   add(row: FinishedRun): void {
-    const { seq, timerId, finishedAtMs: atMs, attempts } = row;
+    const { seq, timerId, finishedAtMs: atMs } = row;
     const error = errorOf(row);
     const hasRoom = this.groups.size < maxErrorGroups || this.groups.has(error.key);
     const overflowError = { key: "others", name: "Error", message: "Other errors" };
@@ -105,7 +103,7 @@ class FailureAggregate implements Aggregate {
 
     const jobId = jobIdOfRow(row);
     const names = { timerId: this.#grouping.nameOf(timerId), jobId: this.#grouping.nameOf(jobId) };
-    const run = { ...names, runId: formatRunId(row.run), atMs, attempts, message };
+    const run = { ...names, atMs, message };
     const groupKey = this.#grouping.ofRow(row);
     const isListed = group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(groupKey));
     const timerGroup = isListed ? groupKey : overflowGroup;
@@ -118,7 +116,7 @@ class FailureAggregate implements Aggregate {
 
     const previous = this.unresolved.get(jobId);
     const shouldTrack = previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.seq < seq;
-    if (shouldTrack) this.unresolved.set(jobId, { seq, group, failures, run });
+    if (shouldTrack) this.unresolved.set(jobId, { seq, failures, run });
     if (!isRecent) return;
 
     const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({

@@ -61,9 +61,7 @@ export interface Downtime {
 export interface DeadRun {
   readonly timerId: string;
   readonly jobId: string;
-  readonly runId: string;
   readonly atMs: number;
-  readonly attempts: number;
   /** A summary of the last error, up to 300 characters. */
   readonly message: string;
 }

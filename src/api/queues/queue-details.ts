@@ -127,22 +127,16 @@ function processesOf(
   runningByWorker: ReadonlyMap<number, number>,
 ): QueueProcess[] {
   const { queues } = engine;
-  const processes = [...queues.processes()].flatMap(({ worker, tenant: workerTenant, tasks: handled }) => {
+  const workers = [...queues.processes()].flatMap(({ worker, tenant: workerTenant, tasks: handled }) => {
     if (tenant !== undefined && workerTenant !== null && workerTenant !== owner) return [];
-    const queue = tasks
-      .filter((task) => handled.includes(task))
-      .map((task) => queues.of(task, owner ?? workerTenant))
-      .find((each) => each.name === name);
-    return queue === undefined ? [] : [{ worker, slots: queues.concurrencyOf(queue, worker) || undefined }];
+    const servesQueue = tasks.some(
+      (task) => handled.includes(task) && queues.of(task, owner ?? workerTenant).name === name,
+    );
+    return servesQueue ? [worker] : [];
   });
 
-  const workers = processes.map(({ worker }) => worker);
   const names = nameProcesses(engine, workers);
-  return processes
-    .map(({ worker, slots }, at) => ({
-      name: names[at] as string,
-      runningCount: runningByWorker.get(worker) ?? 0,
-      slots,
-    }))
+  return workers
+    .map((worker, at) => ({ name: names[at] as string, runningCount: runningByWorker.get(worker) ?? 0 }))
     .sort((a, b) => b.runningCount - a.runningCount);
 }
