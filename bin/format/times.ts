@@ -80,8 +80,8 @@ const locales = ["en-US", "en-GB", "en-AU", "en-IN", "en-ZA"] as const;
 const namePattern = /^[A-Z]{3,5}$/;
 
 /** Returns the zone to display times in: the requested one, or else the machine's. Throws `KRON_ZONE_INVALID`. */
-export function displayZone(context: CommandContext, zones = systemZones()): DisplayZone {
-  return withZoneLabels(zoneOf(context, zones));
+export function displayZone(context: CommandContext): DisplayZone {
+  return withZoneLabels(zoneOf(context, systemZones()));
 }
 
 function zoneOf({ zoneName }: CommandContext, zones: Zones): Zone {

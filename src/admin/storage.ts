@@ -62,8 +62,6 @@ export interface DialedRuntime {
 
 /** Options for opening a `Storage`. */
 export interface StorageOptions extends DirectoryOptions, LockOptions {
-  /** A PostgreSQL URL. If it's set, `dataDir` is ignored. */
-  readonly store?: string | undefined;
   /** Called with `KRON_CHANGES_LOST` if `lock` finds that the database may have lost changes. */
   readonly onWarning: (warning: KronError) => void;
 }

@@ -112,8 +112,6 @@ export interface PageOptions<Item, Sent> {
   readonly maxBytes: number;
   /** Converts an item to its wire format. */
   readonly serialize: (item: Item) => Sent;
-  /** An item's share of `maxBytes`. Default: `roughBytes`. */
-  readonly bytesOf?: (item: Sent) => number;
 }
 
 /** Yields a list's pages, always at least one. Throws the list's errors, or `signal.reason`. */
@@ -121,7 +119,7 @@ export async function* paginate<Name extends ListName, Sent>(
   context: QueryContext,
   name: Name,
   input: InputOf<Name>,
-  { maxItems, maxBytes, serialize, bytesOf = roughBytes }: PageOptions<OutputOf<Name>, Sent>,
+  { maxItems, maxBytes, serialize }: PageOptions<OutputOf<Name>, Sent>,
   signal?: AbortSignal,
   read: ListReader<Name> = readList,
 ): AsyncGenerator<Page<Sent>, void> {
@@ -135,7 +133,7 @@ export async function* paginate<Name extends ListName, Sent>(
   for await (const chunk of read(context, name, input, (newGaps) => Object.assign(gaps, newGaps))) {
     for (const [item, cursor] of chunk) {
       const sent = serialize(item);
-      const size = Number.isFinite(maxBytes) ? bytesOf(sent) : 0;
+      const size = Number.isFinite(maxBytes) ? roughBytes(sent) : 0;
       if (items.length === maxItems || (items.length > 0 && bytes + size > maxBytes)) {
         yield { items, next: String(last) };
         items = [];

@@ -11,7 +11,6 @@ import { type TickingApp, watchTicks } from "../../attach/event-loop-ticks.ts";
 import { shutdownTimeoutError, stoppedError } from "../../attach/shutdown-errors.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
-import type { IpcServer } from "../../ipc/server.ts";
 import { Standby } from "../../postgres/standby.ts";
 import { StoreClock } from "../../postgres/store-clock.ts";
 import { StoreNode } from "../../postgres/store-node.ts";
@@ -43,7 +42,6 @@ export interface LeadOptions {
 /** One term as the leader. */
 interface Term {
   readonly host: EngineHost;
-  readonly server: IpcServer;
   readonly succession: Succession;
 }
 
@@ -249,11 +247,11 @@ export class StoreEngine {
     this.#standby = undefined;
     this.#attempts.connectLocally(host.engine.apps, host.output);
 
-    const server = await this.#serve(host, events, succession).catch(async (error: unknown) => {
+    await this.#serve(host, events, succession).catch(async (error: unknown) => {
       await host.closeNow().catch(ignore);
       throw error;
     });
-    const term = { host, server, succession };
+    const term = { host, succession };
     this.#term = term;
 
     // The lease may already have been lost while the state was loading.
@@ -261,7 +259,7 @@ export class StoreEngine {
     void this.#reportLoss({ isLeader: true });
   }
 
-  async #serve(host: EngineHost, events: EventHub, succession: Succession): Promise<IpcServer> {
+  async #serve(host: EngineHost, events: EventHub, succession: Succession): Promise<void> {
     const node = this.#node;
     const { settings, drainMs, shutdown } = this.#context;
     const service = createLocalService(host, {
@@ -288,7 +286,6 @@ export class StoreEngine {
       await server.close();
       await stopPublishing();
     });
-    return server;
   }
 
   #onDeposed(term: Term, reason: KronError): void {
