@@ -101,7 +101,6 @@ export class KronCommand extends Command {
     return this.#optionWithChoices(flags, description, words, (text) => text);
   }
 
-  /** Adds a repeatable option. */
   repeatableOption(flags: string, description: string, words?: readonly string[]): this {
     if (words === undefined) return this.option(flags, description, collectValues);
     return this.#optionWithChoices(flags, description, words, (text, _option, previous) =>

@@ -83,7 +83,6 @@ export function hintOf(error: unknown): string | undefined {
   return isDenied ? "Run this command as the owner of these files" : undefined;
 }
 
-/** The exit code for `error`. */
 export function exitCodeOf(error: unknown): ExitCodeValue {
   if (error instanceof CommandError) return error.exitCode;
   return (isKronError(error) ? exitCodeByErrorCode[error.code] : undefined) ?? ExitCode.FAILURE;

@@ -51,7 +51,6 @@ export function DialogButton({
   );
 }
 
-/** Props shared by all dialogs. */
 export interface DialogProps {
   readonly close: () => void;
 }

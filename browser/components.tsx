@@ -20,7 +20,6 @@ export interface ScreenView {
   readonly content: VNode;
 }
 
-/** Props for a component that accepts children. */
 export interface WithChildren {
   readonly children?: ComponentChildren;
 }
@@ -51,7 +50,6 @@ const icons = {
   none: ["", ""],
 } as const;
 
-/** The name of an icon. */
 export type IconName = keyof typeof icons;
 
 /** A status icon. Hidden from screen readers, since the adjacent text says the same. */

@@ -18,7 +18,6 @@ export interface PageState {
 /** Provided by `App`. */
 export const PageContext = createContext<PageState | undefined>(undefined);
 
-/** Returns the current `PageState`. */
 export function usePageState(): PageState {
   const state = useContext(PageContext);
   assert(state !== undefined, "screens are rendered inside App");

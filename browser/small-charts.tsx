@@ -125,7 +125,6 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
   );
 }
 
-/** One attempt of a run. */
 export interface Attempt {
   readonly attempt: number;
   readonly outcome: AttemptOutcome | "RUNNING";

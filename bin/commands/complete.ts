@@ -27,7 +27,6 @@ const lookupTimeoutMs = 2_000;
 const maxSnapshotBytes = 32 * 1024 * 1024;
 const readTimeoutMs = 1_000;
 
-/** Prints the completion script for `shell`. */
 export async function completionScript({ output }: CommandContext, shell: string): Promise<void> {
   output.line(scripts[shell]?.trimEnd());
 }

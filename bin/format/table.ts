@@ -27,7 +27,6 @@ export interface Column {
 /** A cell's text, with an optional color. */
 export type Cell = string | readonly [text: string, tone: Tone];
 
-/** A table's columns and rows. */
 export interface Table {
   readonly columns: readonly Column[];
   readonly rows: readonly (readonly Cell[])[];

@@ -281,7 +281,6 @@ function formatTextLine({ fields, message }: LogLine, zone: DisplayZone): string
   return [printable(message), ...pairs].join(" ");
 }
 
-/** Logs the runtime's events. */
 export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void {
   kron.on("run", (event) => {
     const { type, durationMs, error, reason } = event;

@@ -65,7 +65,6 @@ export interface ExportSelection {
   readonly omittedIds: readonly string[];
 }
 
-/** Chooses the timers to export. */
 export function selectTimers(state: State): ExportSelection {
   const { timers } = state;
   const scheduled: { readonly id: string; readonly timerIndex: number }[] = [];
@@ -113,7 +112,6 @@ function withBlockedJobs({ timers, dependencies }: State, independent: readonly 
   return listed;
 }
 
-/** Builds the header line. */
 export function headerLine(state: State, { version, uuid, nowMs, timerCount, hasHistory }: ExportSource): object {
   return {
     kind: "export",

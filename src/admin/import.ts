@@ -58,7 +58,6 @@ export interface NumberedLine {
   readonly text: string;
 }
 
-/** An error on one line. */
 export interface LineProblem {
   readonly line: number;
   readonly message: string;

@@ -16,7 +16,6 @@ import type { WritableState } from "./offline-client.ts";
 /** A problem that was handled while opening or using the directory. */
 export type DirectoryNotice = JournalNotice | SnapshotNotice;
 
-/** Options for locking a data directory. */
 export interface LockOptions extends Pick<DirectoryOptions, "dataDir" | "progress"> {
   readonly onNotice: (notice: DirectoryNotice) => void;
 }

@@ -19,7 +19,6 @@ import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { checkDirectory, checkHasJournal, findRuntime, type RuntimePresence } from "./presence.ts";
 
-/** Options for operations on a data directory. */
 export interface DirectoryOptions {
   readonly dataDir: string;
   readonly progress: Progress;

@@ -37,7 +37,6 @@ const minClockSequence = 2 ** 50;
  */
 const clockSequenceJump = 2 ** 32;
 
-/** The result of a restore. */
 export interface RestoredLog {
   /** The new journal's ID, in hex. */
   readonly uuid: string;

@@ -60,7 +60,6 @@ export interface DialedRuntime {
   readonly status: RuntimeStatus;
 }
 
-/** Options for opening a `Storage`. */
 export interface StorageOptions extends DirectoryOptions, LockOptions {
   /** Called with `KRON_CHANGES_LOST` if `lock` finds that the database may have lost changes. */
   readonly onWarning: (warning: KronError) => void;

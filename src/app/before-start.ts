@@ -11,7 +11,6 @@ type StateCopy = TimerCalls & { close(): Promise<void> };
 /** A change's scope. A change to many timers is applied on its own, because ordering is only guaranteed per timer. */
 export type ChangeScope = { readonly kind: "one"; readonly id: string } | { readonly kind: "many" };
 
-/** A queued change. */
 type QueuedChange =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
   | (ChangeScope & { readonly apply: (timers: TimerCalls) => Promise<unknown>; isRejected: boolean });

@@ -62,7 +62,6 @@ async function waitForCalls({ admission, calls }: DrainDeps): Promise<void> {
   } while (!admission.isIdle);
 }
 
-/** Counts a runtime's in-flight calls. */
 export class InFlightCalls {
   #count = 0;
   #onIdle: (() => void) | undefined;

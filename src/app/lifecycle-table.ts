@@ -24,7 +24,6 @@ export type LifecycleState =
   | "closing"
   | "stopped";
 
-/** The events that drive the lifecycle. */
 export type LifecycleEvent =
   | "start"
   | "opened"

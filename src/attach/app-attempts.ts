@@ -63,7 +63,6 @@ interface AppAttemptsDeps {
   readonly logger: Logger;
 }
 
-/** A connection to an engine. */
 interface EngineLink {
   readonly sender: MessageSender;
   readonly source: AttemptSource;

@@ -60,7 +60,6 @@ export class AppHandlers {
   readonly #removedTasks = new Map<string, Callback>();
   readonly #removedCallbacks = new Map<string, Callback>();
 
-  /** Returns the handler for an attempt. */
   handlerFor({ timerId, target }: StoppableSpec): Callback | undefined {
     if (target.kind === "task") return this.tasks.get(target.task)?.callback ?? this.#removedTasks.get(target.task);
     return this.callbacks.get(timerId)?.callback ?? this.#removedCallbacks.get(timerId);

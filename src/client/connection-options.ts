@@ -64,7 +64,6 @@ function validateToken(source: unknown): string {
   throw optionError("token", `Expected token to be printable ASCII without spaces, got ${got}`);
 }
 
-/** A parsed server address. */
 export interface ServerAddress {
   readonly isSecure: boolean;
   /** A hostname or IP address. IPv6 addresses have no brackets. */

@@ -69,7 +69,6 @@ export function parseErrorBody(response: Pick<HttpResponse, "status" | "body">):
   }
 }
 
-/** Converts an error response to a `KronError`. */
 export function errorFromResponse(status: number, errorBody: ErrorBody): KronError {
   // The server gives unauthenticated callers no details, so we supply the message.
   const body = { ...(status === 401 && unauthorizedDefaults), ...errorBody };

@@ -208,7 +208,6 @@ const maxResponseTimeoutMs = 5_000;
  */
 const responseTimeoutsPerLease = 6;
 
-/** A worker's HTTP transport. */
 export class HttpWorkerTransport implements WorkerTransport {
   readonly #calls: ServerCalls;
   #timeouts = { deadlineMs, responseTimeoutMs: maxResponseTimeoutMs };

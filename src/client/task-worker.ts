@@ -93,7 +93,6 @@ export interface ClaimedSpec extends StoppableSpec {
 /** Executes a claim's task. `done` is called exactly once, possibly synchronously. */
 type Execute = (spec: ClaimedSpec, done: (attemptResult: AttemptResult) => void) => AttemptHandle;
 
-/** Dependencies and settings of `TaskWorker`. */
 export interface TaskWorkerDeps extends WorkerRegistrationInfo {
   /** The maximum number of concurrent runs. */
   readonly concurrency: number;

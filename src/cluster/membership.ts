@@ -316,7 +316,6 @@ export class Membership {
   }
 }
 
-/** A node's cluster configuration. */
 export interface ClusterSettings {
   /** The ID that the operator gave this node. Required with `peers`. */
   readonly name?: string | undefined;

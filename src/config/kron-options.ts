@@ -244,7 +244,6 @@ export interface KronSettings {
   readonly disk: Disk | undefined;
 }
 
-/** The names of all `KronOptions`. */
 export const kronOptionNames: ReadonlySet<string> = new Set([
   "dataDir",
   "store",

@@ -110,7 +110,6 @@ interface ConfigLayers {
   readonly environment: Environment;
 }
 
-/** A validated configuration. */
 export interface ValidatedConfig {
   readonly file: string | undefined;
   readonly name: string | undefined;

@@ -31,7 +31,6 @@ export interface TimerStore {
 
 type ScheduleActions = ReadonlyMap<string, ScheduleResult["action"]>;
 
-/** One change in a sync plan. */
 export type SyncChange =
   | { readonly kind: "schedule"; readonly timer: ConfiguredTimer; readonly options: DeclaredTimerOptions }
   | { readonly kind: "cancel"; readonly id: string };

@@ -14,7 +14,6 @@
  * `stop` and `fail` can occur in any phase.
  */
 
-/** The engine's lifecycle phases. */
 export type EnginePhase =
   /** Not opened yet. Used for replaying entries, and for offline changes. */
   | "new"
@@ -33,7 +32,6 @@ export type EnginePhase =
   /** The log can no longer commit anything. */
   | "failed";
 
-/** The events that drive the engine's lifecycle. */
 export type EngineEvent =
   /** The engine was given its log. */
   | "open"

@@ -40,7 +40,6 @@ export function receiptBytesOf({ 1: client, 6: value }: CallRecorded): number {
   return 16 + client.length + value.length;
 }
 
-/** Reacts to log activity. */
 export interface LogWriterListener {
   /** One entry was applied. */
   applied(entry: Entry, applied: Applied): void;

@@ -48,7 +48,6 @@ export interface TaskProcess {
 
 const maxCachedQueues = 10_000;
 
-/** Tracks an engine's queues. */
 export class QueueRegistry {
   readonly #deps: QueueRegistryDeps;
   readonly #state: State;

@@ -14,7 +14,6 @@ import { viewOf, writeUtf8 } from "../primitives/bytes.ts";
  */
 export const seriesNames = ["dead", "jobs", "timers", "busy"] as const;
 
-/** One of `seriesNames`. */
 export type Series = (typeof seriesNames)[number];
 
 /** Summary statistics for a range of rows in one series. */
@@ -84,7 +83,6 @@ const floats = ["firstSeq", "lastSeq", "minMs", "maxMs", "minRun", "maxRun", "ag
 const wordsAt = 8;
 const floatsAt = wordsAt + 4 * words.length;
 
-/** The size of a header. */
 export const headerBytes = floatsAt + 8 * floats.length + 4;
 
 /** Writes `header` into `target` at offset `at`. */

@@ -36,7 +36,6 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Options for reading a stream. */
 export interface StreamOptions {
   /** The maximum number of unread items. Default: 256. */
   readonly window?: number;
@@ -440,7 +439,6 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   }
 }
 
-/** Options for connecting an `IpcClient`. */
 export interface IpcClientOptions {
   readonly clock: Clock;
   /** The connect timeout. Default: 5 seconds. */

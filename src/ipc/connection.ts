@@ -20,7 +20,6 @@ export interface IpcSocket extends Duplex {
   unref(): void;
 }
 
-/** Options for `Connection`. */
 export interface ConnectionOptions {
   readonly clock: Clock;
   /** How long to wait for the peer to close after the session has ended. */

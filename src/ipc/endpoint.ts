@@ -14,7 +14,6 @@ import { checkPrivate, currentUid, supportsModes } from "../journal/fs/ownership
 import type { Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 
-/** The Unix socket's file name. */
 export const socketFileName = "kron.sock";
 /** The name of the file that records the port. */
 export const portFileName = "kron.port";

@@ -34,10 +34,8 @@ export const nonceBytes = 32;
 /** A request's channel, carried in the header's `stream` field. */
 export const CHANNEL = { call: 0, stream: 1, link: 2 } as const;
 
-/** A `CHANNEL` value. */
 export type Channel = (typeof CHANNEL)[keyof typeof CHANNEL];
 
-/** The client's handshake message. */
 export interface ClientHello {
   readonly minProtocol: number;
   readonly maxProtocol: number;
@@ -50,7 +48,6 @@ export interface ClientHello {
   readonly nonce: Uint8Array;
 }
 
-/** The server's handshake message. */
 export interface ServerHello {
   readonly protocol: number;
   readonly uuid: string;
@@ -85,7 +82,6 @@ export function protocolError(message: string, details?: Readonly<Record<string,
   return new KronError("KRON_IPC_PROTOCOL", message, details === undefined ? {} : { details });
 }
 
-/** Builds a HELLO body. */
 export function helloBody(hello: ClientHello): readonly unknown[] {
   const { pid, port, nonce } = hello;
   return [hello.minProtocol, hello.maxProtocol, pid ?? null, port, nonce];
@@ -103,7 +99,6 @@ export function parseHello(body: readonly unknown[]): ClientHello {
   };
 }
 
-/** Builds a CHALLENGE body. */
 export function challengeBody(hello: ServerHello): readonly unknown[] {
   const { protocol, uuid, mode, pid, nonce } = hello;
   return [protocol, uuid, mode, pid, nonce];
@@ -127,7 +122,6 @@ export function parseProof(body: readonly unknown[]): Uint8Array {
   return parseBytes(body[0], nonceBytes, "a proof");
 }
 
-/** Builds a WELCOME body. */
 export function welcomeBody(welcome: Welcome): readonly unknown[] {
   return [welcome.maxInFlight, welcome.maxRequestBytes, welcome.maxWindow];
 }

@@ -241,7 +241,6 @@ async function probe(path: string, clock: Clock): Promise<string> {
   return result;
 }
 
-/** Dependencies shared by all of a server's connections. */
 interface ServerConnectionsDeps {
   readonly identity: Pick<ServerHello, "uuid" | "mode">;
   readonly clock: Clock;
@@ -271,7 +270,6 @@ function shuttingDownError(): KronError {
   return new KronError("KRON_STOPPED", "Kron is shutting down");
 }
 
-/** Manages all of a server's connections. */
 class ServerConnections {
   readonly #deps: ServerConnectionsDeps;
   readonly #clients = new Set<Client>();

@@ -36,7 +36,6 @@ import {
   startChain,
 } from "./segment-scan.ts";
 
-/** The result of scanning the active segment. */
 export interface ActiveSegmentScan {
   readonly end: ScanEnd;
   readonly salt: number | undefined;

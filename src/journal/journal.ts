@@ -32,7 +32,6 @@ import type { RecoveredJournal } from "./recovery.ts";
 import { SegmentAllocator } from "./segment-allocator.ts";
 import { ActiveSegment, type DropResult, type JournalDeps, SealedSegments, SegmentDropper } from "./segments.ts";
 
-/** Options for opening a journal. */
 export interface JournalOptions {
   readonly directory: string;
   readonly disk: Disk;

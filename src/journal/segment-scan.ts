@@ -84,7 +84,6 @@ export type OnEntry = (index: number, term: number, entry: Entry, position: Entr
 /** Called with each valid frame, before its entry. The header object is reused. */
 export type OnFrame = (header: Readonly<FrameHeader>, offset: number) => void;
 
-/** Options and callbacks for a `SegmentScan`. */
 export interface ScanOptions {
   readonly path: string;
   /** Entries before this index aren't emitted, and are allowed to be damaged. */

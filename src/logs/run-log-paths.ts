@@ -20,7 +20,6 @@ export function runLogsPath(dataDir: string): string {
   return join(dataDir, "logs", "runs");
 }
 
-/** Returns the name of a timer's log directory. */
 export function timerDirectoryName(timerId: string): string {
   if (safePattern.test(timerId) && !devicePattern.test(timerId) && !timerId.endsWith(".")) return timerId;
 
@@ -32,7 +31,6 @@ export function timerDirectoryName(timerId: string): string {
   return `${prefix}~${hash}`;
 }
 
-/** Returns the name of a run's log file. */
 export function runLogFile(runId: string): string {
   return `${runId}.log`;
 }

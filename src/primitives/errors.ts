@@ -5,12 +5,10 @@ import { ERROR_CODES } from "./error-codes.ts";
 /** A stable [error code](docs/reference/errors.md), such as `KRON_DIR_LOCKED`. */
 export type KronErrorCode = keyof typeof ERROR_CODES;
 
-/** Whether `code` is one of Kron's own. */
 export function isKronErrorCode(code: string): code is KronErrorCode {
   return Object.hasOwn(ERROR_CODES, code);
 }
 
-/** The optional properties of a `KronError`. */
 export interface KronErrorOptions {
   /** What the operator or developer can do about it, without a trailing period. */
   readonly hint?: string | undefined;

@@ -34,7 +34,6 @@ import { serializePayload } from "./serialize-payload.ts";
 /** How long `close` waits for killed processes to exit. */
 const closeTimeoutMs = 2_000;
 
-/** The runner for `command` targets. */
 export class CommandRunner implements TargetRunner {
   readonly #deps: CommandDeps;
   readonly #attempts = new Set<CommandAttempt>();
@@ -314,7 +313,6 @@ function runVariables(spec: AttemptSpec): Record<string, string> {
   };
 }
 
-/** How a command's process exited. */
 interface CommandExit {
   readonly exitCode: number | null;
   readonly signal: string | null;
@@ -328,7 +326,6 @@ interface CommandExit {
   readonly envValues: readonly string[];
 }
 
-/** Converts a process's exit into the attempt's result. */
 function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResult {
   const { exitCode, signal, stdout, stderr } = exit;
   // Many programs handle SIGTERM by exiting cleanly with their work undone.

@@ -30,7 +30,6 @@ const redirectStatuses: ReadonlySet<number> = new Set([301, 302, 303, 307, 308])
 /** Idempotent methods (RFC 9110, 9.2.2). */
 const idempotentMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "PUT", "DELETE", "OPTIONS"]);
 
-/** The runner for `http` targets. */
 export class HttpRunner implements TargetRunner {
   readonly #environment: () => Environment;
   readonly #idleMs: number;

@@ -38,7 +38,6 @@ const importHosts = lazily(() => import("./module/module-hosts.ts"));
 const importRunLogs = lazily(() => import("../logs/run-logs.ts"));
 const importReaper = lazily(() => import("../system/process/reaper.ts"));
 
-/** The target runners' dependencies. */
 export interface TargetDeps {
   readonly dataDir: string;
   /** The base for relative paths in targets. */
@@ -57,7 +56,6 @@ export interface TargetDeps {
   readonly hostModules: boolean;
 }
 
-/** Creates a runtime's target runners. */
 export function createTargetRunners(deps: TargetDeps, resources: TargetResources): TargetRunners {
   const { clock } = deps;
   return {

@@ -14,7 +14,6 @@ import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
 import { openForReading, type ReadSnapshotOptions } from "./read-snapshot.ts";
 
-/** The result of inspecting one snapshot file. */
 export interface InspectedSnapshot {
   readonly path: string;
   readonly kind: SnapshotBackend["kind"];

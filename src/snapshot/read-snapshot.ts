@@ -13,7 +13,6 @@ import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
 import { createState, type SpillOptions } from "./spill-files.ts";
 
-/** Options for reading a snapshot. */
 export interface ReadSnapshotOptions {
   readonly directory: string;
   readonly disk: Disk;

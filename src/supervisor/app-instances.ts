@@ -36,7 +36,6 @@ export interface InstanceView {
 
 type RolloutKind = "reload" | "reload-or-restart" | "restart";
 
-/** All instances of an app. */
 export class AppInstances {
   readonly #options: AppInstancesOptions;
   readonly #drivers: readonly ChildDriver[];
@@ -219,7 +218,6 @@ export interface ReloadWatcherOptions {
   readonly reload: () => void;
 }
 
-/** The interval between memory checks. */
 const memoryCheckIntervalMs = 1_000;
 const codeFilePattern = /\.([cm]?[jt]s|[jt]sx|node|wasm)$|[/\\]package\.json$/;
 

@@ -13,7 +13,6 @@ export interface AppOutputOptions {
   readonly stdout: Writable;
   readonly stderr: Writable;
   readonly clock: Clock;
-  /** Writes bytes to the log file. */
   readonly writeToLog: (bytes: Uint8Array) => void;
   /** Whether to print in color. If so, the log file gets whole lines with their color codes stripped. */
   readonly useColor: boolean;

@@ -30,7 +30,6 @@ export interface SuperviseOptions {
   readonly nodeArg?: readonly string[] | undefined;
 }
 
-/** How an app is supervised. */
 export interface SuperviseSettings {
   /** The absolute path of the app's entry point, or a command's program name. Symlinks aren't resolved. */
   readonly script: string;

@@ -16,7 +16,6 @@ import { packageFile } from "./process/package-files.ts";
 import { writeStdio } from "./process/standard-streams.ts";
 import { systemClock } from "./system.ts";
 
-/** One log line. */
 export interface LogLine {
   readonly level: "debug" | "info" | "warn" | "error";
   readonly fields: object;

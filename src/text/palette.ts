@@ -9,7 +9,6 @@ export type ColorDepth = "none" | "8" | "256" | "true";
 /** The environment variables that describe a terminal's capabilities. */
 export type TerminalEnvironment = Readonly<Record<string, string | undefined>>;
 
-/** A terminal's background color. */
 export type Background = "dark" | "light" | "unknown";
 
 /** The style of a highlighted row. */

@@ -116,7 +116,6 @@ const maxListItems = 500;
 /** The time budget for incremental queries. The browser shows the partial result and polls for the rest. */
 const waitMs = 300;
 
-/** Handles the requests for one dashboard. */
 export class Handler<Native, ViewerType extends Viewer = Viewer> {
   readonly #backend: Backend<Native, ViewerType>;
   readonly #calls = new TenantQuota(maxConcurrentCalls);

@@ -25,7 +25,6 @@ export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "
   readonly onLink: (link: string) => void;
 }
 
-/** A running dashboard server. */
 export interface LoopbackDashboard {
   /** The initial login link. */
   readonly link: string;

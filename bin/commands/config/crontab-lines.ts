@@ -18,7 +18,6 @@ export interface CrontabProblem {
   readonly hint?: string;
 }
 
-/** A variable assignment. */
 export interface CrontabVariable {
   readonly line: number;
   readonly name: string;
@@ -42,7 +41,6 @@ export interface CrontabEntry {
   readonly variables: ReadonlyMap<string, string>;
 }
 
-/** A parsed crontab. */
 export interface Crontab {
   readonly entries: readonly CrontabEntry[];
   readonly variables: readonly CrontabVariable[];

@@ -3,7 +3,6 @@
 import { KronCommand } from "../../command.ts";
 import { addConfigOptions, configFileOption } from "../process/group.ts";
 
-/** Adds the configuration commands to `program`. */
 export function addConfigCommands(program: KronCommand): void {
   const config = program.command("config").description("Show settings and where each one comes from");
   addConfigOptions(config.command("print"))

@@ -82,7 +82,6 @@ export async function syncConfig(
   return result.steps.some(({ kind }) => kind === "reject") ? ExitCode.FAILURE : ExitCode.OK;
 }
 
-/** Counts the steps of each kind. */
 function stepCounts({ steps }: SyncResult): Record<string, number> {
   const counts: Record<string, number> = { create: 0, update: 0, unchanged: 0, prune: 0, keep: 0, reject: 0 };
   for (const { kind } of steps) counts[kind] = (counts[kind] ?? 0) + 1;

@@ -7,7 +7,6 @@ const loadJournal = () => import("./journal.ts");
 const loadStore = () => import("./store.ts");
 const storeUrl = "--store postgres://app@db.internal/app";
 
-/** Adds the data commands to `program`. */
 export function addDataCommands(program: KronCommand): void {
   program
     .command("doctor")

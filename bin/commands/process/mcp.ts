@@ -39,7 +39,6 @@ import { formatJson } from "../../format/output.ts";
 import { printable } from "../../format/printable.ts";
 import { fetchPage, maxResultChars, type ResultPage, truncateToFit } from "./mcp-results.ts";
 
-/** An operation exposed as a tool. */
 interface ExposedTool {
   readonly name: MethodName;
   readonly tool: Tool;

@@ -152,7 +152,6 @@ export class LiveSource implements Source {
   }
 }
 
-/** A fetch function for each query. */
 type Fetchers = {
   readonly [Name in QueryName]: (query: Query<Name>, signal: AbortSignal) => Promise<QueryResult<Name>>;
 };

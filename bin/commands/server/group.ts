@@ -10,7 +10,6 @@ const loadServerStart = () => import("./server-start.ts");
 const loadTokens = () => import("./token.ts");
 const loadAudit = () => import("./audit.ts");
 
-/** Adds the server commands to `program`. */
 export function addServerCommands(program: KronCommand): void {
   const server = program.command("server").withoutStore().description("Start, inspect, or shut down a server");
   addStartCommand(server);

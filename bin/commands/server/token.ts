@@ -64,7 +64,6 @@ export async function tokenCreate(context: CommandContext, name: string, options
   });
 }
 
-/** Lists the tokens. */
 export async function tokenList(context: CommandContext): Promise<ExitCodeValue> {
   const { dataDir, output, nowMs } = context;
   const { entries, provenance } = await query(context, async (client) => ({
@@ -122,7 +121,6 @@ function rowOf(entry: ListedToken, zone: DisplayZone, nowMs: number): Cell[] {
   return [name, role, tenant ?? "-", [state, stateTones[state] ?? "warn"], ...limits];
 }
 
-/** The options of `kron token create`. */
 export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "keepOld"> & {
   readonly role?: Role;
 };

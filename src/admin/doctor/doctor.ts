@@ -57,7 +57,6 @@ import { formatSkipped, formatVerdict, isStale, predictStartup, type StartupPred
 /** How many unfinished runs to list, and how many due timers. The rest are only counted. */
 export const maxPendingListed = 100;
 
-/** Everything that `kron doctor` found. */
 export interface DoctorResult {
   /** Already closed, since the report has no payloads. */
   readonly state: State;

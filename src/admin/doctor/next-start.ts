@@ -11,7 +11,6 @@ import { isKronError } from "../../primitives/errors.ts";
 import type { InspectedSnapshot } from "../../snapshot/inspect-snapshots.ts";
 import { baseOf, closeSnapshot, type ReadSnapshotOptions, readSnapshot } from "../../snapshot/read-snapshot.ts";
 
-/** The predicted outcome of the next startup. */
 export type StartupPrediction =
   | { readonly isPossible: true; readonly from: "snapshot" | "older-snapshot" | "journal"; readonly baseIndex: number }
   | {
@@ -37,7 +36,6 @@ export function isStale({
   return journalResult.verdict.kind === "dropped" && !isExplained;
 }
 
-/** The result of replaying the journal. */
 export interface ReplayedJournal {
   readonly journalResult: JournalReadResult;
   readonly baseIndex: number;

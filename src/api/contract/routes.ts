@@ -31,7 +31,6 @@ import {
 import { serverRouteSchemas } from "./schemas/server-schemas.ts";
 import { timerRouteSchemas } from "./schemas/timer-schemas.ts";
 
-/** A route's request and response schemas. */
 interface RouteSchemas {
   /** The name in the OpenAPI document and in metrics. Defaults to `pauseTimer` for `timer.pause`, and so on. */
   readonly id?: string;
@@ -52,7 +51,6 @@ const routeSchemas = {
   ...serverRouteSchemas,
 } as const satisfies Partial<Record<HttpName, RouteSchemas>>;
 
-/** An operation's HTTP route. */
 export interface Route extends Operation, RouteSchemas {
   readonly id: string;
   readonly action: string;
@@ -85,7 +83,6 @@ export type RouteInput<Name extends HttpName> =
       ? InputOf<Name>
       : never;
 
-/** A route's response type. */
 export type RouteOutput<Name extends HttpName> =
   SchemasOf<Name> extends { readonly response: infer S }
     ? ValueOf<S>

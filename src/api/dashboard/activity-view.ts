@@ -10,7 +10,6 @@ export const activityRanges = {
   "7d": { spanMs: 7 * dayMs, stepMs: 2 * hourMs },
 } as const;
 
-/** One of `activityRanges`. */
 export type ActivityRange = keyof typeof activityRanges;
 
 /** What happened in one bucket. */

@@ -23,7 +23,6 @@ const maxTasks = 10_000;
 const Classification = { OTHER_TENANT: 1, JOB: 2, TIMER: 3 } as const;
 const generationUnit = 2 ** 14;
 
-/** The overflow group. */
 export const overflowGroup: GroupKey = { kind: "others", id: "" };
 
 /** Returns a string that identifies the group, for use as a map key. */

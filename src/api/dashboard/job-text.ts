@@ -59,7 +59,6 @@ export const jobActions = {
   dismiss: { label: "Dismiss", change: { action: "dismiss" }, needsConfirmation: false, past: "Dismissed" },
 } as const satisfies Readonly<Record<string, ActionText>>;
 
-/** One of `jobActions`. */
 export type JobAction = keyof typeof jobActions;
 
 /** How to present the jobs in one state. */
@@ -121,7 +120,6 @@ export function canCopy({ task, timerId, state }: JobRow): boolean {
 /** Cancelling this many jobs also requires typing the queue's name. */
 export const minCountForTypedConfirmation = 1_000;
 
-/** The text of a confirmation. */
 export interface Confirmation {
   readonly title: string;
   readonly description: string;

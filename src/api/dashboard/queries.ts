@@ -19,7 +19,6 @@ import { type DashboardContext, isLive, listProcesses } from "./processes.ts";
 import { timeline } from "./timeline.ts";
 import { timerTable } from "./timer-table.ts";
 
-/** The names of the dashboard operations. */
 export type DashboardQueryName =
   | "overview"
   | "activity"

@@ -124,7 +124,6 @@ export function formatLimits(limits: QueueLimitOptions, overrides: QueueLimitOpt
   return [...parts, ...(limits.ordered ? ["ordered"] : [])].join(", ");
 }
 
-/** Describes what pausing a queue does. */
 export function describePausing({ running }: QueueView): string {
   return sentences(
     "No jobs or retries will start, and new jobs will wait.",
@@ -132,7 +131,6 @@ export function describePausing({ running }: QueueView): string {
   );
 }
 
-/** Describes what resuming a queue does. */
 export function describeResuming({ waiting, slots, processCount }: QueueView): string {
   if (waiting === 0) return "No jobs are waiting.";
   const jobs = pluralize(waiting, "waiting job");

@@ -13,7 +13,6 @@ import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
 import type { JobState } from "../contract/job-views.ts";
 
-/** Properties common to aggregated responses. */
 export interface AggregatedResponse {
   /** When the data was collected. With many timers, a result is reused for a few seconds. */
   readonly atMs: number;
@@ -46,7 +45,6 @@ export interface GroupKey {
 export interface ProcessStart {
   readonly kind: "runtime" | "application";
   readonly atMs: number;
-  /** The process name. */
   readonly name?: string | undefined;
 }
 
@@ -108,7 +106,6 @@ export interface FailureGroup {
   readonly afterStart?: ProcessStart | undefined;
 }
 
-/** The `failure.list` response. */
 export interface FailureList extends AggregatedResponse {
   readonly fromMs: number;
   /** The number of dead runs since `fromMs`, including those in omitted groups. */
@@ -148,7 +145,6 @@ export interface ProcessList {
   readonly starts: readonly ProcessStart[];
 }
 
-/** The `overview` response. */
 export interface Overview extends AggregatedResponse {
   /** Unfinished timers, excluding tasks' jobs. */
   readonly timerCount: number;
@@ -258,7 +254,6 @@ export interface LastRun {
   readonly durationMs?: number | undefined;
 }
 
-/** A timer in `timer.table`. */
 export interface TableTimer
   extends Pick<
     TimerView,
@@ -302,7 +297,6 @@ export interface TableSummary {
   readonly groups: readonly TableGroup[];
 }
 
-/** The `timer.table` response. */
 export interface TimerTable extends ScanResponse {
   /** Only if the query sets `summary`. */
   readonly summary?: TableSummary | undefined;
@@ -348,7 +342,6 @@ export interface JobSummary {
   readonly finishedAtMs?: number | undefined;
 }
 
-/** The `pulse` response. */
 export interface Pulse {
   /** The runtime's current time. */
   readonly nowMs: number;

@@ -83,7 +83,6 @@ export function engineStats(engine: Engine): Omit<RuntimeView, "state" | "dataDi
   };
 }
 
-/** Builds the `runtime.status` response. */
 export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
   const { engine, mode, dataDir, uuid, startedAtMs } = runtime;
   return {

@@ -224,7 +224,6 @@ export function loadMetrics(load: Load & { readonly running: number | readonly S
   ];
 }
 
-/** A task's current load. */
 interface TaskLoad {
   waiting: number;
   running: number;
@@ -560,7 +559,6 @@ export function gauge(name: string, help: string, samples: number | boolean | re
   return { kind: "gauge", name, help, samples: typeof samples === "object" ? samples : [{ value: Number(samples) }] };
 }
 
-/** Creates a counter. */
 export function counter(name: string, help: string, samples: number | readonly Sample[]): Metric {
   return { ...gauge(name, help, samples), kind: "counter" };
 }

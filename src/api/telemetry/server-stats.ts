@@ -13,7 +13,6 @@ import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { RunCounters } from "./run-counters.ts";
 
-/** A server's status. */
 export interface ApiStatus {
   /** `/readyz` succeeds only while this is `ready`. */
   readonly state: "starting" | "ready" | "no-quorum" | "read-only" | "draining" | "failed";
@@ -60,7 +59,6 @@ export interface ApiMetrics {
   };
 }
 
-/** One tenant's current stats. */
 export interface TenantStats {
   readonly timers: number;
   /** Attempts in progress. */
@@ -81,7 +79,6 @@ export interface Histogram {
   readonly sum: number;
 }
 
-/** Returns a server's current status. */
 export function serverStatus(runtime: ServedRuntime): ApiStatus {
   const { state } = runtime.engine;
   const cluster = runtime.cluster?.()?.view();
@@ -132,7 +129,6 @@ const phaseStates = {
 const latenessBounds = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 3_600];
 const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 900, 3_600, 14_400];
 
-/** One task's counters. */
 interface TaskCounters {
   readonly finished: { succeeded: number; dead: number };
   succeededAtMs: number;

@@ -19,7 +19,6 @@ import type { Election } from "./election.ts";
 /** Opens an engine. `isOwn` recognizes the key of this process's app. */
 type OpenEngine = (isOwn: (key: string) => boolean) => Promise<LocalRuntime>;
 
-/** The `Election` for a data directory. */
 export class DirectoryElection implements Election {
   readonly location: string;
   readonly callTimeoutMs = 10_000;

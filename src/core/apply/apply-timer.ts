@@ -71,7 +71,6 @@ import {
 /** Spans of already-run occurrences are merged if they start less than this far apart. */
 const aheadMergeMs = 3_600_000;
 
-/** The records that `applyTimer` handles. */
 export type TimerRecord = Exclude<RecordsOf<"TIMER_">, TimerRemoved> | RunMissed | RunSkippedOverlap;
 
 /** Applies one timer record. A rejected record leaves the state unchanged. */

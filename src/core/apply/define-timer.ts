@@ -4,7 +4,6 @@ import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { State } from "../state/state.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 
-/** Replaces the timer's definition. */
 export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
   const { timers, definitions } = state;
   const before = timers.definition.get(timerIndex);

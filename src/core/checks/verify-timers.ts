@@ -391,7 +391,6 @@ function formatTime(ms: number): string {
   return ms === 0 ? "nothing" : formatInstant(ms);
 }
 
-/** Identifies a kind of finding. */
 export type FindingCode =
   | "attempt-not-allowed"
   | "attempt-out-of-order"

@@ -17,7 +17,6 @@ export interface RuleResult {
   readonly isComplete: boolean;
 }
 
-/** Each check's rule. */
 export const rules: Readonly<Record<HealthCheckName, (input: RuleInput) => RuleResult>> = {
   progress: checkProgress,
   "dead-jobs": checkDeadJobs,

@@ -24,7 +24,6 @@ export function newerVersionError(what: string): KronError {
   });
 }
 
-/** The hint for `newerVersionError`. */
 export const newerVersionHint =
   "The data isn't damaged, but a newer version of Kron wrote it. Upgrade to that version or later";
 

@@ -16,7 +16,6 @@ import type { MissReason } from "./record.ts";
 export type NotifyEvent =
   "critical" | "warning" | "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
 
-/** Every `NotifyEvent`. */
 export const notifyEvents: readonly NotifyEvent[] = [
   "critical",
   "warning",

@@ -20,7 +20,6 @@ export type StandardSchema<Input = unknown, Output = Input> = {
 export type SchemaResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
-/** A single validation issue. */
 export interface SchemaIssue {
   readonly message: string;
   /** The path to the invalid value. Each segment is a key or index, optionally wrapped as `{ key }`. */

@@ -15,10 +15,8 @@ import type { Tenant } from "./ids.ts";
 /** Returns a call's request ID. Call it once for each time that the call is sent. */
 export type RequestIdSource = () => string;
 
-/** The maximum length of a request ID. */
 export const maxRequestIdLength = 200;
 
-/** The size of a client's ID. */
 export const clientIdBytes = 10;
 
 /** A client's end of its session. */

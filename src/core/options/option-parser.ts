@@ -24,7 +24,6 @@ export type OptionLabeler = (option: string) => string;
 /** Uses option names as they appear in code and config files. */
 export const identityLabel: OptionLabeler = (option) => option;
 
-/** The number of bytes in a MiB. */
 export const bytesPerMiB = 1024 * 1024;
 
 /**
@@ -169,7 +168,6 @@ export function parseWorkerLease(value: unknown, label: string): number {
   return parseDuration(value ?? 30_000, label, { minMs: 1_000, maxMs: 86_400_000 });
 }
 
-/** Validates a boolean. */
 export function parseBoolean(value: unknown, label: string): boolean {
   if (typeof value === "boolean") return value;
   throw optionError(label, `Expected ${label} to be true or false, got ${describe(value)}`);

@@ -62,7 +62,6 @@ const atSchedule = Object.freeze({ kind: "at" });
 /** The options that set a timer's schedule. Every timer has exactly one. */
 export const scheduleChoices = ["cron", "every", "after", "at"] as const;
 
-/** The names of all `TimerOptions`. */
 export const timerOptionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
 
 /**

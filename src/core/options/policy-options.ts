@@ -187,7 +187,6 @@ const misfireProperties: OptionSpecs = {
 };
 const misfireNames = new Set(Object.keys(misfireProperties));
 
-/** The `misfire` option. */
 export const misfire: CustomOption = {
   type: either(string("mode"), object(misfireProperties)),
   parse: (options, { schedule: { kind }, labelFor }) => ({
@@ -237,7 +236,6 @@ const jitterProperties: OptionSpecs = {
 };
 const jitterNames = new Set(Object.keys(jitterProperties));
 
-/** The `jitter` option. */
 export const jitter: CustomOption = {
   type: either(duration, object(jitterProperties)),
   parse: (options, context) => parseJitter(options.jitter, context),

@@ -169,7 +169,6 @@ export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = 
   shell: { type: boolean, help: "pass it to the shell as one string", requires: "command" },
 };
 
-/** The names of all target options. */
 export const targetOptionNames: readonly string[] = Object.keys(targetOptions);
 const dependentOptions = Object.entries(targetOptions).flatMap(([name, { requires }]) =>
   requires === undefined ? [] : [[name, requires] as const],

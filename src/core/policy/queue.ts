@@ -59,7 +59,6 @@ export function ratePositionOf(at: number): 3 | 5 | undefined {
   return at < 5 ? 3 : 5;
 }
 
-/** The limits of a queue that has none. */
 export const noLimits: QueueLimits = [0, 0, 0, 0, 0];
 
 /**

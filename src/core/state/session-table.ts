@@ -10,7 +10,6 @@
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { Tenant } from "../model/ids.ts";
 
-/** Identifies a call. */
 export interface CallId {
   /** See `scopedClient`. */
   readonly client: string;
@@ -32,7 +31,6 @@ export const onlyCall = 0;
 
 /** How far a call got, which determines whether its value is its progress, its response, or its error. */
 export const CallStage = { STARTED: 0, RESOLVED: 1, REJECTED: 2 } as const;
-/** One of `CallStage`. */
 export type CallStage = (typeof CallStage)[keyof typeof CallStage];
 
 /**

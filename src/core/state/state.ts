@@ -351,7 +351,6 @@ export class EvictableTimers {
 // Deduplication of workers' claims and reports, whose responses depend on which leases are still valid. Only recent
 // requests are retained.
 
-/** A request that has been applied. */
 export interface AppliedRequest {
   readonly atMs: number;
   /** Pairs of a run ID and its fencing token at the time, or 0 if it had none. */

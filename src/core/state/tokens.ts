@@ -6,7 +6,6 @@
 /** All token roles. See `server/auth/identity.ts` for what each one grants. */
 export const roles = ["admin", "operator", "reader", "worker", "raft"] as const;
 
-/** A token's role. */
 export type Role = (typeof roles)[number];
 
 /** The most tokens that can exist, including expired ones. */

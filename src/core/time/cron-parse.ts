@@ -470,7 +470,6 @@ export interface YearRange {
   readonly step: number;
 }
 
-/** A parsed cron expression's fields. */
 export interface CronFields {
   readonly seconds: BitSet;
   readonly minutes: BitSet;

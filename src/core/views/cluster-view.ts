@@ -23,7 +23,6 @@ export interface NodeView {
   readonly clockOffsetMs: number | null;
 }
 
-/** The cluster's status. */
 export interface ClusterView {
   /** The responding node. */
   readonly nodeId: number;

@@ -6,7 +6,6 @@
  * text can come from anyone.
  */
 
-/** The placeholder for a secret. */
 export const redactedPlaceholder = "[redacted]";
 
 const secretName =

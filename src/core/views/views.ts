@@ -271,7 +271,6 @@ export interface HistoryEntry extends RunDiagnostics {
  */
 export type SearchState = "scheduled" | "paused" | "blocked" | "waiting" | "running" | "retrying" | "finished";
 
-/** Every `SearchState`. */
 export const searchStates: readonly SearchState[] = ["paused", "blocked", ...runStates, "finished"];
 
 /** The job states that a search also accepts. Each stands for an outcome. */
@@ -300,7 +299,6 @@ export interface SearchItem {
   readonly run?: RunView;
 }
 
-/** A page of search results. */
 export interface SearchPage extends HistoryGaps {
   /** Unfinished items come first, then finished ones. Each group is ordered newest first. */
   readonly items: readonly SearchItem[];

@@ -262,7 +262,6 @@ export function parseIntegerField(value: unknown): number {
   throw malformedMessageError("an integer");
 }
 
-/** Parses a string. */
 export function parseStringField(value: unknown): string {
   if (typeof value === "string") return value;
   throw malformedMessageError("a string");
@@ -273,25 +272,21 @@ export function parseOptionalStringField(value: unknown): string | undefined {
   return value === null || value === undefined ? undefined : parseStringField(value);
 }
 
-/** Parses one of `choices`. */
 export function parseChoiceField<Choice>(value: unknown, choices: readonly Choice[]): Choice {
   const choice = choices.find((candidate) => candidate === value);
   if (choice === undefined) throw malformedMessageError(`one of ${choices.join(", ")}`);
   return choice;
 }
 
-/** Parses an attempt's pools. */
 export function parsePoolsField(value: unknown): AttemptPools {
   if (!Array.isArray(value)) throw malformedMessageError("an attempt's pools");
   return [parseStringField(value[0]), parseIntegerField(value[1]), parseIntegerField(value[2])];
 }
 
-/** Parses an abort reason. */
 export function parseAbortReason(value: unknown): AbortReason {
   return parseChoiceField(value, abortReasons);
 }
 
-/** Parses a logged error. */
 export function parseErrorField(value: unknown): LoggedError {
   if (!Array.isArray(value)) throw malformedMessageError("an error");
   const [name, message, stack, code, details] = value as Message;

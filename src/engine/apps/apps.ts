@@ -30,7 +30,6 @@ export interface AppsDeps extends AppRegistryDeps, AppLeasesDeps {
   readonly probe: ProcessProbe;
 }
 
-/** An engine's attached apps. */
 export class Apps {
   readonly registry: AppRegistry;
   readonly leases: AppLeases;

@@ -31,7 +31,6 @@ interface Defaults {
 
 const maxCacheEntries = 1_000;
 
-/** Each task's default options. */
 export class TaskDefaults {
   readonly #state: State;
   readonly #recurrences: Recurrences;

@@ -80,7 +80,6 @@ export class EventHub implements EventSink {
   }
 }
 
-/** Returns an event's `EventType`. */
 export function typeOfEvent(name: EventName, event: KronEvents[EventName][0]): EventType {
   switch (name) {
     case "run":

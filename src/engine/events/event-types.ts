@@ -58,7 +58,6 @@ export type EventType = keyof typeof eventTypes;
 /** The event types that are emitted under these names. */
 export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] extends Name ? Type : never }[EventType];
 
-/** All event types. */
 export const eventTypeNames = Object.keys(eventTypes) as EventType[];
 
 /** The second name that `Kron` emits a job's run event under. */

@@ -6,7 +6,6 @@
 import { DueQueue } from "../../core/plan/due-queue.ts";
 import type { Clock } from "../../ports.ts";
 
-/** An engine's orphan deadlines. */
 export class OrphanDeadlines {
   readonly #clock: Clock;
   readonly #orphanAfterMs: number;

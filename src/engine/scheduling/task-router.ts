@@ -46,7 +46,6 @@ export function isHeld({ pause, isMoving }: Queue): boolean {
   return pause !== undefined || isMoving === true;
 }
 
-/** Identifies a lane. */
 export interface LaneAddress extends GroupAddress {
   readonly route: string;
 }

@@ -9,14 +9,12 @@ import type { KronError } from "../../primitives/errors.ts";
 import type { LogLine } from "../../system/logger.ts";
 import { packageFile } from "../../system/process/package-files.ts";
 
-/** Describes a `ClusterNode`. */
 export interface ClusterNodeSpec {
   readonly kind: "cluster";
   readonly dataDir: string;
   readonly cluster: EmbeddedNodeSettings;
 }
 
-/** Describes a `StoreEngine`. */
 export interface StoreEngineSpec {
   readonly kind: "store";
   readonly identity: NodeIdentity;
@@ -86,7 +84,6 @@ export type FromNode =
       readonly error?: readonly unknown[];
     };
 
-/** Callbacks for what the node reports. */
 export interface NodeThreadListener {
   /** Only called in a cluster. */
   onLeader?(leader: KnownLeader | undefined): void;

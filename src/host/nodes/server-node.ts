@@ -74,7 +74,6 @@ const authenticatedLimit = { perSecond: 20_000, burst: 40_000, maxKeys: 10_000 }
 /** How long in-flight requests get to finish when the node closes. */
 const closeTimeoutMs = 5_000;
 
-/** A running server node. */
 export class ServerNode {
   readonly #deps: ServerNodeDeps;
   readonly #host: EngineHost;

@@ -68,7 +68,6 @@ type Phase = "running" | "draining" | "stopped";
 const maxLogBytes = 10 * 1024 * 1024;
 const maxRotatedLogs = 5;
 
-/** A running supervisor. */
 export class Supervisor {
   readonly #deps: SupervisorDeps;
   readonly #host: EngineHost;

@@ -20,7 +20,6 @@ import { systemClock } from "../../system/system.ts";
 import type { DiskBudget } from "./disk-budget.ts";
 import { GuardedDirectory, type GuardOptions } from "./guarded-directory.ts";
 
-/** Options for opening a data directory. */
 export interface DirectorySettings
   extends Pick<
       KronSettings,

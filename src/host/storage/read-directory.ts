@@ -41,7 +41,6 @@ export interface DirectoryReadResult {
 /** Called after each entry is applied. */
 export type OnApplied = (state: State, entry: Entry, applied: Applied) => void;
 
-/** Options for reading a directory. */
 export interface ReadDirectoryOptions {
   /** Called each time reading starts or restarts. Returns the function to call for each entry after the snapshot. */
   readonly onReplayStart?: () => OnApplied;

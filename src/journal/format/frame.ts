@@ -17,7 +17,6 @@ import * as zlib from "node:zlib";
 import { newerVersionError } from "../../core/model/format.ts";
 import { viewOf } from "../../primitives/bytes.ts";
 
-/** Size of a frame header. */
 export const frameHeaderBytes = 40;
 /** Maximum body size. Some frame kinds have a lower limit. */
 export const maxBodyBytes = 16 * 1024 * 1024;
@@ -89,7 +88,6 @@ export interface FrameHeader {
   headerCrc: number;
 }
 
-/** Why a frame header is invalid. */
 export type HeaderFault = "magic" | "header-checksum" | "version" | "length";
 
 /** Returns a header for the current version, with all other fields set to 0. */

@@ -28,7 +28,6 @@ import {
 /** Size of the segment header, including padding. Entries start at this offset. */
 export const segmentHeaderBytes = sectorBytes;
 
-/** The decoded segment header. */
 export interface SegmentHeader {
   readonly uuid: Uint8Array;
   readonly salt: number;

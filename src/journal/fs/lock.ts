@@ -16,7 +16,6 @@ import { hostPath } from "../../system/process/host-path.ts";
 import { ignoreErrors, lockName } from "./files.ts";
 import { retryWhileInUse } from "./node-disk.ts";
 
-/** A held lock on a data directory. */
 export interface DirectoryLock {
   release(): void;
 }

@@ -24,7 +24,6 @@ import { createVote, type NodeIdentity, readVote, VoteFile, type VoteState } fro
 /** The identity of the node that bootstraps a cluster. Its journal's ID becomes the cluster ID. */
 export type BootstrapNode = Omit<NodeIdentity, "uuid">;
 
-/** Options for opening a replica's journal. */
 export interface ReplicaOptions extends Omit<JournalOptions, "durability"> {
   /** Bootstraps a new cluster with this identity, unless the directory already belongs to a node. */
   readonly bootstrapNode?: BootstrapNode | undefined;

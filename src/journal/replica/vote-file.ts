@@ -13,7 +13,6 @@ import { packCopy, unpackValue, uuidBytes } from "../format/codec.ts";
 import { emptyHeader, FRAME_KIND, frameBytes, readSlot, slotBytes, writeFrame } from "../format/frame.ts";
 import { readSmallFile, replaceFile, voteName, writeFully } from "../fs/files.ts";
 
-/** Identifies a cluster node. */
 export interface NodeIdentity {
   /** The 16-byte cluster ID, which is also the ID of every node's journal. */
   readonly uuid: Uint8Array;

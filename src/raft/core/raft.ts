@@ -182,7 +182,6 @@ class ApplyQueue {
     this.#bytes += bytesOf(entries);
   }
 
-  /** Marks a batch as applied. */
   markApplied(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;

@@ -30,7 +30,6 @@ import { isPromotable, nextConfChange, Raft } from "./raft.ts";
 import { broadcastAppend, maybeCommit, sendAppend } from "./replication.ts";
 import { step } from "./step.ts";
 
-/** The outcome of sending a snapshot. */
 export type SnapshotStatus = "SnapshotFinish" | "SnapshotFailure";
 
 const localTypes: ReadonlySet<MessageType> = new Set<MessageType>([

@@ -31,7 +31,6 @@ export interface Members {
   readonly lastId: number;
 }
 
-/** The ID of the node that bootstraps a cluster. */
 export const bootstrapNodeId = 1;
 
 /** The initial membership. The first membership change adds the bootstrap node's address. */

@@ -16,7 +16,6 @@ import type { Entry as RaftEntry, Snapshot } from "../core/entry.ts";
 import { type Member, packMembers } from "./members.ts";
 import { ClusterNode, decodeCommitted, type NodeListener, type NodeOptions } from "./node.ts";
 
-/** Callbacks for changes in this node's role. */
 export interface RoleListener {
   /** Proposals are now accepted. All earlier entries have reached the sink. */
   leading(): void;

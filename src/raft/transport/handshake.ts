@@ -163,7 +163,6 @@ export function isFatalRejection({ code }: KronError): boolean {
   return code === "KRON_NODE_REPLACED" || code === "KRON_DATA_VERSION";
 }
 
-/** Decodes the error in a rejection frame. */
 export function decodeRejection(frame: NodeFrame): KronError {
   const [code, message] = unpackFields(frame);
   const errorCode: KronErrorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";

@@ -23,7 +23,6 @@ const rejectFlag = 1;
 const snapshotFlag = 2;
 const confChangeFlag = 0x8000_0000;
 
-/** Returns the encoded size of `message`. */
 export function encodedBytes({ context, entries, snapshot }: Message): number {
   let bytes = headerBytes + context.length;
   for (const { data } of entries) bytes += entryHeaderBytes + data.length;

@@ -68,7 +68,6 @@ const maxBackoffMs = 30_000;
 const maxLoggedChunks = 100;
 const maxChunkChars = 4_096;
 
-/** Manages a runtime's host processes. */
 export class ModuleHosts implements TargetRunner {
   readonly #deps: HostDeps;
   /** The latest host for each key. A crashed host stays here until it's replaced. */

@@ -101,7 +101,6 @@ export class ModulePool implements ExecutionPool {
     else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), exitTimeoutMs);
   }
 
-  /** Aborts every attempt. */
   abortAll(reason: Error): void {
     for (const id of this.#submissions.keys()) this.send({ kind: "abort", id, reason: toLoggedError(reason) });
   }

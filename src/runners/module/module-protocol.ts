@@ -19,7 +19,6 @@ import type { LogLevel } from "../callback-context.ts";
 export const maxThreads = 256;
 const maxDefaultThreads = 4;
 
-/** The default for the `threads` option. */
 export function defaultThreads(): number {
   return Math.min(maxDefaultThreads, availableParallelism());
 }
@@ -92,7 +91,6 @@ export type PoolMessage =
   | Call
   | Output;
 
-/** How an execution finished. */
 export type ExecutionResult =
   | ({ readonly kind: "succeeded" } & StoredResult)
   /** `properties` are the error's other simple values, such as `status`, for `retry.when` and middleware. */

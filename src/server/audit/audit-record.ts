@@ -15,7 +15,6 @@ import { readFully } from "../../journal/fs/files.ts";
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** How an audited request turned out. */
 export type AuditOutcome = "ok" | "forbidden" | "unauthorized" | "error";
 
 /** A request to audit. The log adds the sequence number, timestamp, node ID, and hashes. */
@@ -38,7 +37,6 @@ export interface AuditEvent {
   readonly target?: string | undefined;
 }
 
-/** A node's audit log. */
 export interface AuditLog {
   /** Queues an event for writing. Must not be called after `close`. */
   record(event: AuditEvent): void;
@@ -254,7 +252,6 @@ export function auditBytes(disk: Disk, directory: string): number {
   return auditPaths(disk, directory).reduce((sum, path) => sum + (disk.stat(path)?.bytes ?? 0), 0);
 }
 
-/** A line read from a file. */
 export interface FileLine {
   /** The line without its newline, or undefined if it's too long or isn't valid UTF-8. */
   readonly text: string | undefined;

@@ -295,7 +295,6 @@ function internalEvent(action: string, outcome: "ok" | "error", reason: string):
   return { action, outcome, status, actor: "kron", role: "none", tenant: null, reason };
 }
 
-/** Options for `AuditFile`. */
 interface AuditFileOptions {
   readonly disk: Disk;
   readonly directory: string;

@@ -16,7 +16,6 @@ export interface RateLimiter {
   take(key: string): RateLimitResult;
 }
 
-/** Rate limiter settings. */
 export interface RateLimit {
   /** The refill rate. May be fractional. */
   readonly perSecond: number;

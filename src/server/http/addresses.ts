@@ -12,7 +12,6 @@ export async function resolveHost(host: string): Promise<string> {
   }
 }
 
-/** Whether `ip` is a loopback address. */
 export function isLoopback(ip: string): boolean {
   const plain = ip.toLowerCase().replace(/^::ffff:/, "");
   return plain === "::1" || (isIPv4(plain) && plain.startsWith("127."));

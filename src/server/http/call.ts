@@ -72,7 +72,6 @@ export class WaitingCallers {
   }
 }
 
-/** Options for `createCaller`. */
 interface CallerOptions {
   readonly session: OpenSession;
   readonly lastEventId: string | undefined;
@@ -137,7 +136,6 @@ export interface OpenSession {
   watch(end: (error: HttpError) => void): () => void;
 }
 
-/** An HTTP error response. */
 export class HttpError extends Error {
   readonly status: number;
   readonly body: Readonly<Record<string, unknown>>;

@@ -43,7 +43,6 @@ export interface HttpServerDeps {
   readonly limits?: HttpLimits;
 }
 
-/** A running HTTP server. */
 export class HttpServer {
   readonly #app: ReturnType<typeof createApp>;
   readonly #clock: Clock;
@@ -162,7 +161,6 @@ function listenFailed({ host, port }: NetworkAddress, cause: unknown): KronError
   });
 }
 
-/** Dependencies of `createApp`. */
 interface AppDeps extends RouteDeps {
   readonly createServer: (handle: (request: IncomingMessage, response: ServerResponse) => void) => Server;
 }

@@ -46,7 +46,6 @@ const routesWithPayloads: ReadonlySet<HttpName> = new Set<HttpName>([
   "run.succeed",
 ]);
 
-/** Dependencies shared by all routes. */
 export interface RouteDeps {
   readonly gate: GateDeps;
   readonly sessions: OpenSessions;

@@ -336,7 +336,6 @@ function formatPosition(position: string | undefined): string {
 
 // Prometheus metrics for the scheduler and the HTTP server. See docs/operations/metrics.md.
 
-/** HTTP server stats. */
 interface HttpStats {
   readonly requests: RequestCounters;
   readonly connections: number;

@@ -9,7 +9,6 @@ import type * as lmdb from "lmdb";
 import { messageOf } from "../../primitives/errors.ts";
 import { lmdbPageBytes } from "./lmdb-header.ts";
 
-/** The lmdb package. */
 export type Lmdb = typeof lmdb;
 
 /** An open file. Its values are sealed with `sealValue`. */

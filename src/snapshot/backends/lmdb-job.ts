@@ -3,7 +3,6 @@
 import { viewOf } from "../../primitives/bytes.ts";
 import { sealBytes, sealValue, validateKey } from "../codec/keys.ts";
 
-/** A write's changes. */
 export interface LmdbChanges {
   /** A file with the chunks that come before `chunks`, and the size of each. */
   readonly staged?: { readonly path: string; readonly sizes: readonly number[] } | undefined;
@@ -75,7 +74,6 @@ export function appendPut(chunks: BatchChunk[], key: Uint8Array, value: Uint8Arr
   chunk.used = at + sealedBytes;
 }
 
-/** Appends a removal. */
 export function appendRemoval(chunks: BatchChunk[], key: Uint8Array): void {
   validateKey(key);
   const chunk = chunkWithRoom(chunks, headerBytes + key.length);

@@ -30,7 +30,6 @@ const kind = {
 /** The kinds that have a range of keys rather than just one. */
 export type KeyKind = Exclude<keyof typeof kind, "meta" | "auxiliary" | "tombstoneHeader" | "dropped">;
 
-/** The key for `SnapshotMeta`. */
 export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
 
 /** The key for the auxiliary state. See `auxiliary-codec.ts`. */
@@ -44,20 +43,16 @@ export function isHistoryKey(key: Uint8Array): boolean {
   return key[0] === kind.history || key[0] === kind.dropped;
 }
 
-/** The key for the tombstone header. */
 export const tombstoneHeaderKey: Uint8Array = Uint8Array.of(kind.tombstoneHeader);
 
-/** Returns the key for a group of tombstones. */
 export function tombstoneGroupKeyOf(group: number): Uint8Array {
   return keyOf(kind.tombstoneGroup, group, 5);
 }
 
-/** Returns the key for a definition. */
 export function definitionKeyOf(number: number): Uint8Array {
   return keyOf(kind.definition, number, 6);
 }
 
-/** Returns the key for a page of timers. */
 export function pageKeyOf(page: number): Uint8Array {
   return keyOf(kind.page, page, 4);
 }
@@ -87,12 +82,10 @@ export function keyRangeOf(name: KeyKind): SnapshotRange {
 /** The range that covers all definitions, followed by all pages. */
 export const definitionsAndPages: SnapshotRange = { from: keyRangeOf("definition").from, to: keyRangeOf("page").to };
 
-/** Whether a key holds a definition. */
 export function isDefinitionKey(key: Uint8Array): boolean {
   return key[0] === kind.definition;
 }
 
-/** The range that covers every key. */
 export const allKeys: SnapshotRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
 
 function keyOf(first: number, number: number, bytes: number): Uint8Array {

@@ -20,7 +20,6 @@ import {
 } from "./child.ts";
 import { stepChild } from "./child-table.ts";
 
-/** A spawned process. */
 export interface ChildProcessHandle {
   readonly pid: number | undefined;
   /** Asks the process to exit, or kills it. Safe to call after it has exited. */
@@ -356,7 +355,6 @@ export function formatReport(instance: number, report: ChildReport, pid: number 
   }
 }
 
-/** Returns a report's log level. */
 export function reportLevel(report: ChildReport): "info" | "warn" | "error" {
   switch (report.kind) {
     case "failed":

@@ -6,7 +6,6 @@
 import { doubledMs } from "../../core/model/timers/retry.ts";
 import { defaultDrainMs } from "../../core/options/option-parser.ts";
 
-/** How a process exited. */
 export interface ExitInfo {
   /** Undefined if it was killed by a signal or never started. */
   readonly code: number | undefined;
@@ -37,7 +36,6 @@ export type ChildState =
   /** No process, because it was stopped or exited successfully. */
   | { readonly kind: "stopped" };
 
-/** The events that drive a child's state machine. */
 export type ChildEvent =
   | { readonly kind: "startRequested" }
   /** Stop it gracefully, allowing the stop timeout before it's killed. */

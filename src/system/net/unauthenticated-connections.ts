@@ -12,7 +12,6 @@ import { pickEviction } from "../../core/policy/fair-share.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { addressKey } from "./address-key.ts";
 
-/** A listener's limits on unauthenticated connections. */
 export interface UnauthenticatedLimits {
   readonly maxConnections: number;
   /** How long a connection has to authenticate. */
@@ -72,7 +71,6 @@ export class UnauthenticatedConnections {
     return ((this.#entries.get(connectionKey(socket))?.sweeps ?? 0) * this.#limits.timeoutMs) / sweepsPerTimeout;
   }
 
-  /** Closes all unauthenticated connections. */
   closeAll(): void {
     for (const key of this.#entries.keys()) this.#close(key);
   }

@@ -74,7 +74,6 @@ export interface Queue {
 /** The operations on a single queue. */
 export type QueueOperationName = Exclude<MethodName & `queue.${string}`, "queue.list" | "queue.details">;
 
-/** Executes a queue operation. */
 export type QueueCaller = <Name extends QueueOperationName>(
   name: Name,
   input: InputOf<Name>,

@@ -14,7 +14,6 @@ import type { RouteInput, RouteOutput } from "../routes.ts";
 import type { claim } from "../schemas/run-schemas.ts";
 import type { ValueOf } from "../schemas/schema.ts";
 
-/** A worker's registration request. */
 export interface WorkerRegistration {
   /** Unique within its tenant. 1 to 200 bytes. */
   readonly id: string;

@@ -42,7 +42,6 @@ const issue = object({
   rule: optional(integer("The position of a failing `notify` rule")),
 });
 
-/** An `IssueReport`. */
 export const issueReport = object({
   ...identity,
   jobState: optional(string("The state of the jobs that the issue is about")),

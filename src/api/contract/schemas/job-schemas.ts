@@ -19,7 +19,6 @@ import {
 } from "./schema.ts";
 import { errorInfo, failures, timerRouteSchemas } from "./timer-schemas.ts";
 
-/** A `JobView`. */
 export const jobView = object({
   id: string("Unique within its tenant"),
   tenant: nullable(string()),

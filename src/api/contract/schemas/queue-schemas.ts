@@ -76,7 +76,6 @@ export interface QueueClearResult {
   readonly isDryRun: boolean;
 }
 
-/** The states that `clear` accepts. */
 export const clearableStates = ["waiting", "scheduled", "retrying", "blocked", "paused", "dead"] as const;
 
 const limit = (description: string) => optional(integer(description, 1, maxQueueLimit));
@@ -93,7 +92,6 @@ export const queueLimits = object({
 
 const { concurrency, globalConcurrency, groupConcurrency, rate, groupRate } = queueLimits.fields;
 
-/** A `QueueChanges`. */
 export const queueChanges = object({
   concurrency: optional(nullable(concurrency)),
   globalConcurrency: optional(nullable(globalConcurrency)),
@@ -111,7 +109,6 @@ const queuePause = object({
 
 const groupPause = object({ group: string(), tenant: nullable(string()), ...queuePause.fields });
 
-/** A `QueueView`. */
 export const queueView = object({
   name: string(),
   tenant: nullable(string("The tenant whose jobs are counted, or null for all jobs")),
@@ -134,7 +131,6 @@ export const queueView = object({
   slots: optional(integer("The most attempts that its limits allow across those processes")),
 }) as Schema<QueueView>;
 
-/** A `QueueChangeResult`. */
 export const queueChangeResult: Schema<QueueChangeResult> = object({
   changed: boolean("False if the request was a no-op"),
   queue: queueView,

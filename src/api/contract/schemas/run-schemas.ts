@@ -76,7 +76,6 @@ const run = object({
   ...runDiagnostics,
 });
 
-/** A search result. */
 const searchItem = object({
   timerId: string(),
   tenant: nullable(string()),

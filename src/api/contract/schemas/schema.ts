@@ -9,7 +9,6 @@ export type JsonSchema = Readonly<Record<string, unknown>>;
 
 declare const valueType: unique symbol;
 
-/** A schema for values of type `Value`. */
 export interface Schema<Value> {
   readonly json: JsonSchema;
   /** Whether a property with this schema may be omitted. */
@@ -24,7 +23,6 @@ export interface ObjectSchema<Value> extends Schema<Value> {
   };
 }
 
-/** A schema for an optional property. */
 export interface Optional<Value> extends Schema<Value> {
   readonly isOptional: true;
 }

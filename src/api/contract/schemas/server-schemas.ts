@@ -141,7 +141,6 @@ export const serverRouteSchemas = {
   "server.openapi": { id: "openApi", response: anything("OpenAPI 3.1") },
 } as const;
 
-/** The body of an error response. */
 export const errorResponse = object({
   error: string("The error, in a form that Kron for Python clients also understand"),
   code: optional(string("An error code from docs/reference/errors.md")),

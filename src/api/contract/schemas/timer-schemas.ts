@@ -110,7 +110,6 @@ const timer = object({
   lastStatus: optional(string("Kron for Python compatibility: the timer's latest event, such as `RUN_SUCCEEDED`")),
 });
 
-/** A timer in an HTTP response. */
 export type TimerResponse = ValueOf<typeof timer>;
 
 /** A process that executes runs. */

@@ -23,7 +23,6 @@ export const cursorRejectionCodes: readonly KronErrorCode[] = [
 /** Why an attempt has to stop at the cursor that it has just saved. */
 export const cursorStopReasons = ["paused", "requested", "replaced", "timer-cancelled"] as const;
 
-/** One of `cursorStopReasons`. */
 export type CursorStopReason = (typeof cursorStopReasons)[number];
 
 /**

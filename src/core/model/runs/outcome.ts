@@ -22,7 +22,6 @@ export function isTermination(value: unknown): value is Termination {
   return terminations.has(value);
 }
 
-/** Every `RunOutcome`. */
 export const runOutcomes: readonly RunOutcome[] = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"];
 
 /** Encodes a run outcome as 1 to 5, leaving 0 for "none yet". */
@@ -72,5 +71,4 @@ export function statusAfter(outcome: RunOutcome): number {
   return outcome === "CANCELLED" ? Status.CANCELLED : Status.MISSED;
 }
 
-/** Every `FinishedState`. */
 export const finishedStates: readonly FinishedState[] = ["completed", "dead", "missed", "dismissed", "cancelled"];

@@ -280,7 +280,6 @@ export function isStoredLine(value: unknown): value is StoredLine {
 /** Numeric log levels, as in pino. `silent` is only a threshold, never the level of a line. */
 export const logRanks = { trace: 10, debug: 20, info: 30, warn: 40, error: 50, fatal: 60, silent: 100 } as const;
 
-/** The level of a log line. */
 export type LogLevel = keyof typeof logRanks;
 
 /** Every `LogLevel`, from least to most severe. */

@@ -97,7 +97,6 @@ export interface FixedFields {
 /** The webhook body formats, in log encoding order. `auto` picks one based on the URL. */
 export const notificationFormats = ["auto", "json", "slack", "teams", "discord", "google-chat"] as const;
 
-/** One of `notificationFormats`. */
 export type NotificationFormat = (typeof notificationFormats)[number];
 
 /** Every `DstPolicy`, in log encoding order. */

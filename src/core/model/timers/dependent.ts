@@ -13,7 +13,6 @@ import type { DependencyCondition } from "../../options/depends-on.ts";
  */
 export type DependentPhase = (typeof phases)[number];
 
-/** Every `DependentPhase`. */
 export const phases = ["blocked", "released", "finished", "failed", "withdrawn"] as const;
 
 /** A dependent as it's stored in snapshots, history rows, and `TIMER_RESTORED`. */
