@@ -19,6 +19,7 @@ const minDescriptionWidth = 30;
 /** `kron --help`, which fits on one screen. A test checks that it names every command. */
 const overview = `Usage: kron <command> [options]
 
+  dev <app>                  Run an app with a dashboard, and reload on changes
   status                     Show processes, queues, and issues
   ui, tui                    Open the web or terminal dashboard
   enqueue <task> [payload]   Enqueue a job

@@ -13,7 +13,7 @@ import { fullHelp, helpLayout, installUsageErrors, isJsonRequested } from "./hel
 const helpGroups: Readonly<Record<string, readonly string[]>> = {
   "Timers and jobs:": ["timer", "job", "enqueue", "queue", "task", "search", "pause", "resume", "explain"],
   "Monitoring:": ["status", "health", "tui", "ui", "events", "notify", "mcp"],
-  "Processes:": ["supervise", "reload", "restart", "logs", "runtime", "install-service"],
+  "Processes:": ["dev", "supervise", "reload", "restart", "logs", "runtime", "install-service"],
   "Configuration:": ["config", "sync"],
   "Servers and clusters:": ["server", "worker", "cluster", "token", "audit"],
   "Data:": ["doctor", "journal", "backup", "restore", "export", "import", "store"],

@@ -40,6 +40,7 @@ const commandsWithoutJson = [
   "kron runtime start",
   "kron server start",
   "kron cluster join",
+  "kron dev",
   "kron supervise",
   "kron worker start",
 ];

@@ -20,6 +20,8 @@ export async function runQuickStart(page: string, directory: string): Promise<vo
     assert.not.match(shell.text, /warn|error/i);
     writeFileSync(join(directory, "app.mjs"), application);
     for (const step of steps) await shell.type(step);
+    // The last step keeps running, and has an app of its own to stop.
+    await shell.end("SIGTERM");
   } finally {
     await shell.end();
   }

@@ -113,7 +113,8 @@ test("the quick start works", async () => {
       await app.prints(...output);
     } else if (command === "kill -9 $!") {
       await app?.kill();
-    } else {
+    } else if (!command.startsWith("npx kron dev ")) {
+      // `kron dev` never exits, so only docs/readme.integration runs it.
       assert.match(command, /^npx kron /);
       const text = await kron(...command.split(" ").slice(2));
       assert.ok(hasLines(output, text), `${command} printed\n${text}`);

@@ -152,7 +152,28 @@ export function configureShutdown(command: KronCommand): KronCommand {
     .handler(loadProcesses, "runtimeShutdown");
 }
 
+const watchIgnoreOption = [
+  "--watch-ignore <pattern>",
+  "Ignore changes to this name or path, such as uploads or '*.json' (repeatable)",
+] as const;
+const nodeArgOption = ["--node-arg <arg>", "Option to pass to Node.js when starting the app (repeatable)"] as const;
+
 function addSuperviseCommands(program: KronCommand): void {
+  program
+    .command("dev <app> [args...]")
+    .withoutStore()
+    .description("Run an app with a dashboard, and reload it on changes")
+    .option("--port <port>", "Port for the dashboard, at 127.0.0.1 (default: any free port)")
+    .repeatableOption("--watch-path <path>", "Watch this file or directory instead of the app's (repeatable)")
+    .repeatableOption(...watchIgnoreOption)
+    .option(...configFileOption)
+    .repeatableOption(...nodeArgOption)
+    .note("Put the app's own options after --. In production, use `kron supervise`.")
+    .example("kron dev app.ts", "Run an app while you work on it")
+    .example("kron dev app.ts --node-arg=--import=tsx", "Run TypeScript before Node.js 22.6")
+    .withoutServiceDetection()
+    .handler(() => import("./dev.ts"), "dev");
+
   program
     .command("supervise <app> [args...]")
     .withoutStore()
@@ -163,10 +184,7 @@ function addSuperviseCommands(program: KronCommand): void {
     )
     .option("--watch", "Reload the app when a source file in its directory changes")
     .repeatableOption("--watch-path <path>", "Like --watch, but watch this file or directory instead (repeatable)")
-    .repeatableOption(
-      "--watch-ignore <pattern>",
-      "Ignore changes to this name or path, such as uploads or '*.json' (repeatable)",
-    )
+    .repeatableOption(...watchIgnoreOption)
     .option("--max-memory <size>", "Reload an instance that exceeds this much memory for 3 seconds, such as 512MB")
     .choice("--restart <when>", "When to restart the app (default: on-failure)", restartPolicies)
     .option("--max-restarts <count>", "Give up after this many restarts in 5 minutes (default: 10)")
@@ -188,7 +206,7 @@ function addSuperviseCommands(program: KronCommand): void {
       "Serve Prometheus metrics at this address, such as 127.0.0.1:9464 (env: KRON_METRICS)",
     )
     .option("--config <file>", "Config file for the scheduler (default: kron.config.* in the working directory)")
-    .repeatableOption("--node-arg <arg>", "Option to pass to Node.js when starting the app (repeatable)")
+    .repeatableOption(...nodeArgOption)
     .note(
       "Put the app's own options after --. SIGTERM or SIGINT starts a graceful shutdown, and a SIGINT after that forces it. SIGHUP reloads the app, or shuts down if the supervisor is running in a terminal.",
     )
@@ -200,7 +218,6 @@ function addSuperviseCommands(program: KronCommand): void {
       "kron supervise app.js -i 4 --max-memory 512MB -- --port 8080",
       "Run four instances with a memory limit, passing --port to the app",
     )
-    .example("kron supervise app.js --watch", "Reload on file changes during development")
     .withoutServiceDetection()
     .handler(() => import("./supervise.ts"), "supervise");
 

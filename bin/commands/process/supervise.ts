@@ -30,12 +30,16 @@ const forceTimeoutMs = 10_000;
 
 const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, interrupted: ExitCode.INCOMPLETE } as const;
 
-/** Supervises `script` until the supervisor is stopped or the app exits without being restarted. */
+/**
+ * Supervises `script` until the supervisor is stopped or the app exits without being restarted. `onStarted` is called
+ * once the scheduler is running. If it rejects, the supervisor stops.
+ */
 export async function supervise(
   context: CommandContext,
   script: string,
   args: readonly string[],
   options: SuperviseOptions & ConfigOptions,
+  onStarted?: (dataDir: string) => Promise<void>,
 ): Promise<ExitCodeValue> {
   const { app, config } = await resolveSuperviseSettings(context, script, args, options);
   const { dataDir } = config;
@@ -84,6 +88,11 @@ export async function supervise(
     for (const note of compatibilityWarnings(app, process.argv)) print(note, "warn");
 
     signals.attach(supervisor);
+    await onStarted?.(dataDir).catch(async (error: unknown) => {
+      await supervisor.stop();
+      throw error;
+    });
+
     const result = await supervisor.whenExited();
     return signals.exitCode ?? exitCodes[result];
   } finally {

@@ -46,13 +46,13 @@ export interface SourceDeps {
 }
 
 /** Creates the source for the command's data directory or store. */
-export function createDashboardSource(context: CommandContext): DashboardSource {
+export function createDashboardSource(context: CommandContext, read = readStoredData): DashboardSource {
   const clock = systemClock();
   return new DashboardSource({
     clock,
     dial: async () =>
       context.isOffline ? undefined : (await withStorage(context, (storage) => storage.findRuntime()))?.client,
-    read: () => readStoredData(context, clock),
+    read: () => read(context, clock),
   });
 }
 

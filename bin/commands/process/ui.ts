@@ -9,50 +9,28 @@ import { basename, dirname, join } from "node:path";
 import { messageOf } from "../../../src/primitives/errors.ts";
 import { hostPath } from "../../../src/system/process/host-path.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
-import { listenOnLoopback } from "../../../src/ui/on-loopback.ts";
+import { type LoopbackDashboard, listenOnLoopback } from "../../../src/ui/on-loopback.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printable } from "../../format/printable.ts";
 import { warnIfOutputIsShared } from "../../format/secret-output.ts";
-import { createDashboardSource } from "./ui-source.ts";
+import { createDashboardSource, type DashboardSource } from "./ui-source.ts";
 
 /** Serves the dashboard until SIGINT or SIGTERM. The data directory doesn't have to exist yet. */
 export async function ui(context: CommandContext, options: Options<"port", "allowChanges" | "open">): Promise<void> {
-  const { output, dataDir, store } = context;
+  const { output, dataDir } = context;
   if (output.options.isJson)
     throw new CommandError(ExitCode.USAGE, "This command is interactive and doesn't support --json");
-  const port = parseCountOption(options.port, "--port", { fallback: 0, min: 0, max: 65_535 });
+  const port = parsePort(options.port);
   const canChange = options.allowChanges === true;
   const source = createDashboardSource(context);
-  const printLink = (link: string, label: string): void => {
-    output.line(`${label}: ${output.colored("strong", link)}`);
-    output.flush();
-  };
 
   let removeRedirect: (() => void) | undefined;
   try {
     const hasData = await source.open();
-    const title = store === undefined ? basename(basename(dataDir) === ".kron" ? dirname(dataDir) : dataDir) : "";
-    const server = await listenOnLoopback({
-      port,
-      canChange,
-      name: userName(),
-      logger: {
-        error: ({ err }: { readonly err?: unknown }, message) =>
-          output.message(`kron: ${message}: ${printable(messageOf(err))}`),
-      },
-      about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
-      // The local user isn't confined to a tenant.
-      execute: (name, input, _callerTenant, signal) => source.execute(name, input, signal),
-      onLink(link) {
-        removeRedirect?.();
-        printLink(link, "Link for another browser");
-      },
-    });
-
     const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
-    warnIfOutputIsShared(output);
-    printLink(server.link, "Dashboard");
+    const server = await serveDashboard(context, source, { port, canChange, onLogin: () => removeRedirect?.() });
+
     const readOnlyNote = canChange ? "" : " Read-only. Use --allow-changes to enable actions.";
     output.message(`Each link works once.${readOnlyNote} Press Ctrl-C to stop.`);
     if (!hasData) {
@@ -67,6 +45,45 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
     removeRedirect?.();
     await source.close();
   }
+}
+
+/** Parses `--port`. The default, 0, picks a free one. */
+export function parsePort(text: string | undefined): number {
+  return parseCountOption(text, "--port", { fallback: 0, min: 0, max: 65_535 });
+}
+
+/** Starts listening and prints a link, and then a new one after each login. Rejects with `KRON_LISTEN_FAILED`. */
+export async function serveDashboard(
+  { output, dataDir, store }: CommandContext,
+  source: DashboardSource,
+  { port, canChange, onLogin }: { readonly port: number; readonly canChange: boolean; readonly onLogin?: () => void },
+): Promise<LoopbackDashboard> {
+  const printLink = (link: string, label: string): void => {
+    output.line(`${label}: ${output.colored("strong", link)}`);
+    output.flush();
+  };
+
+  const title = store === undefined ? basename(basename(dataDir) === ".kron" ? dirname(dataDir) : dataDir) : "";
+  const server = await listenOnLoopback({
+    port,
+    canChange,
+    name: userName(),
+    logger: {
+      error: ({ err }: { readonly err?: unknown }, message) =>
+        output.message(`kron: ${message}: ${printable(messageOf(err))}`),
+    },
+    about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
+    // The local user isn't confined to a tenant.
+    execute: (name, input, _callerTenant, signal) => source.execute(name, input, signal),
+    onLink(link) {
+      onLogin?.();
+      printLink(link, "Link for another browser");
+    },
+  });
+
+  warnIfOutputIsShared(output);
+  printLink(server.link, "Dashboard");
+  return server;
 }
 
 /**
