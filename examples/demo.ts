@@ -13,12 +13,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { styleText } from "node:util";
 import { Kron } from "kron-scheduler";
 import { dashboard } from "kron-scheduler/ui";
-import { defineShop, placeOrders, publishCatalog, uploadPhotos } from "./shop.ts";
-import { simulateYesterday } from "./yesterday.ts";
+import { simulateHistory } from "./history.ts";
+import { defineShop, placeOrders, publishCatalog, times, uploadPhotos } from "./shop.ts";
 
 if (!existsSync(process.env.KRON_HOME || ".kron")) {
-  console.log(`\n  ${paint("dim", "First run: simulating a day in the life of a small shop…")}`);
-  await simulateYesterday();
+  console.log(`\n  ${paint("dim", "First run: simulating a few hours in the life of a small shop…")}`);
+  await simulateHistory(drawProgress);
+  if (process.stdout.isTTY) process.stdout.write("\r\x1b[K"); // Erase the bar.
 }
 
 const kron = new Kron({ logger: false }); // The demo prints its own output.
@@ -28,6 +29,7 @@ await kron.schedule("customers", { every: "5s" }, async ({ scheduledAtMs }) => {
   // Derived from the due time, so a run that's repeated after a crash doesn't place a second order.
   const number = 20_000 + (Math.floor(scheduledAtMs / 5_000) % 1_000_000);
   await placeOrders(kron, [number]);
+  await kron.enqueueMany(times(2, (n) => ({ task: "page-view", id: `view:${number}:${n}` })));
   if (number % 4 === 0) await uploadPhotos(kron, "wonka", 1);
   await publishCatalog(kron, Math.floor(number / 18)); // A new edition every 90 seconds. Repeats are deduplicated.
   return `placed order ${number}`;
@@ -50,7 +52,9 @@ console.log(`
   ${paint("bold", "Kron")} is running in process ${process.pid}. Dashboard: ${paint("cyan", `http://127.0.0.1:${(server.address() as AddressInfo).port}/`)}
 
   Try this: find out why some invoices are dead
-            open a blocked job in the catalog queue, and see what it's waiting for
+            open a blocked job in the catalog queue, and see its pipeline
+            watch a retry in webhooks hold up one seller's orders
+            watch page-view jobs finish in batches
             ${paint("cyan", "`npx kron tui`")} in another terminal
             ${paint("cyan", `\`kill -9 ${process.pid}\``)}, then ${paint("cyan", "`npm start`")}. Nothing is lost.
 `);
@@ -58,6 +62,12 @@ console.log(`
 await kron.start({ signals: true }); // Ctrl-C lets running jobs finish.
 
 type Style = Parameters<typeof styleText>[0];
+
+function drawProgress(fraction: number): void {
+  if (!process.stdout.isTTY) return;
+  const bar = "█".repeat(Math.round(fraction * 40)).padEnd(40, "░");
+  process.stdout.write(`\r  ${paint("cyan", bar)} ${Math.round(fraction * 100)}%`);
+}
 
 function print(style: Style, icon: string, subject: string, text: string): void {
   const time = new Date().toTimeString().slice(0, 8);

@@ -2,7 +2,7 @@
  * The queues, tasks, and timers of a small online shop. The handlers only pretend to work, and one of them has a bug.
  */
 
-import { type Kron, NonRetriableError } from "kron-scheduler";
+import { batch, type Kron, NonRetriableError } from "kron-scheduler";
 
 /** Stands in for real work that takes `ms` milliseconds. */
 export type Work = (ms: number, signal: AbortSignal) => Promise<unknown>;
@@ -23,16 +23,29 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   kron.task("receipt", { queue: "mail" }, ({ signal }) => work(500, signal));
   kron.task("newsletter", { queue: "mail", priority: 10 }, ({ signal }) => work(500, signal));
 
-  // Groups: no matter how many photos a seller uploads, they get at most two of the four slots.
+  // Groups: no matter how many photos a seller uploads, they get at most two of the four slots. An import takes a while, so
+  // `expect` keeps its backlog from counting as late.
   kron.queue("media", { concurrency: 4, groupConcurrency: 2 });
-  kron.task("thumbnail", { queue: "media", timeout: "30s" }, ({ signal }) => work(2_000, signal));
+  kron.task("thumbnail", { queue: "media", timeout: "30s", expect: { within: "1h" } }, ({ signal }) =>
+    work(2_000, signal),
+  );
 
-  // Retries: the warehouse's API is flaky, but a later attempt gets through.
-  kron.queue("webhooks", { concurrency: 16, retry: { maxAttempts: 5, base: "45s" } });
+  // Retries and ordering: the warehouse's API is flaky. While an order waits for its retry, so do that seller's later
+  // ones, and nobody else's.
+  kron.queue("webhooks", { concurrency: 16, ordered: true, retry: { maxAttempts: 5, base: "45s" } });
   kron.task<Order>("notify-warehouse", { queue: "webhooks" }, async ({ payload, attempt, signal }) => {
     await work(500, signal);
     if (payload.number % 16 === 0 && attempt === 1) throw new Error("503 Service Unavailable");
   });
+
+  // Batches: each page view is a job, and one call stores up to five of them.
+  kron.task(
+    "page-view",
+    batch({ size: 5, wait: "15s" }, async (views, { signal }) => {
+      await work(500, signal);
+      return views.map(() => ({ batchSize: views.length }));
+    }),
+  );
 
   // Dead jobs: a few invoices can't be created. The dashboard shows what they have in common.
   kron.queue("billing", { concurrency: 8 });
@@ -58,13 +71,13 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   kron.task("publish-catalog", { queue: "catalog" }, () => "published a new catalog");
 
   await kron.schedule("price-sync", { cron: "*/20 * * * *" }, ({ signal }) => work(4_000, signal));
-  await kron.schedule("search-index", { cron: "10 */6 * * *", timezone }, ({ signal }) => work(900_000, signal));
+  await kron.schedule("search-index", { cron: "10 */2 * * *", timezone }, ({ signal }) => work(900_000, signal));
   await kron.schedule("backup", { cron: "30 1 * * *", timezone, expect: { within: "2h" } }, ({ signal }) =>
     work(2_400_000, signal),
   );
   await kron.schedule("weekly-report", { cron: "0 8 * * MON", timezone }, ({ signal }) => work(60_000, signal));
-  await kron.schedule("send-newsletter", { cron: "0 9,17 * * *", timezone }, async () => {
-    await kron.enqueueMany(times(96, (n) => ({ task: "newsletter", payload: { to: `reader${n}@example.org` } })));
+  await kron.schedule("send-newsletter", { cron: "0 */3 * * *", timezone }, async () => {
+    await kron.enqueueMany(times(32, (n) => ({ task: "newsletter", payload: { to: `reader${n}@example.org` } })));
   });
 }
 
@@ -72,7 +85,7 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
 export async function placeOrders(kron: Kron, numbers: readonly number[]): Promise<void> {
   await kron.enqueueMany(
     numbers.flatMap((number) => {
-      const isGuest = number % 130 === 0;
+      const isGuest = number % 70 === 0;
       const payload: Order = isGuest
         ? { number, email: `guest${number}@example.org` }
         : { number, email: `customer${number % 60}@example.org`, company: { vatId: `DE${811_000_000 + number}` } };

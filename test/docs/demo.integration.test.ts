@@ -1,4 +1,4 @@
-/** The simulated day that precedes the first `npm start`. */
+/** The simulated history that precedes the first `npm start`. */
 
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -8,12 +8,12 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("demo");
 
-test("the simulated day can end while a slow job is running", () => {
+test("the simulation can end while a slow job is running", () => {
   // `search-index` starts at 12:10 and takes 15 minutes.
   const script = `
     Date.now = () => ${Date.parse("2026-12-28T12:15:00Z")};
-    const { simulateYesterday } = await import("${new URL("../../examples/yesterday.js", import.meta.url)}");
-    await simulateYesterday();`;
+    const { simulateHistory } = await import("${new URL("../../examples/history.js", import.meta.url)}");
+    await simulateHistory(() => {});`;
   const { status, stderr } = spawnSync(process.execPath, ["--input-type=module", "--eval", script], {
     env: { ...process.env, TZ: "UTC", KRON_HOME: join(scratchDirectory(), "data") },
     encoding: "utf8",

@@ -1,5 +1,5 @@
 /**
- * Runs the shop for a day on a virtual clock, so the demo has some history on its first start. Your tests can skip time
+ * Runs the shop for a few hours on a virtual clock, so the demo has some history on its first start. Your tests can skip time
  * the same way.
  */
 
@@ -9,10 +9,13 @@ import { defineShop, placeOrders, times, uploadPhotos } from "./shop.ts";
 
 const minuteMs = 60_000;
 
-/** Fills the data directory with the past 24 hours. Takes a few seconds. */
-export async function simulateYesterday(): Promise<void> {
+/** When orders came in: every 10 minutes at first, and then every minute for the hour that the charts open with. */
+const minutesAgoOfOrders = [...times(11, (n) => 180 - 10 * n), ...times(62, (n) => 63 - n)];
+
+/** Fills the data directory with the past three hours, and reports its progress from 0 to 1. */
+export async function simulateHistory(onProgress: (fraction: number) => void): Promise<void> {
   const nowMs = Date.now();
-  const clock = new VirtualClock(nowMs - 24 * 60 * minuteMs, { idleTurns: 1 });
+  const clock = new VirtualClock(nowMs - 180 * minuteMs, { idleTurns: 1 });
   const kron = new Kron({ clock, durability: "everysec", checkpoint: { every: "30d" }, ipc: false, logger: false });
   // The clock stops at every timeout, so save time by sharing one between jobs that finish at the same instant.
   const timeouts = new Map<number, Promise<void>>();
@@ -20,7 +23,7 @@ export async function simulateYesterday(): Promise<void> {
     const dueMs = clock.nowMs() + ms;
     const timeout = timeouts.get(dueMs) ?? new Promise((resolve) => clock.wakeAfter(ms, resolve));
     timeouts.set(dueMs, timeout);
-    // A slow job may still be running at the end of the day, and the shutdown interrupts it.
+    // A slow job may still be running at the end, and the shutdown interrupts it.
     return new Promise((resolve, reject) => {
       signal.addEventListener("abort", () => reject(signal.reason));
       void timeout.then(resolve);
@@ -29,18 +32,17 @@ export async function simulateYesterday(): Promise<void> {
   await kron.start();
 
   let lastOrder = 10_000;
-  for (let minutesAgo = 24 * 60 - 1; minutesAgo > 0; minutesAgo -= minutesAgo > 74 ? 15 : 1) {
+  for (const [step, minutesAgo] of minutesAgoOfOrders.entries()) {
+    onProgress(step / minutesAgoOfOrders.length);
     await clock.advanceTo(nowMs - minutesAgo * minuteMs);
-    const count = Math.round(
-      4 + 6 * Math.exp(-minutesAgo / 40) + 2 * Math.cos(minutesAgo / 230) + Math.sin(minutesAgo),
-    );
+    const count = Math.round(2 + 4 * Math.exp(-minutesAgo / 30) + Math.sin(minutesAgo / 2));
     await placeOrders(
       kron,
       times(count, () => ++lastOrder),
     );
-    await uploadPhotos(kron, "wonka", 1 + (minutesAgo % 3));
+    await uploadPhotos(kron, "wonka", 1 + (minutesAgo % 2));
     // One seller imports a whole catalog, which is still draining when the demo starts.
-    if (minutesAgo === 3) await uploadPhotos(kron, "acme", 900);
+    if (minutesAgo === 1) await uploadPhotos(kron, "acme", 600);
   }
   await clock.advanceTo(Date.now() - 10_000);
   await Promise.all([kron.shutdown({ drain: "3s" }), clock.advance("10s")]);
