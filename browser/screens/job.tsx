@@ -10,6 +10,7 @@ import {
   confirmCopy,
   describeCondition,
   describeJobResult,
+  describePipeline,
   estimateWaitMs,
   explainJob,
   failedRootOf,
@@ -17,14 +18,12 @@ import {
   type JobAction,
   jobActions,
   jobStateText,
-  listRelatedJobs,
-  type RelatedJobList,
 } from "../../src/api/dashboard/job-text.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import { waitReasons } from "../../src/core/model/runs/run-details.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
-import { pluralize } from "../../src/text/format.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, formatRoughDuration, shortId } from "../../src/text/prose.ts";
 import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import {
@@ -142,7 +141,6 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   };
 
   const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
-  const related = listRelatedJobs(details);
   const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
   const attempts = view === undefined || hasNeverStarted ? [] : listAttempts(view, times.nowMs);
   const earlierRuns = history.filter((entry) => entry !== current);
@@ -206,14 +204,12 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
               {earlier === undefined && <SameErrorLink job={job} />}
             </Errors>
           )}
-          {related.map((list) => (
-            <RelatedJobs key={list.title} {...list} />
-          ))}
+          {details.pipeline !== undefined && <Pipeline details={details} />}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
           {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
           {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
-          {!hasConditions && attempts.length + earlierRuns.length + related.length === 0 && (
+          {!hasConditions && attempts.length + earlierRuns.length === 0 && details.pipeline === undefined && (
             <p class="soft">No attempts.</p>
           )}
         </div>
@@ -382,21 +378,35 @@ function Conditions({ details: { job, conditions } }: { readonly details: JobDet
   );
 }
 
-function RelatedJobs({ title, note, jobs, footer }: RelatedJobList): VNode {
+/** Draws a column for each stage. */
+function Pipeline({ details }: { readonly details: JobDetails }): VNode {
   return (
-    <Section name={title} note={note}>
-      <ul class="lines">
-        {jobs.map(({ id, state }) => (
-          <li key={id}>
-            <Icon name={stateIcons[state]} />
-            <a class="rest truncate" href={jobHref(id)}>
-              {shortId(id)}
-            </a>
-            <span class="end soft">{state}</span>
+    <Section name="Pipeline" note={describePipeline(details)}>
+      <ol class="pipeline">
+        {details.pipeline?.stages.map((stage, depth) => (
+          <li key={String(depth)}>
+            <ul class="lines">
+              {stage.map((entry) => (
+                <li key={"id" in entry ? `job ${entry.id}` : entry.state}>
+                  <Icon name={stateIcons[entry.state]} />
+                  {"id" in entry ? (
+                    <a
+                      class="rest"
+                      href={jobHref(entry.id)}
+                      aria-current={entry.id === details.job.id ? "page" : undefined}
+                    >
+                      {shortId(entry.id)}
+                    </a>
+                  ) : (
+                    <span class="soft">{formatCount(entry.count)} more</span>
+                  )}
+                  <span class="end soft">{entry.state}</span>
+                </li>
+              ))}
+            </ul>
           </li>
         ))}
-        {footer !== undefined && <li class="soft">{footer}</li>}
-      </ul>
+      </ol>
     </Section>
   );
 }

@@ -137,6 +137,7 @@ export function toAsciiSymbols(text: string): string {
   return text
     .replace(/(?<![^\s"=])…/g, "...")
     .replaceAll("…", "~")
+    .replace(/[├└]/g, "+")
     .replaceAll("→", "->");
 }
 

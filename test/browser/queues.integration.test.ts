@@ -591,13 +591,15 @@ test("files", "a failed pipeline leads to its root cause and cursor, and one ret
   const publish = await kron.enqueue(queue, { behavior: "succeed" }, { id: "publish:1", dependsOn: [merge] });
 
   await app.open(`job/${merge.id}`);
-  await rig.page.getByText("1 of 2 completed", { exact: true }).waitFor();
+  await rig.waitForText("1 of 2 completed");
+  assert.equal(await rig.page.locator(".pipeline a").allTextContents(), [root.id, done, merge.id, publish.id]);
   await rig.assertUsable();
 
   await kron.jobs.promote(root.id);
   await publish.finished();
   await rig.link(publish.id).click();
-  await rig.link(merge.id).waitFor();
+  await rig.page.locator(".pipeline [aria-current]", { hasText: publish.id }).waitFor();
+  await rig.link(root.id).waitFor();
   await rig.link("View the root cause").click();
   await rig.waitForText("lastId");
 

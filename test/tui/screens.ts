@@ -88,13 +88,18 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
     const progress = { on: "completed", total: 40, done: 37 } as const;
     const delayedBy = "dependencies: 37 of 40 completed";
     const states = ["running", "running", "retrying"] as const;
-    const jobs = Array.from({ length: 40 }, (_, at) => ({
+    const jobs = Array.from({ length: 6 }, (_, at) => ({
       id: `upload:${40 - at}`,
       state: states[at] ?? ("completed" as const),
     }));
+    const stages = [
+      [...jobs, { state: "completed", count: 34 }],
+      [{ id: jobAt(1, "waiting").id, state: "blocked" }],
+      [{ id: "publish:7", state: "blocked" }],
+    ] as const;
     const response = jobResponse(
       { ...jobAt(1, "waiting"), state: "blocked", delayedBy, dependencies: progress },
-      { dependencies: { total: 40, jobs }, dependents: { total: 1, jobs: [{ id: "publish:7", state: "blocked" }] } },
+      { pipeline: { stages, isPartial: false } },
     );
     return after(waitingJobs(columns, rows), ...keys("down", "enter"), response);
   },

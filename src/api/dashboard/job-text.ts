@@ -16,7 +16,7 @@ import {
   sentences,
   shortId,
 } from "../../text/prose.ts";
-import type { JobDetails, JobPage, JobRow, JobState, RelatedJobs, StartCondition } from "../contract/job-views.ts";
+import type { JobDetails, JobPage, JobRow, JobState, StartCondition } from "../contract/job-views.ts";
 import type { JobSummary } from "./responses.ts";
 
 /** Whether a row of the timer table is shown on the job page, rather than as a timer and its runs. */
@@ -275,30 +275,21 @@ export function failedRootOf({ state, attempt }: JobRow, last: HistoryEntry | un
   return hasDiedUnstarted && error?.code === "KRON_DEPENDENCY_FAILED" ? String(error.details?.rootId) : undefined;
 }
 
-/** A titled list of a job's dependencies or dependents. */
-export interface RelatedJobList {
-  readonly title: string;
-  readonly note: string;
-  readonly jobs: RelatedJobs["jobs"];
-  /** Says how many jobs were left out, if any. */
-  readonly footer: string | undefined;
+/** Returns the note for a pipeline's heading, which may be empty. */
+export function describePipeline({ pipeline }: JobDetails): string {
+  return pipeline?.isPartial ? "Only the nearest jobs are shown" : "";
 }
 
-const maxRelatedJobs = 10;
-
-/** Returns what a job is waiting for, and what's waiting for it. Empty lists are left out. */
-export function listRelatedJobs({ job, dependencies, dependents }: JobDetails): RelatedJobList[] {
-  const list = (title: string, { total, jobs }: RelatedJobs, note = pluralize(total, "job")): RelatedJobList => {
-    // Completed jobs come last, and are the only ones that aren't worth scrolling past.
-    const shown = jobs.filter(({ state }, index) => index < maxRelatedJobs || state !== "completed");
-    const footer = total > shown.length ? `and ${formatCount(total - shown.length)} more` : undefined;
-    return { title, note, jobs: shown, footer };
-  };
-
-  return [
-    dependencies && list("Depends on", dependencies, job.dependencies && formatDependencyProgress(job.dependencies)),
-    dependents && list("Needed by", dependents),
-  ].filter((related) => related !== undefined);
+/** Draws a job's pipeline as a tree, with each stage indented below the one before it. */
+export function pipelineLines({ job, pipeline }: JobDetails): (readonly [state: JobState, text: string])[] {
+  return (pipeline?.stages ?? []).flatMap((stage, depth) =>
+    stage.map((entry, index) => {
+      const branch = index === stage.length - 1 ? "└ " : "├ ";
+      const indent = depth === 0 ? "" : branch.padStart(2 * depth);
+      const name = "id" in entry ? entry.id : `${formatCount(entry.count)} more`;
+      return [entry.state, `${indent}${name}${name === job.id ? " (this job)" : ""}`] as const;
+    }),
+  );
 }
 
 function explainWait(job: JobRow, conditions: readonly StartCondition[], times: Times, waitMs?: number): string {

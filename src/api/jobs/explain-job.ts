@@ -19,7 +19,7 @@ import type { InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { comparePositions, JobMatcher, positionOf } from "./job-filter.ts";
 import { findJob, nameProcesses } from "./job-row.ts";
-import { relatedJobsOf } from "./related-jobs.ts";
+import { pipelineOf } from "./pipeline.ts";
 import { findFinishedJob, findLiveJob, type LiveTimerJob } from "./timer-jobs.ts";
 
 const maxHistoryEntries = 20;
@@ -51,7 +51,7 @@ export async function getJobDetails(
       history: rows.map((row) => viewRow(row)),
       conditions: [],
       ...identityOfRow(rows[0]),
-      ...relatedJobsOf(engine, id),
+      pipeline: pipelineOf(engine, id, job.row),
     };
 
     const live = findUnfinished(engine, id);

@@ -3,11 +3,11 @@
 import type { JobDetails } from "../../api/contract/job-views.ts";
 import {
   describeCondition,
+  describePipeline,
   estimateWaitMs,
   explainJob,
   isStalled,
-  listRelatedJobs,
-  type RelatedJobList,
+  pipelineLines,
 } from "../../api/dashboard/job-text.ts";
 import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
@@ -66,18 +66,18 @@ export function jobLines(model: Model, columns: number): Row[] {
       errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),
     ),
     ...section("Details", fieldRows),
-    ...listRelatedJobs(data).flatMap((list) => relatedJobRows(list, columns)),
+    ...section("Pipeline", pipelineRows(data)),
     ...section("Failed attempts", attemptRows(model, data)),
     ...section("Log", logRows(model, data, columns)),
   ];
 }
 
-function relatedJobRows({ title, note, jobs, footer }: RelatedJobList, columns: number): Row[] {
-  return [
-    heading(title, columns, [note, "dim"]),
-    ...jobs.map(({ id, state }) => row([`  ${cell(state, labelWidth)}`, toneOf(state)], id)),
-    ...(footer === undefined ? [] : [row([`  ${footer}`, "dim"])]),
-  ];
+function pipelineRows(details: JobDetails): Row[] {
+  const rows = pipelineLines(details).map(([state, text]) =>
+    row([`  ${cell(state, labelWidth)}`, toneOf(state)], text),
+  );
+  const note = describePipeline(details);
+  return note === "" ? rows : [...rows, row([`  ${note}`, "dim"])];
 }
 
 /** Oldest first, across all of the job's runs. */

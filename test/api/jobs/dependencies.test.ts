@@ -4,6 +4,7 @@
  */
 
 import assert from "node:assert/strict";
+import { internalsOf } from "../../../src/app/kron-internals.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { createTestKron, runTask, type TestKron } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
@@ -203,6 +204,42 @@ scenario("a job that's forced to run doesn't mistake an unfinished dependency fo
   await kron.jobs.cancel(job.id);
   await kron.timers.trigger(job.id);
   assert.deepEqual(await job.result(), ["unfinished"]);
+});
+
+async function pipelineOf(kron: TestKron, id: string) {
+  const { pipeline } = await internalsOf(kron).execute("job.explain", { id }, null);
+  const stages = pipeline?.stages.map((stage) =>
+    stage.map((entry) => ("id" in entry ? entry.id : `${entry.count} ${entry.state}`)).join(),
+  );
+  return { ...pipeline, stages };
+}
+
+scenario("a pipeline has each job once, after everything that it depends on", async (kron) => {
+  await kron.enqueueMany([
+    { task: "idle", id: "a" },
+    { task: "idle", id: "b", dependsOn: ["a"] },
+    { task: "idle", id: "c", dependsOn: ["a", "b"] },
+    { task: "idle", id: "alone" },
+  ]);
+  for (const id of "abc") assert.deepEqual(await pipelineOf(kron, id), { stages: ["a", "b", "c"], isPartial: false });
+  assert.deepEqual(await pipelineOf(kron, "alone"), { stages: undefined });
+});
+
+scenario("a wide stage names its failures first, and counts the jobs that it leaves out", async (kron) => {
+  const parts = Array.from({ length: 40 }, (_, at) => ({ task: at === 39 ? "fail" : "echo", id: `p${at}` }));
+  await kron.enqueueMany([...parts, { task: "echo", id: "merge", dependsOn: { jobs: parts, on: "finished" } }]);
+  await kron.runJobs();
+  assert.deepEqual((await pipelineOf(kron, "merge")).stages, ["p39,p0,p1,p2,p3,p4,34 completed", "merge"]);
+});
+
+scenario("a long pipeline says when it has been cut off", async (kron) => {
+  await kron.enqueue("idle", null, { id: "s0" });
+  for (let at = 1; at <= 11; at++) await kron.enqueue("idle", null, { id: `s${at}`, dependsOn: [`s${at - 1}`] });
+  const [first, second] = [await pipelineOf(kron, "s0"), await pipelineOf(kron, "s1")];
+  assert.deepEqual(
+    [first.stages?.length, first.isPartial, second.stages?.length, second.isPartial],
+    [11, true, 12, false],
+  );
 });
 
 test.run();

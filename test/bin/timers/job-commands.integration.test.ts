@@ -42,6 +42,16 @@ test("a change leaves recurring timers and other tenants alone", async () => {
   match(run("job show theirs --tenant acme").stdout, /status: +cancelled/);
 });
 
+test("status prints a job's pipeline as a tree", async () => {
+  await createJobs();
+  json("enqueue digest --id merge --depends-on a");
+  json("enqueue digest --id publish --depends-on merge");
+  match(
+    run("job status a").stdout,
+    /pipeline:\n +scheduled +a \(this job\)\n +blocked {4}\S merge\n +blocked {6}\S publish\n/,
+  );
+});
+
 test("list pages through jobs, and starts with the timers unless it's filtered", async () => {
   await createJobs();
   const first = json("job list -n 1");
