@@ -236,7 +236,7 @@ function useScrollRestoration(
 }
 
 /**
- * Keyboard shortcuts: `1` to `6` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous
+ * Keyboard shortcuts: `1` to `7` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous
  * row.
  */
 function handleKey(event: KeyboardEvent): void {

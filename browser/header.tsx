@@ -14,10 +14,11 @@ import { findZone } from "./schedule-text.ts";
 import { readSetting, writeSetting } from "./storage.ts";
 import { zoneCity } from "./text.ts";
 
-/** The tabs, in the order of their number-key shortcuts. */
+/** The tabs, in the order of their number-key shortcuts. The terminal UI uses the same names and keys. */
 export const tabs = [
   ["overview", "Overview"],
   ["queues", "Queues"],
+  ["jobs", "Jobs"],
   ["timers", "Timers"],
   ["timeline", "Timeline"],
   ["failures", "Failures"],
@@ -27,8 +28,7 @@ export const tabs = [
 /** The tab that's highlighted on screens that don't have their own. */
 const parentTabs: Readonly<Record<string, string>> = {
   queue: "queues",
-  jobs: "queues",
-  job: "queues",
+  job: "jobs",
   timer: "timers",
   run: "timers",
   cron: "timers",
@@ -60,7 +60,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
   return (
     <div class="top">
       <a class="brand" href={href("overview")}>
-        Kron {session.title && <span class="wide truncate">{session.title}</span>}
+        Kron {session.title && <span class="truncate">{session.title}</span>}
       </a>
       <nav ref={nav} class="tabs" aria-label="Views">
         {tabs.map(([screen, name]) => (

@@ -162,7 +162,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           queue === undefined
             ? [["Timers", href("timers")], [shortId(job.timerId ?? id), timerHref(job.timerId ?? id)], [state]]
             : [
-                ["Queues", href("queues")],
+                ["Jobs", href("jobs")],
                 [shortId(queue), queueHref(queue)],
                 [state, queueHref(queue, { state })],
               ]

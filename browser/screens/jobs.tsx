@@ -1,20 +1,18 @@
 /** The Jobs screen: the jobs of every queue in one list. */
 
 import { defaultJobState, describeWork, sumCounts } from "../../src/api/dashboard/queue-text.ts";
-import { Breadcrumbs, type ScreenView, Title } from "../components.tsx";
+import { type ScreenView, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { JobList } from "../queues/job-list.tsx";
-import { href } from "../route.ts";
 
 /** Route: `#/jobs?state=dead&q=…`. */
 export async function jobsScreen(): Promise<ScreenView> {
   const counts = sumCounts(await callApi("queue.list", {}));
   const content = (
     <>
-      <Breadcrumbs steps={[["Queues", href("queues")], ["All jobs"]]} />
-      <Title name="All jobs" description={describeWork(counts)} />
+      <Title name="Jobs" description={describeWork(counts)} />
       <JobList defaultState={defaultJobState(counts, undefined)} />
     </>
   );
-  return { title: "All jobs", content };
+  return { title: "Jobs", content };
 }

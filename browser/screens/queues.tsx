@@ -86,9 +86,6 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
               {formatCount(totals.blocked)} blocked
             </a>
           )}
-          <a class="link soft" href={href("jobs")}>
-            All jobs
-          </a>
           <Filter label="Filter by queue or task" />
         </div>
       </Title>

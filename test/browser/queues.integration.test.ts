@@ -514,7 +514,7 @@ test("files", "jobs can be filtered and retried across queues", async (app, queu
   const other = await app.addJob(queue, "dead");
 
   await app.open("queues");
-  await rig.link("All jobs").click();
+  await rig.link("Jobs").click();
   await rig.page.getByLabel("Filter jobs").fill("across");
   await rig.link("dead 2").waitFor();
   const row = await rig.page.getByRole("row", { name: "across:1" }).textContent();

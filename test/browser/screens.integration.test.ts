@@ -183,11 +183,11 @@ test("views, rows, search and timeline marks are all keyboard accessible", async
   await open("overview");
   // The previous screen stays up while the next one loads, so wait for the title rather than for text that both might
   // have.
-  await page.keyboard.press("3");
+  await page.keyboard.press("4");
   await waitForTitle("Timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
   await waitForTitle("stock-import");
-  await page.keyboard.press("4");
+  await page.keyboard.press("5");
   await waitForTitle("Timeline");
   await page.getByText("Still loading…").waitFor({ state: "detached" });
   await link("price-sync").focus();

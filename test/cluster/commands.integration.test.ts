@@ -196,10 +196,10 @@ else
     await whileFirstNodeLeads(async () => {
       const terminal = new Terminal(["tui", "--data-dir", follower.dataDir], { columns: 100 });
       try {
-        await terminal.shows(/7 Cluster/);
-        terminal.press("7");
+        await terminal.shows(/8 Cluster/);
+        terminal.press("8");
         // Stop waiting if another node leads, so that the check can be retried.
-        const screen = await terminal.shows(/\[7 Cluster\][\s\S]*led by node (1[\s\S]* 3 .*voter +ok|[23])/);
+        const screen = await terminal.shows(/\[8 Cluster\][\s\S]*led by node (1[\s\S]* 3 .*voter +ok|[23])/);
         match(screen, /led by node 1/);
         match(screen, /\(here\) voter +ok/);
         terminal.press("q");

@@ -44,7 +44,7 @@ test("shows a running app's timers, triggers one, and quits", async () => {
   }
 
   await until(() => screen.includes("live"), "a connection to the app");
-  await press("3", "SCHEDULE");
+  await press("4", "SCHEDULE");
   await until(() => screen.includes("scheduled"), "the timer is listed");
   await press("t", "now?");
   tui.stdin.write("y");

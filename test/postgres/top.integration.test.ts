@@ -40,7 +40,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await terminal.shows(/● live[\s\S]*digest failed.*acme.*\n.*no route/);
   command("/dead");
   await terminal.shows(/acme.digest +DEAD/);
-  terminal.press("3");
+  terminal.press("4");
   match(await terminal.shows(/1 of 3/), /› acme.digest[^\n]*\n +globex.digest[^\n]*\n +own/);
   command(":pause many task:fail");
   await terminal.shows(/Pause 3 timers/);
@@ -58,7 +58,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
     async () => (await activeJobs(acme)).length + (await activeJobs(globex)).length === 1,
     "one run is cancelled",
   );
-  terminal.press("3");
+  terminal.press("4");
   command(":pause all ");
   await terminal.shows(/Pause \d timers?\?/);
   terminal.press("y");
@@ -69,7 +69,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await second.shutdown({ drain: 0 });
   const offline = new Terminal(["top", "--store", storeUrl()]);
   await offline.shows(/✗ not running/);
-  offline.press("3");
+  offline.press("4");
   await offline.shows(/globex.digest .* paused/);
   offline.close();
 });

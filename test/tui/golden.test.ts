@@ -42,7 +42,7 @@ test("every screen exactly fills a terminal of any size", () => {
 });
 
 test("the timer list's title isn't truncated when the filter has wide characters", () => {
-  const model = after(modelOf(80, 24), ...keys("3", "/", ..."日本"));
+  const model = after(modelOf(80, 24), ...keys("4", "/", ..."日本"));
   assert.match(layout(model, 80, 24).map(rowText)[2] ?? "", /\/日本 +$/);
 });
 
@@ -52,13 +52,13 @@ test("the Cluster view identifies nodes by name", () => {
   assert.ok(cluster);
   const nodes = cluster.nodes.map((node) => ({ ...node, name: `board-${5 - node.id}` }));
   const stats = { ...base, status: { ...base.status, cluster: { ...cluster, nodes } } };
-  const model = modelOf(80, 24, ...connected, { kind: "stats", stats }, ...keys("7"));
+  const model = modelOf(80, 24, ...connected, { kind: "stats", stats }, ...keys("8"));
   const text = layout(model, 80, 24).map(rowText).join("\n");
   assert.match(text, /node board-4.*board-4 \(here\) +leader.*board-2 +voter +down/s);
 });
 
-test("the Apps view shows no scheduler process for saved data", () => {
-  const live = modelOf(80, 24, ...connected, ...keys("5"));
+test("the Processes view shows no scheduler process for saved data", () => {
+  const live = modelOf(80, 24, ...connected, ...keys("7"));
   const saved = { ...live, connection: { kind: "files", holder: undefined } } as const;
   assert.match(layout(live, 80, 24).map(rowText).slice(2).join("\n"), /pid \d/);
   assert.not.match(layout(saved, 80, 24).map(rowText).slice(2).join("\n"), /pid \d/);

@@ -25,7 +25,7 @@ const test = suite("terminal UI model");
 
 /** Returns a connected model that's showing a loaded timer list. */
 function timerListModel(columns = 80, rows = 24): Model {
-  const model = after(modelOf(columns, rows, ...connected), ...keys("3"));
+  const model = after(modelOf(columns, rows, ...connected), ...keys("4"));
   return after(model, ...timerResponses(model));
 }
 
@@ -48,9 +48,9 @@ function withTimersResponse(model: Model, total: number): Model {
 test("requests only the data that's visible", () => {
   const model = modelOf(80, 24, ...connected);
   equal(subscriptionsFor(model), { health: true, queues: true, activity: "1h", upcoming: 5 });
-  equal(Object.keys(subscriptionsFor(after(model, ...keys("3")))), ["timers"]);
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("4")))), ["timers"]);
   equal(subscriptionsFor(timerListModel()).outcomes?.length, 18);
-  equal(Object.keys(subscriptionsFor(after(model, ...keys("4")))), ["timeline"]);
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("5")))), ["timeline"]);
   equal(Object.keys(subscriptionsFor(after(model, ...keys("6")))), ["events"]);
   is(subscriptionsFor(after(timerListModel(), ...keys("enter"))).detail, "backup-database");
 });
@@ -75,7 +75,7 @@ test("marks the sort column with an arrow", () => {
 });
 
 test("scrolls through 100,000 timers while holding at most three screens of rows", () => {
-  let model = withTimersResponse(after(modelOf(80, 24, ...connected), ...keys("3")), 100_000);
+  let model = withTimersResponse(after(modelOf(80, 24, ...connected), ...keys("4")), 100_000);
   const seen: string[] = [];
   for (let at = 0; at < 300; at++) {
     const { rows, cursor } = model.timers;
@@ -92,7 +92,7 @@ test("scrolls through 100,000 timers while holding at most three screens of rows
 });
 
 test("G and g jump to the end and start of the list", () => {
-  const start = withTimersResponse(after(modelOf(80, 24, ...connected), ...keys("3")), 100_000);
+  const start = withTimersResponse(after(modelOf(80, 24, ...connected), ...keys("4")), 100_000);
   const end = withTimersResponse(after(start, ...keys("G")), 100_000);
   is(end.timers.selectedId, "099999");
   is(end.timers.top + 18, end.timers.rows.length);
@@ -101,7 +101,7 @@ test("G and g jump to the end and start of the list", () => {
 
 test.slow("a tall terminal can reach the end of the list by jumping or scrolling", () => {
   for (const rows of [80, 150, 250]) {
-    let model = withTimersResponse(after(modelOf(80, rows, ...connected), ...keys("3")), 1_000);
+    let model = withTimersResponse(after(modelOf(80, rows, ...connected), ...keys("4")), 1_000);
     is(withTimersResponse(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);
     for (let row = 1; row < 1_000; row++) model = withTimersResponse(after(model, ...keys("down")), 1_000);
     is(model.timers.selectedId, "000999", `${rows} rows`);
@@ -127,8 +127,8 @@ test("ignores a response to an outdated query", () => {
 });
 
 test("search runs on Enter, ignores stale responses, and opens an item's details", () => {
-  const typing = after(timerListModel(), ...keys("5", "/", ..."dead"));
-  is(typing.view, "apps");
+  const typing = after(timerListModel(), ...keys("7", "/", ..."dead"));
+  is(typing.view, "processes");
   const submitted = after(typing, ...keys("enter"));
   const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
   const response = { items: [item, { ...item, lines: ["all about b"] }], isPartial: false };
@@ -136,7 +136,7 @@ test("search runs on Enter, ignores stale responses, and opens an item's details
     after(submitted, { kind: "search", query: { words: "dead", serial }, response });
   is(withResponse(0).search.results, undefined);
   is(JSON.stringify(after(withResponse(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
-  is(after(withResponse(1), ...keys("/", "enter", "escape")).view, "apps");
+  is(after(withResponse(1), ...keys("/", "enter", "escape")).view, "processes");
 });
 
 test("a filter can be typed, applied and cleared", () => {
@@ -276,7 +276,7 @@ test("one click selects a row and a second opens it", () => {
   const clicked = after(timerListModel(), { kind: "hit", hit: { kind: "row", index: 3 } });
   is(clicked.timers.selectedId, "mail-digest");
   is(after(clicked, { kind: "hit", hit: { kind: "row", index: 3 } }).detail?.id, "mail-digest");
-  is(after(clicked, { kind: "hit", hit: { kind: "view", view: "apps" } }).view, "apps");
+  is(after(clicked, { kind: "hit", hit: { kind: "view", view: "processes" } }).view, "processes");
 });
 
 test("the cluster view shows nodes by name", () => {
@@ -285,19 +285,19 @@ test("the cluster view shows nodes by name", () => {
   ok(cluster);
   const nodes = cluster.nodes.map((node) => ({ ...node, name: `board-${5 - node.id}` }));
   const status = { ...stats.status, cluster: { ...cluster, nodes } };
-  const model = after(modelOf(80, 24, ...connected), { kind: "stats", stats: { ...stats, status } }, ...keys("7"));
+  const model = after(modelOf(80, 24, ...connected), { kind: "stats", stats: { ...stats, status } }, ...keys("8"));
   const text = layout(model, 80, 24).map(rowText).join("\n");
   for (const pattern of [/node board-4/, /board-4 \(here\) leader/, /board-1 +learner/]) ok(pattern.test(text), text);
 });
 
 test("shows the cluster tab only for a cluster", () => {
   const standalone = modelOf(80, 24, ...connected);
-  is(after(standalone, ...keys("7")).view, "overview");
-  is(after(standalone, ...keys("left")).view, "events");
+  is(after(standalone, ...keys("8")).view, "overview");
+  is(after(standalone, ...keys("left")).view, "processes");
   const submitted = after(standalone, ...keys(":", ..."cluster", "enter"));
   ok(layout(submitted, 80, 24).some((line) => rowText(line).includes("Not part of a cluster")));
   const clustered = after(standalone, { kind: "stats", stats: clusteredStats() });
-  is(after(clustered, ...keys("7")).view, "cluster");
+  is(after(clustered, ...keys("8")).view, "cluster");
   is(after(clustered, ...keys("left")).view, "cluster");
 });
 

@@ -108,11 +108,11 @@ test("the Queues view filters by queue or task as you type, and Esc clears the f
 });
 
 test("a job that's opened from another view gets the job view, and Esc goes back", () => {
-  const loading = openTimer(after(overview, ...keys("5")), "video:7");
+  const loading = openTimer(after(overview, ...keys("7")), "video:7");
   const model = after(loading, { kind: "detail", query: "video:7", response: { ...detail, isJob: true } });
 
   is(subscriptionsFor(model).job, "video:7");
-  is(after(model, ...keys("escape")).view, "apps");
+  is(after(model, ...keys("escape")).view, "processes");
 });
 
 test("every issue can be scrolled into view", () => {

@@ -42,7 +42,7 @@ const withEvents =
   (columns, rows) =>
     after(live(columns, rows), ...more);
 const timersLive: ModelFactory = (columns, rows) => {
-  const model = after(live(columns, rows), ...keys("3"));
+  const model = after(live(columns, rows), ...keys("4"));
   return after(model, ...timerResponses(model));
 };
 const waitingJobs: ModelFactory = (columns, rows) => {
@@ -79,6 +79,10 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
     { kind: "tick", nowMs: nowMs + 65_000 },
   ),
   queues: withEvents(...keys("2")),
+  jobs: (columns, rows) => {
+    const model = after(live(columns, rows), ...keys("2", "tab"));
+    return after(model, jobsResponse(model, 23));
+  },
   queue: waitingJobs,
   "queue-dead": deadJobs,
   "queue-limits": (columns, rows) => after(waitingJobs(columns, rows), ...keys("e", "8", "enter")),
@@ -106,7 +110,7 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
   "job-dead": (columns, rows) => after(deadJobs(columns, rows), ...keys("enter"), jobResponse(jobAt(0, "dead"))),
   timers: timersLive,
   "timers-filter": (columns, rows) => {
-    const model = after(live(columns, rows), ...keys("3", "/", ..."tenant-00"));
+    const model = after(live(columns, rows), ...keys("4", "/", ..."tenant-00"));
     const responses = timerResponses(model);
     return after(model, ...responses);
   },
@@ -124,12 +128,12 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
   timeline: (columns, rows) => {
     const buckets = timelineBuckets(columns);
     const query = { horizonMs: 3_600_000, buckets };
-    return after(live(columns, rows), ...keys("4"), { kind: "timeline", query, response: timelineOf(buckets) });
+    return after(live(columns, rows), ...keys("5"), { kind: "timeline", query, response: timelineOf(buckets) });
   },
-  apps: withEvents(...keys("5"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
+  processes: withEvents(...keys("7"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
   events: withEvents(...keys("6"), { kind: "events", timerId: undefined, items: events }),
-  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
-  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),
+  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("8")),
+  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("8")),
   detail: detailLive,
   "detail-error": (columns, rows) => after(detailLive(columns, rows), ...keys("enter")),
   help: withEvents(...keys("?")),

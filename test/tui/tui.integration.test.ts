@@ -50,14 +50,14 @@ terminalTest("shows the overview, timer list and timer details, then restores th
   const overview = await terminal.shows(/● live[\s\S]*Next up[\s\S]*ticker/);
   match(overview, /\[1 Overview\]/);
   is(terminal.isAlternateScreen, true);
-  terminal.press("3");
+  terminal.press("4");
   await terminal.shows(/1 of 304[\s\S]*› endless/);
   terminal.type("/flak");
   await terminal.shows(/1 of 1 [\s\S]*› flaky/);
   terminal.press("Enter", "Enter");
   await terminal.shows(/\[flaky\][\s\S]*every 1h[\s\S]*No runs yet/);
   terminal.press("Escape");
-  await terminal.shows(/\[3 Timers\]/);
+  await terminal.shows(/\[4 Timers\]/);
   terminal.press("q");
   await terminal.shows(/exited with 0/);
   assertRestored();
@@ -69,7 +69,7 @@ terminalTest("shows data from disk while Kron is stopped, and connects when it s
   await before.kill();
   terminal = new Terminal(["top", "--data-dir", stopped]);
   await terminal.shows(/✗ not running[\s\S]*Kron isn't running[\s\S]*Showing saved data/);
-  terminal.press("3");
+  terminal.press("4");
   await terminal.shows(/› endless +every 1h/);
   terminal.press("Enter");
   await terminal.shows(/\[endless\][\s\S]*No runs yet/);
@@ -98,7 +98,7 @@ terminalTest("kron cluster status reports when Kron isn't part of a cluster", as
 terminalTest("triggers, pauses and resumes a timer, and shows the results", async () => {
   terminal = new Terminal(["top", "--data-dir", dataDir]);
   await terminal.shows(/● live/);
-  terminal.type("3/quick");
+  terminal.type("4/quick");
   terminal.press("Enter");
   await terminal.shows(/› quick +every 1h +scheduled/);
   terminal.press("p");
@@ -118,7 +118,7 @@ terminalTest("triggers, pauses and resumes a timer, and shows the results", asyn
 terminalTest("cancels one timer's job, and retries another's", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
-  terminal.type("3/endless");
+  terminal.type("4/endless");
   terminal.press("Enter");
   await terminal.shows(/› endless .*scheduled/);
   terminal.press("t");
@@ -130,7 +130,7 @@ terminalTest("cancels one timer's job, and retries another's", async () => {
   terminal.press("x", "y");
   await terminal.shows(/History[\s\S]*CANCELLED/);
   // `flaky` fails its first attempt and would wait an hour for the second.
-  terminal.type("3/");
+  terminal.type("4/");
   terminal.press("C-u");
   terminal.type("flaky");
   terminal.press("Enter");
@@ -145,7 +145,7 @@ terminalTest("cancels one timer's job, and retries another's", async () => {
   await terminal.shows(/Retry flaky@run_\w+ now\?/);
   terminal.press("y");
   await terminal.shows(/retrying 0/);
-  terminal.press("3");
+  terminal.press("4");
   await terminal.shows(/› flaky .*scheduled/);
   terminal.press("Enter");
   await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
@@ -206,9 +206,9 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   await terminal.shows(/› .* m0 +dismissed/);
   terminal.press("Enter");
   await terminal.shows(/─ m0 ─.* dismissed/);
-  terminal.press("2", "a");
-  await terminal.shows(/─ All jobs ─[\s\S]*dismissed 1/);
   terminal.press("3");
+  await terminal.shows(/─ All jobs ─[\s\S]*dismissed 1/);
+  terminal.press("4");
   await terminal.shows(/No timers yet/);
 
   submit(":digest");
@@ -249,8 +249,8 @@ terminalTest("handles a resize, switches views, and compacts the journal", async
   terminal.resize(140, 40);
   await terminal.shows(/^─ Activity ─{100}/m);
   for (const [key, pattern] of [
-    ["4", /Due in the next 1h 00m .* runs/],
-    ["5", /Scheduler .* embedded[\s\S]*None attached/],
+    ["5", /Due in the next 1h 00m .* runs/],
+    ["7", /Scheduler .* embedded[\s\S]*None attached/],
     ["6", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
     ["?", /Keys[\s\S]*compact journal/],
   ] as const) {
@@ -272,8 +272,8 @@ terminalTest("keeps the last data on screen when Kron exits, and reconnects", as
   const lost = await terminal.shows(/Disconnected since/);
   match(lost, /✗ disconnected/);
   match(lost, /Status unknown[\s\S]*Next up/);
-  terminal.press("3");
-  await terminal.shows(/\[3 Timers\]/);
+  terminal.press("4");
+  await terminal.shows(/\[4 Timers\]/);
   runtime = await startRuntime(dataDir, 300);
   const reconnected = await terminal.shows(/● live[\s\S]*› endless/);
   ok(!/Disconnected|Kron isn't running/.test(reconnected));
@@ -283,7 +283,7 @@ terminalTest("shows a supervised app's restarts and memory, and reloads it", asy
   const supervised = await Supervised.ready();
   terminal = new Terminal(["tui", "--data-dir", supervised.dataDir]);
   await terminal.shows(/supervised .*● live/);
-  terminal.press("5");
+  terminal.press("7");
   await terminal.shows(new RegExp(`app-0 +${supervised.appPid} +ready +0 .* MiB`));
   const before = supervised.appPid;
   terminal.press("L");

@@ -7,14 +7,22 @@ import { formatPause } from "../../core/state/queues/pauses.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { formatCount } from "../../text/format.ts";
 import { displayWidth, truncateToWidth } from "../../text/width.ts";
-import { type ClickTarget, frameRows, listFilter, type Model, type QueuePane, visibleTabs } from "../model/model.ts";
+import {
+  type ClickTarget,
+  currentTab,
+  frameRows,
+  listFilter,
+  type Model,
+  type QueuePane,
+  visibleTabs,
+} from "../model/model.ts";
 import { selectedItem } from "../model/queues.ts";
 import { detailRows, eventsRows } from "./detail.ts";
 import { jobRows } from "./job.ts";
 import { searchRows, timersRows } from "./lists.ts";
 import { keyHints, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
-import { appsRows, clusterRows } from "./processes.ts";
+import { clusterRows, processesRows } from "./processes.ts";
 import { queueRows, queuesRows } from "./queues.ts";
 import { clockTime, fitRow, type Row, row, rowText, type Span, shortDuration, type TabLabel, tabsRow } from "./row.ts";
 import { timelineRows } from "./timeline.ts";
@@ -49,8 +57,8 @@ function renderBody(model: Model, columns: number, height: number): Row[] {
       return timersRows(model, columns, height);
     case "timeline":
       return timelineRows(model, columns, height);
-    case "apps":
-      return appsRows(model, columns);
+    case "processes":
+      return processesRows(model, columns);
     case "events":
       return eventsRows(model, columns, height);
     case "cluster":
@@ -110,11 +118,9 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   return state === "running" ? ["● live", "good"] : [`● ${state}`, "warn"];
 }
 
-/**
- * The search and timer detail views add a temporary tab at the end. The queue and job views highlight the Queues tab.
- */
+/** The search and timer detail views add a temporary tab at the end. */
 function viewTabs(model: Model, columns: number): Row {
-  const current = model.view === "queue" || model.view === "job" ? "queues" : model.view;
+  const current = currentTab(model);
   const tabs = visibleTabs(model).map(
     ([view, title], at): TabLabel => ({
       text: `${at + 1} ${title}`,
@@ -127,7 +133,7 @@ function viewTabs(model: Model, columns: number): Row {
   if (current === "search") tabs.push({ text: "Search", tone: "dim", isActive: true });
   if (current === "detail")
     tabs.push({
-      text: truncateToWidth(model.detail?.id ?? "", Math.max(14, columns - 85)),
+      text: truncateToWidth(model.detail?.id ?? "", Math.max(14, columns - 90)),
       tone: "dim",
       isActive: true,
     });

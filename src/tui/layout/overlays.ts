@@ -78,7 +78,7 @@ function viewKeys(model: Model): readonly KeyHint[] {
     case "overview":
       return [...open, ...queueHints(model), ["-", "zoom out"], ["/", "search"]];
     case "queues":
-      return [...open, ...queueHints(model), ["/", "filter"], ["a", "all jobs"]];
+      return [...open, ...queueHints(model), ["/", "filter"]];
     case "queue": {
       const hints = jobHints(model);
       const bulk = (canCopyJob(model) ? [] : hints).map(
@@ -125,7 +125,7 @@ function viewKeys(model: Model): readonly KeyHint[] {
         ["/", "edit"],
         ["Esc", "back"],
       ];
-    case "apps":
+    case "processes":
       return [["L", "reload app"]];
     case "events":
       return [["Space", model.events.isPaused ? "resume" : "pause"]];
@@ -139,7 +139,7 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
   [
     "Global",
     [
-      ["1-7  Tab  ← →", "views"],
+      ["1-8  Tab  ← →", "views"],
       ["↑ ↓  j k", "move"],
       ["PgUp PgDn", "page up, down"],
       ["g G  Home End", "first, last"],

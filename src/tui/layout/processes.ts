@@ -1,4 +1,4 @@
-/** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
+/** Renders the Processes view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
 import type { ProcessView, RuntimeStats, TaskView } from "../../api/contract/results.ts";
 import { type NodeView, nodeLabel } from "../../core/views/cluster-view.ts";
@@ -7,8 +7,8 @@ import { type Tone, toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import { cell, clockTime, heading, type Row, row, type Span, shortDuration } from "./row.ts";
 
-/** Renders the Apps view. */
-export function appsRows(model: Model, columns: number): Row[] {
+/** Renders the Processes view. */
+export function processesRows(model: Model, columns: number): Row[] {
   const { stats, nowMs } = model;
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   // With saved data, the status describes this process rather than a scheduler, and the task counts are incomplete.

@@ -18,9 +18,9 @@ import {
   openTimer,
   showError,
   switchView,
+  type TabName,
   tabAfter,
   type UpdateResult,
-  type ViewName,
   visibleTabs,
 } from "./model.ts";
 import {
@@ -34,7 +34,7 @@ import {
   togglePause,
   withQueue,
 } from "./queue-commands.ts";
-import { filterJobs, openQueue, openSearchResult } from "./queues.ts";
+import { filterJobs, openQueue, openSearchResult, openTab } from "./queues.ts";
 import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
 const maxInputLength = 200;
@@ -171,8 +171,8 @@ function editText(text: string, key: string): string {
 }
 
 function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
-  const tab = /^[1-7]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
-  if (tab !== undefined) return withoutEffects(switchView(model, tab[0]));
+  const tab = /^[1-8]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
+  if (tab !== undefined) return withoutEffects(openTab(model, tab[0]));
 
   switch (key) {
     case "q":
@@ -184,10 +184,10 @@ function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
       return openPalette(model, "");
     case "tab":
     case "right":
-      return withoutEffects(switchView(model, tabAfter(model, 1)));
+      return withoutEffects(openTab(model, tabAfter(model, 1)));
     case "shift-tab":
     case "left":
-      return withoutEffects(switchView(model, tabAfter(model, -1)));
+      return withoutEffects(openTab(model, tabAfter(model, -1)));
     case "/":
       return model.view === "timers" || model.view === "queues"
         ? withoutEffects({ ...model, overlay: { kind: "filter", before: listFilter(model) } })
@@ -371,7 +371,7 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
 /** Runs an action on the selected timer. `timer.pause` runs immediately, and the rest ask for confirmation. */
 function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
-  if (timer === undefined) return showNotice(model, "Select a timer first (press 3 to list timers)", { isError: true });
+  if (timer === undefined) return showNotice(model, "Select a timer first (press 4 to list timers)", { isError: true });
   return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId: timer.id });
 }
 
@@ -416,10 +416,10 @@ function confirmationPrompt(action: SingleAction): string {
   }
 }
 
-const goTo = (name: string, view: ViewName, description: string): PaletteEntry => ({
+const goTo = (name: TabName, description: string): PaletteEntry => ({
   name,
   description,
-  run: (model) => ({ model: switchView(model, view), effects: noEffects }),
+  run: (model) => ({ model: openTab(model, name), effects: noEffects }),
 });
 const sortBy = (sort: TimerSort): PaletteEntry => ({
   name: `sort ${sort}`,
@@ -432,13 +432,14 @@ const sortBy = (sort: TimerSort): PaletteEntry => ({
 
 /** The palette's built-in commands. */
 const palette: readonly PaletteEntry[] = [
-  goTo("overview", "overview", "show health, queues, and activity"),
-  goTo("queues", "queues", "list queues"),
-  goTo("timers", "timers", "list timers"),
-  goTo("timeline", "timeline", "show upcoming runs"),
-  goTo("apps", "apps", "list apps, tasks, and module hosts"),
-  goTo("events", "events", "show live events"),
-  goTo("cluster", "cluster", "list cluster nodes"),
+  goTo("overview", "show health, queues, and activity"),
+  goTo("queues", "list queues"),
+  goTo("jobs", "list the jobs of all queues"),
+  goTo("timers", "list timers"),
+  goTo("timeline", "show upcoming runs"),
+  goTo("events", "show live events"),
+  goTo("processes", "list apps, tasks, and module hosts"),
+  goTo("cluster", "list cluster nodes"),
   { name: "search", description: "search runs and jobs", run: openSearch },
   { name: "trigger", description: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
   ...timerChanges

@@ -23,9 +23,22 @@ import type {
   TimerSort,
 } from "../source.ts";
 
-/** The views, in tab order. `queue`, `job`, and `detail` (for a timer) open from a list, and `search` with `/`. */
+/** `queue`, `job`, and `detail` (for a timer) open from a list, and `search` with `/`. The other views are tabs. */
 export type ViewName =
-  "overview" | "queues" | "timers" | "timeline" | "apps" | "events" | "cluster" | "queue" | "job" | "detail" | "search";
+  | "overview"
+  | "queues"
+  | "timers"
+  | "timeline"
+  | "events"
+  | "processes"
+  | "cluster"
+  | "queue"
+  | "job"
+  | "detail"
+  | "search";
+
+/** The Jobs tab is the `queue` view, for all queues at once. */
+export type TabName = ViewName | "jobs";
 
 /** The state of the connection to the scheduler. */
 export type ConnectionState =
@@ -251,7 +264,7 @@ export function timerRows(model: Pick<Model, "rows">): number {
 
 /** What a click landed on. */
 export type ClickTarget =
-  | { readonly kind: "view"; readonly view: ViewName }
+  | { readonly kind: "view"; readonly view: TabName }
   | { readonly kind: "state"; readonly state: JobState }
   | { readonly kind: "row"; readonly index: number }
   | { readonly kind: "key"; readonly key: string };
@@ -282,18 +295,25 @@ export type ResponseEvent = {
   [Name in QueryName]: { readonly kind: Name; readonly query: Query<Name>; readonly response: QueryResult<Name> };
 }[QueryName];
 
-type Tab = readonly [view: ViewName, title: string];
+type Tab = readonly [view: TabName, title: string];
 
+/** A tab that the web dashboard also has gets the same name and number. */
 const baseTabs: readonly Tab[] = [
   ["overview", "Overview"],
   ["queues", "Queues"],
+  ["jobs", "Jobs"],
   ["timers", "Timers"],
   ["timeline", "Timeline"],
-  ["apps", "Apps"],
   ["events", "Events"],
+  ["processes", "Processes"],
 ];
 const clusterTabs: readonly Tab[] = [...baseTabs, ["cluster", "Cluster"]];
-const parentTabs: Partial<Record<ViewName, ViewName>> = { detail: "timers", queue: "queues", job: "queues" };
+
+/** Returns the tab to highlight. */
+export function currentTab({ view, queue }: Model): TabName {
+  if (view === "queue") return queue?.name === undefined ? "jobs" : "queues";
+  return view === "job" ? "jobs" : view;
+}
 
 /** Returns the tabs in order. The Cluster tab appears only on cluster nodes. */
 export function visibleTabs({ stats }: Pick<Model, "stats">): readonly Tab[] {
@@ -318,12 +338,12 @@ export function openTimer(model: Model, id: string): Model {
 }
 
 /** Returns the tab `by` positions away, wrapping around. */
-export function tabAfter(model: Model, by: number): ViewName {
-  const { view } = model;
+export function tabAfter(model: Model, by: number): TabName {
+  const current = model.view === "detail" ? "timers" : currentTab(model);
   const tabs = visibleTabs(model);
   const at = Math.max(
     0,
-    tabs.findIndex(([name]) => name === (parentTabs[view] ?? view)),
+    tabs.findIndex(([name]) => name === current),
   );
   return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
 }

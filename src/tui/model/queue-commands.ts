@@ -14,13 +14,7 @@ import {
   jobActions,
   jobStateText,
 } from "../../api/dashboard/job-text.ts";
-import {
-  defaultJobState,
-  describePausing,
-  describeResuming,
-  formatLimits,
-  sumCounts,
-} from "../../api/dashboard/queue-text.ts";
+import { describePausing, describeResuming, formatLimits } from "../../api/dashboard/queue-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
 import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
@@ -31,7 +25,6 @@ import {
   listedItems,
   moveJobCursor,
   moveSelection,
-  openQueue,
   openSelectedItem,
   openSelectedJob,
   selectedItem,
@@ -43,10 +36,6 @@ import {
 /** Handles a key in the Overview or Queues view. `delta` is how far the key scrolls. */
 export function handleItemsKey(model: Model, key: string, delta: number): UpdateResult {
   if (delta !== 0) return withoutEffects(moveSelection(model, delta));
-  if (key === "a") {
-    const state = defaultJobState(sumCounts(model.queues ?? []), undefined);
-    return withoutEffects(openQueue(model, { name: undefined, state }));
-  }
   if (key === "escape") return withoutEffects({ ...model, queueFilter: "" });
   return key === "enter" ? withoutEffects(openSelectedItem(model)) : handleQueueActionKey(model, key);
 }

@@ -15,7 +15,6 @@ import {
   maxEvents,
   openTimer,
   runKey,
-  switchView,
   type TuiEvent,
   type UpdateResult,
 } from "./model.ts";
@@ -27,6 +26,7 @@ import {
   openSearchResult,
   openSelectedItem,
   openSelectedJob,
+  openTab,
   selectedIndex,
   withJobs,
 } from "./queues.ts";
@@ -126,7 +126,7 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
 function handleClick(model: Model, target: ClickTarget): UpdateResult {
   switch (target.kind) {
     case "view":
-      return { model: switchView(model, target.view), effects: [] };
+      return { model: openTab(model, target.view), effects: [] };
     case "state":
       return { model: filterJobs(model, { state: target.state }), effects: [] };
     case "key":
@@ -265,7 +265,7 @@ export function subscriptionsFor(model: Model): Subscriptions {
       };
     case "search":
       return { search: { words: model.search.words, serial: model.search.serial } };
-    case "apps":
+    case "processes":
       return { tasks: true };
     case "detail": {
       const { detail } = model;
