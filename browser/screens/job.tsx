@@ -188,7 +188,6 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
             </p>
           )}
           {waitMs !== undefined && <WaitingTime sinceMs={job.atMs} untilMs={times.nowMs + waitMs} />}
-          {waitMs === undefined && attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
           {hasConditions && <Conditions details={details} />}
           {rootId !== undefined && (
             <p class="box">
@@ -426,6 +425,7 @@ function AttemptList(props: {
   const { times } = usePageState();
   return (
     <Section name="Attempts" note={`${"outcome" in view ? view.attempts : job.attempt} of ${job.maxAttempts} used`}>
+      {attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
       <ul class="lines">
         {attempts.toReversed().map(({ attempt, outcome, fromMs, toMs }, index) => {
           const { process, workerId } = view.failures.find((failure) => failure.attempt === attempt) ?? view;

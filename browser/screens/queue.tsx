@@ -48,7 +48,7 @@ function Queue({ details }: DetailsProps): VNode {
           <PauseButton queue={queue} variant={queue.isPaused ? "main" : undefined} />
         </div>
       </Title>
-      <div class="columns">
+      <div class="columns queue">
         <div>
           <ActivityChart queue={name} />
           <JobList queue={name} defaultState={defaultJobState(queue, status.issue)} />
@@ -242,7 +242,7 @@ function TopErrors({ details: { queue, errors, hasAllErrors } }: DetailsProps): 
 
   return (
     <Section name="Top errors">
-      <ul class="lines">
+      <ul class="lines top-errors">
         {rows
           .filter(({ count }) => count > 0)
           .map(({ text, query, state, count }) => {

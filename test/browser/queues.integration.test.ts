@@ -608,6 +608,18 @@ test("files", "a failed pipeline leads to its root cause and cursor, and one ret
   await app.waitForState(publish.id, "completed");
 });
 
+test("files", "on a phone, a queue's errors and jobs come before its chart", async (app, queue) => {
+  const { page } = rig;
+  await app.addJob(queue, "dead");
+  await app.open(`queue/${queue}`);
+  const topOf = async (selector: string) => (await page.locator(selector).boundingBox())?.y ?? Number.NaN;
+
+  await page.setViewportSize({ width: 360, height: 720 });
+  const [errors, list, chart] = [await topOf(".top-errors"), await topOf(".job-list"), await topOf(".activity")];
+  await page.setViewportSize({ width: 1_280, height: 720 });
+  assert.ok(errors < list && list < chart, `${errors} ${list} ${chart}`);
+});
+
 test("files", "a one-time callback is shown as a job", async (app) => {
   await app.kron.schedule("reminder", { after: "1d" }, () => undefined);
   await app.open("job/reminder");
