@@ -499,9 +499,10 @@ test("a selection excludes a job that was dismissed after asOf", async () => {
 test.slow("a missed job stays a health issue, no matter how many other jobs complete", async () => {
   const shop = new Shop();
   await shop.enqueue("missed", { at: shop.rig.clock.nowMs() - 120_000, expireAfter: "1m" });
+  await shop.enqueue("on-time");
   const kinds = async () => (await shop.call("health", {})).issues.map(({ kind }) => kind);
   const before = await kinds();
-  ok(before.includes("missed"));
+  equal(before, ["missed"]);
   // Eviction is checked once per 1,000 finished jobs.
   await shop.enqueue(names("done", 1_100), {}, "acme");
   ok(shop.rig.engine.state.tombstones.size > 0);
