@@ -1,6 +1,6 @@
 /**
- * Runs the shop for a few hours on a virtual clock, so the demo has some history on its first start. Your tests can skip time
- * the same way.
+ * Runs the shop for a few hours on a virtual clock, so the demo has some history on its first start. Your tests can
+ * skip time the same way.
  */
 
 import { Kron } from "kron-scheduler";

@@ -23,8 +23,8 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   kron.task("receipt", { queue: "mail" }, ({ signal }) => work(500, signal));
   kron.task("newsletter", { queue: "mail", priority: 10 }, ({ signal }) => work(500, signal));
 
-  // Groups: no matter how many photos a seller uploads, they get at most two of the four slots. An import takes a while, so
-  // `expect` keeps its backlog from counting as late.
+  // Groups: no matter how many photos a seller uploads, they get at most two of the four slots. An import takes a
+  // while, so `expect` keeps its backlog from counting as late.
   kron.queue("media", { concurrency: 4, groupConcurrency: 2 });
   kron.task("thumbnail", { queue: "media", timeout: "30s", expect: { within: "1h" } }, ({ signal }) =>
     work(2_000, signal),
