@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("msgpack");
 
-test.slow("never decodes with msgpackr's native addon, which isn't thread-safe, even if the app loads it", () => {
+test("never decodes with msgpackr's native addon, which isn't thread-safe, even if the app loads it", () => {
   const app = `
     require("msgpackr-extract").extractStrings = () => "wrong";
     import("msgpackr")
