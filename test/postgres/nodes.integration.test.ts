@@ -198,19 +198,23 @@ test("a timer's module keeps saving its cursor after its engine is replaced", as
   relay.close();
 });
 
-test("saveCursor rejects if the database refuses the write", async () => {
+test("saveCursor waits while the database refuses writes", async () => {
   const kron = node("refusing");
   let code: unknown;
   kron.task("scan", async ({ saveCursor }) => {
-    await stores.pool.query("alter table refusing.log add constraint refuse check (false) not valid");
+    await stores.pool.query(`create sequence refusing.refusals;
+      alter table refusing.log add constraint refuse check (nextval('refusing.refusals') < 0) not valid`);
     code = await codeOf(() => saveCursor(1));
   });
   await kron.start();
-  await kron.enqueue("scan");
-  await until(() => code !== undefined, "the save has settled");
+  const job = await kron.enqueue("scan");
+
+  const refusedTwice = "select from pg_sequences where sequencename = 'refusals' and last_value >= 2";
+  await until(async () => (await stores.pool.query(refusedTwice)).rows.length > 0, "two writes were refused");
+  is(code, undefined);
 
   await stores.pool.query("alter table refusing.log drop constraint refuse");
-  is(code, "KRON_WRITE_FAILED");
+  equal([(await job.finished()).outcome, code], ["SUCCEEDED", "none"]);
   await kron.shutdown();
 });
 
