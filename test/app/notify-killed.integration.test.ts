@@ -115,8 +115,9 @@ test("a store's new leader doesn't repeat the alert about an open issue", async 
   await first.waitForStderr(/ready/);
   await next.start();
 
+  // Each failure has its own tenant, or the second would join the first one's alert.
   const failAndAlert = async (id: string, alertCount: number): Promise<void> => {
-    await next.schedule(id, failingJob);
+    await next.tenant(id).schedule(id, failingJob);
     await until(async () => (await next.health()) && hook.calls.length >= alertCount, `the alert about ${id}`);
     for (const job of await next.list({ prefix: "kron:notify:" })) await next.jobs.finished(job.id);
   };
