@@ -121,7 +121,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
 ];
 
 const unsupported = [
-  ...["supervise app.js", "reload", "restart", "logs", "worker start tasks.js", "install-service"],
+  ...["supervise app.js", "dev app.js", "reload", "restart", "logs", "worker start tasks.js", "install-service"],
   ...["server start", "server status", "server shutdown"],
   ...["cluster status", "cluster join localhost:1", "cluster transfer 2", "cluster leave"],
   ...["token create ci", "token list", "token revoke ci", "audit verify", "audit tail", "audit query"],

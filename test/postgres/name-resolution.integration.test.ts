@@ -62,7 +62,8 @@ test("no statement resolves to a function or operator outside pg_catalog", async
   // Kron retries or ignores some failures, so ask the server. Only a missing table or a lost race is expected.
   const listErrors = (): string[] =>
     (existsSync(logPath) ? (readFileSync(logPath, "utf8").match(/ERROR: .*(\n.*){0,3}/g) ?? []) : []).filter(
-      (error) => !/^ERROR: +(relation "\w+\.store" does not exist|.* already exists|duplicate key)/.test(error),
+      (error) =>
+        !/^ERROR: +(relation "\w+\.(store|outbox)" does not exist|.* already exists|duplicate key)/.test(error),
     );
 
   try {
