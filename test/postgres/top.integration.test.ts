@@ -37,7 +37,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   const [acme, globex] = [second.tenant("acme"), second.tenant("globex")];
   await acme.timers.trigger("digest");
   await globex.list();
-  await terminal.shows(/● live[\s\S]*digest failed.*acme.*\n.*no route/);
+  await terminal.shows(/● live[\s\S]*fail is failing.*acme.*\n.*no route/);
   command("/dead");
   await terminal.shows(/acme.digest +DEAD/);
   terminal.press("4");

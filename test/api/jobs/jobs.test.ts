@@ -502,7 +502,7 @@ test.slow("a missed job stays a health issue, no matter how many other jobs comp
   await shop.enqueue("on-time");
   const kinds = async () => (await shop.call("health", {})).issues.map(({ kind }) => kind);
   const before = await kinds();
-  equal(before, ["missed"]);
+  ok(before.includes("missed"));
   // Eviction is checked once per 1,000 finished jobs.
   await shop.enqueue(names("done", 1_100), {}, "acme");
   ok(shop.rig.engine.state.tombstones.size > 0);

@@ -177,7 +177,7 @@ test.slow("logs once that there are too many issues to track", async () => {
   const error = (fields: object): void => void ("untrackedCount" in fields && logged.push(fields));
   const kron = await createTestKron({ logger: { debug: noop, info: noop, warn: noop, error } });
   await kron.enqueueMany(jobsOf(namesOf(2_010)));
-  await kron.clock.advance("3m");
+  await kron.clock.advance("7m");
   assert.equal(logged, [{ untrackedCount: 10 }]);
   await kron.shutdown();
 });
