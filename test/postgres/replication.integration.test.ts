@@ -6,7 +6,7 @@
 import { equal, is } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import type { KronOptions } from "../../src/index.ts";
+import type { Kron, KronOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -17,6 +17,7 @@ import { Stores } from "./stores.ts";
 const test = suite("postgres replication");
 test.skipRest(postgresMissing);
 const stores = new Stores(test);
+const insertsJob = "^insert into .*outbox";
 
 /** Lists the commits that are waiting for a standby, and whose session's latest statement matches `pattern`. */
 async function listWaiting(pattern: string): Promise<Record<string, unknown>[]> {
@@ -54,6 +55,27 @@ async function interrupt(how: string, pattern: string): Promise<unknown> {
   return xid;
 }
 
+/** Enqueues a job, and returns whether it was acknowledged while there was no standby. */
+async function enqueueWithInterruptions(kron: Kron, how: string, pattern: string): Promise<boolean> {
+  const { enqueued, wasAcknowledged } = await withoutStandby(async () => {
+    let isAcknowledged = false;
+    const enqueued = kron.enqueue("note").then(() => {
+      isAcknowledged = true;
+    });
+
+    // Whatever Kron commits to make sure is interrupted too.
+    for (let round = 0; round < 2 && !isAcknowledged; round += 1) {
+      const xid = await interrupt(how, pattern);
+      const isWaitingAgain = async () => (await listWaiting(pattern)).some((row) => row.backend_xid !== xid);
+      await until(async () => isAcknowledged || (await isWaitingAgain()), "Kron has reacted");
+    }
+    return { enqueued, wasAcknowledged: isAcknowledged };
+  });
+
+  await enqueued;
+  return wasAcknowledged;
+}
+
 /** A pool that Kron can't copy, and so has to use directly. */
 function customPool(): PgPool {
   const pool = poolWith("stream", stores.url);
@@ -80,37 +102,25 @@ for (const [name, connect] of Object.entries(connections)) {
       await kron.start();
       await kron.enqueue("note");
 
-      const { enqueued, wasAcknowledged } = await withoutStandby(async () => {
-        let isAcknowledged = false;
-        const enqueued = kron.enqueue("note").then(() => {
-          isAcknowledged = true;
-        });
-
-        // Whatever the leader commits to make sure is interrupted too.
-        const usesLog = `${stores.schema}"\\.log`;
-        for (let round = 0; round < 2 && !isAcknowledged; round += 1) {
-          const xid = await interrupt(how, usesLog);
-          const isWaitingAgain = async () => (await listWaiting(usesLog)).some((row) => row.backend_xid !== xid);
-          await until(async () => isAcknowledged || (await isWaitingAgain()), "the leader has reacted");
-        }
-        return { enqueued, wasAcknowledged: isAcknowledged };
-      });
-
-      await enqueued;
+      const wasAcknowledged = await enqueueWithInterruptions(kron, how, `${stores.schema}"\\.log`);
       const count = await kron.jobs.count();
       await kron.shutdown();
       equal([wasAcknowledged, count], [false, 2]);
     });
 
-    test(`after ${how}, a producer with ${name} doesn't know the outcome`, async () => {
+    test(`after ${how}, a producer with ${name} still waits for a standby`, async () => {
       const producer = create("producer");
       await producer.enqueue("note");
-
-      const [code] = await withoutStandby(() =>
-        Promise.all([codeOf(() => producer.enqueue("note")), interrupt(how, "^commit")]),
-      );
+      const wasAcknowledged = await enqueueWithInterruptions(producer, how, insertsJob);
       await producer.shutdown();
-      is(code, "KRON_OUTCOME_UNKNOWN");
+
+      const worker = createKron({ dataDir: undefined, store: { url: stores.url, schema: stores.schema } });
+      await worker.start();
+      const outbox = `select from ${stores.schema}.outbox`;
+      await until(async () => (await stores.pool.query(outbox)).rows.length === 0, "the outbox is drained");
+      const count = await worker.jobs.count();
+      await worker.shutdown();
+      equal([wasAcknowledged, count], [false, 2]);
     });
   }
 }
@@ -136,7 +146,7 @@ for (const level of ["off", "local"]) {
       void producer.enqueue("note").then(() => {
         isAcknowledged = true;
       });
-      await until(async () => isAcknowledged || (await listWaiting("^commit")).length > 0, "the insert is committing");
+      await until(async () => isAcknowledged || (await listWaiting(insertsJob)).length > 0, "the insert is committing");
       return isAcknowledged;
     });
     await producer.shutdown();
