@@ -90,6 +90,8 @@ class Fleet {
   readonly #ledger: Ledger;
   readonly #replicas = new Map<string, Replica>();
   readonly #starting = new Set<string>();
+  /** The processes that have started an attempt since the last rollback. */
+  readonly #working = new Set<string>();
   #count = 0;
 
   constructor(seed: number, directory: string, server: PostgresServer | undefined) {
@@ -363,6 +365,9 @@ class Fleet {
     }
     while (this.#replicas.size < replicaCount) await this.#start();
     await until(() => checker.warned > warned, `the ${method} is reported`);
+    // An attempt whose result was lost only runs again once its process has reconnected.
+    this.#working.clear();
+    await until(() => [...this.#replicas.keys()].every((name) => this.#working.has(name)), "all processes run jobs");
     await new Promise((resolve) => setTimeout(resolve, rollbackMs));
     checker.mayLoseWrites = false;
     this.#ledger.record({ kind: "rollback-end" });
@@ -483,6 +488,7 @@ class Fleet {
 
       hasReported = true;
       this.#starting.delete(name);
+      if (fact.kind === "started") this.#working.add(name);
       this.#checker.record(fact);
     });
     child.once("exit", (code, signal) => {
