@@ -44,7 +44,8 @@ export function checkRaces(lines: readonly Line[]): {
       final: finals.get(id),
       dependencies: calls[0]?.dependsOn?.jobs.map((dependency) => finals.get(dependency)) ?? [],
     };
-    if ([...calls, ...job.attempts].some((span) => timeline.mayBeRolledBack(span))) continue;
+    if (calls.some((call) => timeline.mayBeRolledBack(call))) continue;
+    if (job.attempts.some((attempt) => timeline.mayLoseResult(attempt))) continue;
     for (const rule of new Set(checkJob(job, timeline))) problems.push(`${rule}: ${id}`);
   }
   return { problems, callCount: timeline.calls.filter(isAcknowledged).length };
@@ -95,7 +96,7 @@ function* checkJob(job: Job, timeline: Timeline): Generator<string> {
 function* checkDependencies(job: Job, { id }: FinalJob, timeline: Timeline): Generator<string> {
   const { attempts, dependencies } = job;
   const upstream = timeline.attempts.filter((attempt) => dependencies.some((final) => final?.id === attempt.id));
-  if (upstream.some((attempt) => timeline.mayBeRolledBack(attempt))) return;
+  if (upstream.some((attempt) => timeline.mayLoseResult(attempt))) return;
 
   if (attempts.length > 0 && hasFailedDependency(job)) yield "ran after a failed dependency";
   if (attempts.some(({ token }) => upstream.some((other) => other.token > token))) yield "started before a dependency";

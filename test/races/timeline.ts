@@ -78,6 +78,11 @@ export class Timeline {
     return this.mayBeRolledBack(span) || this.#cutOffs.some((cutOff) => cutOff.pid === pid && overlaps(cutOff, span));
   }
 
+  /** A result is only recorded once its process reaches a leader, so a later rollback can still undo it. */
+  mayLoseResult({ atMs, endMs }: Attempt): boolean {
+    return this.mayBeRolledBack({ atMs, endMs: endMs + reconnectMs });
+  }
+
   mayBeRolledBack(span: Span): boolean {
     return this.rollbacks.some((rollback) => overlaps(rollback, span));
   }
