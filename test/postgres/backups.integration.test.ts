@@ -105,6 +105,25 @@ test("each restore of the same dump yields new keys and higher tokens, and warns
   checkKeysAndTokens(shops.flatMap(({ runs }) => runs));
 });
 
+test("a leader that hasn't noticed a restore doesn't delete the outbox rows that came back with it", async () => {
+  const { kron } = await new Shop("returned").start();
+  const dump = await server.dump("returned");
+  const insert = `insert into returned.outbox (job)
+    values ('{"task": "charge", "id": "order", "after": "1h", "requestId": "first"}')`;
+  const isDrained = async () => (await server.sql("select count(*) from returned.outbox")) === "0";
+  await server.sql(insert);
+  await until(isDrained, "the job is picked up");
+
+  await server.restore("returned", `${dump}; ${insert}; select pg_catalog.setval('returned.lease', 0);`);
+  await until(isDrained, "the job is picked up again");
+  await kron.shutdown();
+
+  const next = await new Shop("returned").start();
+  const job = await next.kron.jobs.get("order");
+  await next.kron.shutdown();
+  is(job?.state, "scheduled");
+});
+
 test("an idle leader detects a restore, reports the lost entries, and continues with new keys and tokens", async () => {
   const shop = await new Shop("replaced", "2s").start();
   const dump = await server.dump("replaced");

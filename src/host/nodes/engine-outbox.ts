@@ -34,7 +34,7 @@ export function createEngineOutbox(
     return database;
   };
 
-  const { recurrences } = host.engine;
+  const { recurrences, sessions } = host.engine;
   return new OutboxReader({
     schema,
     settings,
@@ -42,5 +42,6 @@ export function createEngineOutbox(
     connect,
     call: (request) => request(calls),
     isPrimaryPoller: () => true,
+    confirmLog: () => sessions.confirmLeadership(),
   });
 }
