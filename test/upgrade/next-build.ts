@@ -26,7 +26,7 @@ const writeRecord = `
     this.notedAtMs = monotonicMs;
     logWriter.propose([Kind.${newRecord}]);
   }`;
-const optionRow = `{ type: integer(1, 9), help: "", field: "${newOption}", logIndex: ${optionalPolicies.length + 2}, sinceFormat: ${nextFormat} }`;
+const optionRow = `{ type: integer(1, 9), help: "", field: "${newOption}", logIndex: ${optionalPolicies.length + 3}, sinceFormat: ${nextFormat} }`;
 const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
   [/var maxFormat = \d+;/, `var maxFormat = ${nextFormat};`],
   [/var policyOptions = \{/, `$& ${newOption}: ${optionRow},`],
