@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { startWithBacklog } from "../start-with-backlog.ts";
-import { repeat, sampleCount, type Workload } from "../workload.ts";
+import type { Workload } from "../workload.ts";
 
 /** Long enough for the backlog's checkpoint and garbage collection to finish. */
 const settleMs = 20_000;
 /** One round of checks, at full scale. */
-const measureMs = 30_000;
+const measureMs = 120_000;
 
 export const workload: Workload = {
   name: "health",
@@ -21,11 +21,9 @@ whole process's, over one interval.`,
     await kron.health();
     await sleep(settleMs * context.scale);
 
-    return repeat(sampleCount, async () => {
-      const before = process.cpuUsage();
-      await sleep(measureMs * context.scale);
-      const { user, system } = process.cpuUsage(before);
-      return { cpu: (100 * (user + system)) / (1_000 * measureMs * context.scale) };
-    });
+    const before = process.cpuUsage();
+    await sleep(measureMs * context.scale);
+    const { user, system } = process.cpuUsage(before);
+    return [{ cpu: (100 * (user + system)) / (1_000 * measureMs * context.scale) }];
   },
 };

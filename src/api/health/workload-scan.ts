@@ -106,7 +106,7 @@ export class WorkloadScan {
       nowMs: this.#nowMs,
       workloads: [...Array.from(this.#tasks.values(), (check) => this.#finish(check)), ...this.#timers],
       tenants: Array.from(this.#tenants.values(), ({ owners, workloadCounts, ...facts }) => facts),
-      outlook: this.#outlook,
+      outlook: { ...this.#outlook, visitedCount: state.timers.size },
       holds: this.#holds,
     };
   }

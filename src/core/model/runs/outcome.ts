@@ -31,7 +31,7 @@ export function outcomeCode(outcome: RunOutcome): number {
 
 /** The inverse of `outcomeCode`. Returns undefined for 0. */
 export function outcomeOf(code: number): RunOutcome | undefined {
-  return runOutcomes[code - 1];
+  return code === 0 ? undefined : runOutcomes[code - 1];
 }
 
 /** A timer's stored status. Whether it's orphaned, running, or retrying is derived rather than stored. */
