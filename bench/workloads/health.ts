@@ -2,8 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startWithBacklog } from "../start-with-backlog.ts";
 import type { Workload } from "../workload.ts";
 
-/** Long enough for the backlog's checkpoint and garbage collection to finish. */
-const settleMs = 20_000;
+/** Long enough for the backlog's checkpoint, garbage collection, and first round of checks to finish. */
+const settleMs = 40_000;
 /** One round of checks, at full scale. */
 const measureMs = 120_000;
 
