@@ -122,6 +122,8 @@ test("BullMQ's methods and options lead to their equivalents, and replace none o
     [() => Reflect.get(mail, "drain")(), /queue\.clear/],
     [() => Reflect.get(mail.queue, "addBulk")([]), /enqueueMany/],
     [() => Reflect.get(job, "retry")(), /jobs\.retry/],
+    [() => Reflect.get(mail.queue, "isPaused"), /counts\(\)/],
+    [() => Reflect.get(job, "isFailed"), /\.state/],
     [() => kron.on("failed" as never, (() => undefined) as never), /job:failed/],
     [() => kron.task("sms", { limiter: {} } as never, () => undefined), /rate: "/],
     [() => kron.task("sms", { batch: {} } as never, () => undefined), /batch\(/],
@@ -130,6 +132,7 @@ test("BullMQ's methods and options lead to their equivalents, and replace none o
   for (const [guess, hint] of guesses) await assert.rejects(async () => guess(), { code: "KRON_OPTION_INVALID", hint });
 
   assert.deepEqual(["add" in { ...mail }, (await mail.queue.pause()).changed], [false, true]);
+  assert.equal(Object.assign(kron, { isPaused: false }).isPaused, false, "a subclass can use the name");
   await mail.stop();
   await kron.drain();
 });

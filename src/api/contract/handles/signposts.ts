@@ -53,8 +53,16 @@ export function withSignposts<Target extends object>(kind: keyof typeof equivale
       const value = (): never => {
         throw withCallerStack(optionError(name, `${kind}.${name}() doesn't exist`, `Use ${equivalent}`), value);
       };
-      Object.defineProperty(target, name, { value, writable: true, configurable: true });
+      // A function is truthy, so `if (queue.isPaused)` has to throw without a call.
+      const descriptor = name.startsWith("is") ? { get: value, set: createSetter(name) } : { value, writable: true };
+      Object.defineProperty(target, name, { ...descriptor, configurable: true });
     }
   }
   return target;
+}
+
+function createSetter(name: string) {
+  return function (this: object, value: unknown): void {
+    Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+  };
 }
