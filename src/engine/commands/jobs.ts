@@ -30,6 +30,7 @@ import {
   dependencyIdsOf,
   estimateRecordBytes,
   isRerun,
+  orderedGroupKey,
   parseRegistration,
   type Registration,
   rejectTakenIds,
@@ -169,9 +170,8 @@ export class Jobs {
   #groupKeysOf([job]: readonly Registration[]): string[] {
     if (!job?.isOutboxRow) return [];
 
-    const tenant = tenantOf(job.id);
-    const { isOrdered, key } = this.#engine.queues.of(taskOf(job.definition) as string, tenant);
-    return isOrdered ? [JSON.stringify([key, tenant, job.group])] : [];
+    const { isOrdered, key } = this.#engine.queues.of(taskOf(job.definition) as string, tenantOf(job.id));
+    return isOrdered ? [orderedGroupKey(key, job)] : [];
   }
 
   async #enqueue(jobs: readonly Registration[], areIdsNew: boolean, call: Call | undefined): Promise<ScheduleResult[]> {

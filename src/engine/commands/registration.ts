@@ -153,6 +153,11 @@ export function taskOf({ target }: TimerDefinition): string | undefined {
   return target.kind === "task" ? target.task : undefined;
 }
 
+/** Returns the key that a job shares with the jobs that it has to stay in order with, given its queue's key. */
+export function orderedGroupKey(queueKey: string, { id, group }: Registration): string {
+  return JSON.stringify([queueKey, tenantOf(id), group]);
+}
+
 /**
  * Returns `KRON_ID_TAKEN` if `call` can't use the ID of a timer whose definition is `existing`.
  *
