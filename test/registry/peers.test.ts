@@ -71,8 +71,8 @@ for (const name of inProcess) test(`${name} and Kron behave the same`, () => com
 
 const everySecond = [['"0 9 * * 1-5"', '"* * * * * *"']] as const;
 const inOneSecond = [
-  ["new Date(2027, 0, 1, 9)", "new Date(Date.now() + 1_000)"],
-  ['"2027-01-01T09:00:00Z"', "Date.now() + 1_000"],
+  ["new Date(2035, 0, 1, 9)", "new Date(Date.now() + 1_000)"],
+  ['"2035-01-01T09:00:00Z"', "Date.now() + 1_000"],
 ] as const;
 for (const [page, times, data] of [
   ["cron", everySecond, "report"],

@@ -149,7 +149,7 @@ const taskNames: ReadonlySet<string> = new Set([
 const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
 const optionNames: ReadonlySet<string> = new Set([...jobNames].filter((name) => name !== "task" && name !== "payload"));
-const delayHint = 'To delay a job, pass after: "2d" or at: "2027-01-01T09:00Z"';
+const delayHint = 'To delay a job, pass after: "2d" or at: "2035-01-01T09:00Z"';
 const repeatHint = 'To repeat a job, use schedule(id, { task: "remind", every: "1d", payload })';
 /** Hints for options that `schedule` or other libraries accept, by lowercase name. */
 const unsupportedOptionHints: ReadonlyMap<string, string> = new Map([
