@@ -376,6 +376,7 @@ const entries: Entry[] = [
     [Kind.TIMER_UPDATED, 25, oneShot, 12_000, 12_000, null, 2, [], "", "", 700, 0],
   ],
   [11_700, [Kind.RUN_DUE, 25, 11_700, 0, 0, 0], [Kind.RUN_EXPIRED, 1_152]],
+  [12_000, [Kind.FORMAT_RAISED, 4]],
 ];
 
 async function write(): Promise<SimDisk> {
