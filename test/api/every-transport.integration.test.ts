@@ -8,7 +8,9 @@ import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { internalsOf } from "../../src/app/kron-internals.ts";
 import { type Callback, Client, Worker } from "../../src/client.ts";
+import { scopedId } from "../../src/core/model/ids.ts";
 import { processName } from "../../src/system/process/process-name.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
@@ -251,6 +253,26 @@ test("jobs are read, paged and changed in the same way on every transport, apart
   };
   equal(await Promise.all(["a/retry", "b/promote", "hourly/cancel", "a/explode"].map(post)), [200, 409, 404, 400]);
   is((await client.jobs.get("a"))?.state, "waiting");
+});
+
+test("a job's update takes only a job's options on every transport", async () => {
+  using client = new Client(rig.address, { token: adminToken, tenant: "edits" });
+  await client.enqueue("idle", 1, { id: "a", after: "1d" });
+  const before = await client.timers.get("a");
+
+  const url = `${rig.address.replace(/^(?!http)/, "http://")}/v1/jobs/a?tenant_id=edits`;
+  const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+  const targets = [{ command: ["true"] }, { module: "./job.js" }, { http: url }, { heartbeat: url }];
+  for (const options of [{ jitter: "1m" }, { misfire: null }, { every: "1h" }, ...targets]) {
+    const input = { id: scopedId("edits", "a"), options };
+    is(await codeOf(() => internalsOf(attached).execute("job.update", input, null)), "KRON_OPTION_INVALID");
+    is(await codeOf(() => client.jobs.update("a", options as object)), "KRON_OPTION_INVALID");
+    is((await fetch(url, { method: "PATCH", headers, body: JSON.stringify(options) })).status, 422);
+  }
+  equal(await client.timers.get("a"), before);
+
+  const { task, payload, maxAttempts } = await client.jobs.update("a", { task: "other", payload: 2, maxAttempts: 7 });
+  equal([task, payload, maxAttempts], ["other", 2, 7]);
 });
 
 test("a bulk change affects only the caller's tenant on every transport", async () => {

@@ -9,7 +9,7 @@ import type { TargetSpec } from "../../core/model/timers/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/timers/definition-codec.ts";
 import { noRetry } from "../../core/model/timers/retry.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
-import { parseJobs } from "../../core/options/job-options.ts";
+import { parseJobs, validateJobChanges } from "../../core/options/job-options.ts";
 import { optionError, parseChoice, parseInteger, validateOptions } from "../../core/options/option-parser.ts";
 import { cronOnlyNames, jobOptions, recurringOnlyNames, scheduleOptions } from "../../core/options/option-table.ts";
 import { scheduleChoices, timerOptionNames } from "../../core/options/options.ts";
@@ -304,9 +304,8 @@ function updateTimer(
   const { state, clock } = engine;
   const { id, options: updates } = input;
   // Check the names now, because merging drops any that are null.
-  validateOptions(updates, "the options", "", timerOptionNames);
-
   if (isJob) requireJobUpdate(state, id, updates);
+  else validateOptions(updates, "the options", "", timerOptionNames);
 
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   const build = (): Registration => {
@@ -345,8 +344,10 @@ function updateTimer(
   return commands.schedules.scheduleWithLock(id, build, call, isJob ? rethrowForJob : undefined);
 }
 
-/** No change to a job may create or alter a schedule. */
+/** No change to a job may create or alter a schedule, or give it a target other than a task. */
 function requireJobUpdate(state: State, id: string, updates: RawOptions): void {
+  validateJobChanges(updates);
+
   const timerId = timerIdOfJob(id);
   if (timerId !== undefined) {
     if (state.timers.indexOf(timerId) === undefined) throw jobNotFoundError(state, id);
@@ -356,10 +357,6 @@ function requireJobUpdate(state: State, id: string, updates: RawOptions): void {
       hint,
     });
   }
-
-  const recurring = ["cron", "every"].find((name) => hasOneOf(updates, [name]));
-  if (recurring !== undefined)
-    throw optionError(recurring, `A job can't have ${recurring}`, "Use schedule() for a timer");
 }
 
 /**

@@ -207,6 +207,12 @@ export const lazyInheritBits = lazilyInheritedNames.reduce((bits, name) => bits 
 /** The values of a job's `unique` option. */
 export const uniqueModes = ["ever", "waiting"] as const;
 
+const jobPolicies: OptionSpecs = Object.fromEntries(
+  policies
+    .filter(({ inheritBit, isJobOption }) => inheritBit !== undefined || isJobOption)
+    .map((policy) => [policy.name, policy]),
+);
+
 const jobIds = { kind: "list", label: "id" } as const;
 
 /** The options that `enqueue` accepts, besides `task` and `id`. */
@@ -259,11 +265,15 @@ export const jobOptions: OptionSpecs = {
     },
     help: "the IDs of the jobs that must complete first",
   },
-  ...Object.fromEntries(
-    policies
-      .filter(({ inheritBit, isJobOption }) => inheritBit !== undefined || isJobOption)
-      .map((policy) => [policy.name, policy]),
-  ),
+  ...jobPolicies,
+};
+
+/** The options that `jobs.update` accepts. Apps pass it their users' input, so the only target is `task`. */
+export const jobChangeOptions: OptionSpecs = {
+  after: scheduleOptions.after,
+  at: scheduleOptions.at,
+  ...jobPolicies,
+  task: targetOptions.task,
 };
 
 /** The options that are stored in `OptionalFields`. */

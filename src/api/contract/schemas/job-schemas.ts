@@ -2,7 +2,8 @@
 
 import type { DependencyPage } from "../../../core/model/runs/dependency-result.ts";
 import { type JobList, type JobView, jobStates } from "../job-views.ts";
-import { operations } from "../operations.ts";
+import { operations, requestId } from "../operations.ts";
+import { jobChangeSchemas } from "./option-schemas.ts";
 import {
   anything,
   array,
@@ -17,7 +18,7 @@ import {
   string,
   without,
 } from "./schema.ts";
-import { errorInfo, failures, timerRouteSchemas } from "./timer-schemas.ts";
+import { errorInfo, failures, tenantId } from "./timer-schemas.ts";
 
 export const jobView = object({
   id: string("Unique within its tenant"),
@@ -74,7 +75,12 @@ export const jobRouteSchemas = {
       next: optional(integer("Absent on the last page")),
     }) as Schema<unknown> as Schema<DependencyPage>,
   },
-  "job.update": { ...timerRouteSchemas["timer.update"], id: "updateJob", response: jobView },
+  "job.update": {
+    id: "updateJob",
+    query: object({ requestId }),
+    body: object({ ...jobChangeSchemas, tenantId }),
+    response: jobView,
+  },
   "job.act": { id: "changeJob" },
   "job.count": { id: "countJobs" },
   "job.change": { id: "changeJobs" },

@@ -1,8 +1,8 @@
 /** The HTTP schemas for timer and job options, derived from the options table. */
 
-import type { JobOptions } from "../../../core/options/job-options.ts";
-import { jobOptions, timerOptions } from "../../../core/options/option-table.ts";
-import type { OptionSpec, OptionType } from "../../../core/options/option-types.ts";
+import type { JobChangeName, JobOptions } from "../../../core/options/job-options.ts";
+import { jobChangeOptions, jobOptions, timerOptions } from "../../../core/options/option-table.ts";
+import type { OptionSpec, OptionSpecs, OptionType } from "../../../core/options/option-types.ts";
 import { builtInTargets } from "../../../core/options/target-options.ts";
 import type { TimerOptions } from "../../../core/options/timer-options.ts";
 import { unreachable } from "../../../primitives/assert.ts";
@@ -30,14 +30,17 @@ type Schemas<Name extends string> = Readonly<Record<Name, Optional<unknown>>>;
 const privilegedNames: readonly string[] = [...builtInTargets, "heartbeat"];
 
 /** The option schemas for a timer's request body. */
-export const timerSchemas = Object.fromEntries(
-  Object.entries(timerOptions).map(([name, spec]) => [name, optionSchema(name, spec)]),
-) as Schemas<keyof TimerOptions>;
+export const timerSchemas = optionSchemas(timerOptions) as Schemas<keyof TimerOptions>;
 
 /** The option schemas for a job's request body, other than `task` and `id`. */
-export const jobSchemas = Object.fromEntries(
-  Object.entries(jobOptions).map(([name, spec]) => [name, optionSchema(name, spec)]),
-) as Schemas<Exclude<keyof JobOptions, "id"> | "payload">;
+export const jobSchemas = optionSchemas(jobOptions) as Schemas<Exclude<keyof JobOptions, "id"> | "payload">;
+
+/** The option schemas for the body of a job's update. */
+export const jobChangeSchemas = optionSchemas(jobChangeOptions) as Schemas<JobChangeName>;
+
+function optionSchemas(specs: OptionSpecs): Schemas<string> {
+  return Object.fromEntries(Object.entries(specs).map(([name, spec]) => [name, optionSchema(name, spec)]));
+}
 
 function optionSchema(name: string, { type, help, requires }: OptionSpec): Optional<unknown> {
   const description = [

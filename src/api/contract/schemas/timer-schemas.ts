@@ -27,7 +27,10 @@ import {
 // Kron for Python clients send null for missing values.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 
-const tenantId = maybe(string("The timer's tenant. A tenant-scoped token can only specify its own", { max: 200 }));
+/** The `tenant_id` property of a request body. */
+export const tenantId = maybe(
+  string("The timer's tenant. A tenant-scoped token can only specify its own", { max: 200 }),
+);
 
 const definition = object({ ...timerSchemas, tenantId });
 
