@@ -43,13 +43,8 @@ import {
   parseEnqueueCall,
   resolveTask,
 } from "../core/options/job-options.ts";
-import {
-  optionError,
-  parseBoolean,
-  parseNonEmptyString,
-  rejectOptions,
-  validateOptions,
-} from "../core/options/option-parser.ts";
+import { parseBoolean, parseNonEmptyString, rejectOptions, validateOptions } from "../core/options/option-parser.ts";
+import { timerOptionNames } from "../core/options/option-table.ts";
 import { parseQueueName } from "../core/options/queue-options.ts";
 import type { Storable } from "../core/options/storable.ts";
 import type { ScheduleOptions } from "../core/options/timer-options.ts";
@@ -59,6 +54,7 @@ import type { HistoryEntry, TimerView } from "../core/views/views.ts";
 import { withActiveTrace } from "../engine/execution/tracing.ts";
 import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
 import { KronError } from "../primitives/errors.ts";
+import type { RawOptions } from "../primitives/guards.ts";
 import type { Received } from "../runners/received.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { withLinkedSignal } from "../system/link-signals.ts";
@@ -120,6 +116,7 @@ export interface EventsFilter {
 }
 
 const optionNames: ReadonlySet<string> = new Set(["token", "tls", "tenant", "deadline"]);
+const scheduleOptionNames: ReadonlySet<string> = new Set([...timerOptionNames, "declare"]);
 const scheduleFlagNames: ReadonlySet<string> = new Set(["ifAbsent"]);
 const eventsFilterNames: ReadonlySet<string> = new Set(["types", "timerId", "signal"]);
 const maxTenantChars = 200;
@@ -198,11 +195,7 @@ export class Client implements Disposable {
     const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
 
     const { options: named, schema } = resolveTask(options);
-    const body = toPlainOptions(named);
-    // The request has fields besides the options, so the server can't catch these.
-    const stray = ["id", "ifAbsent", "requestId"].find((name) => body[name] !== undefined);
-    if (stray !== undefined)
-      throw optionError(stray, `Unknown option "${stray}"`, "Call schedule(id, options, { ifAbsent })");
+    const body = toTimerBody(named, scheduleOptionNames);
 
     const input = withActiveTrace({ ...body, id: parseId(id), ifAbsent });
     const response = await this.#call("timer.define", input, { validation: validatePayloads([body], [schema]) });
@@ -309,7 +302,7 @@ export class Client implements Disposable {
     finished: (id, { signal }) => withLinkedSignal([signal], (linked) => this.#waitForResult(id, linked)),
     updateJob: (id, options) => this.#call("job.update", { ...toPlainOptions(options), id }),
     updateTimer: async (id, options) =>
-      toTimerView(await this.#call("timer.update", { ...toPlainOptions(options), id })),
+      toTimerView(await this.#call("timer.update", { ...toTimerBody(options, timerOptionNames), id })),
     getTimer: async (id) => {
       const timer = await this.#call("timer.get", { id });
       return timer ? toTimerView(timer) : undefined;
@@ -437,6 +430,11 @@ interface CallOptions extends Partial<HttpCallOptions> {
   readonly scope?: Scope;
   /** The change is only sent once this resolves. */
   readonly validation?: Promise<unknown> | undefined;
+}
+
+/** The server can't tell an option from the request's other fields, such as `tenantId`, so the names are checked here. */
+function toTimerBody(options: object, names: ReadonlySet<string>): RawOptions {
+  return toPlainOptions(validateOptions(options, "the options", "", names));
 }
 
 /** Validates each job's payload against the schema at the same index. Returns undefined if there are no schemas. */

@@ -275,6 +275,19 @@ test("a job's update takes only a job's options on every transport", async () =>
   equal([task, payload, maxAttempts], ["other", 2, 7]);
 });
 
+test("a client's options can't select another tenant", async () => {
+  using client = new Client(rig.address, { token: adminToken });
+  const job = await attached.tenant("victim").enqueue("idle", "own", { after: "1d" });
+
+  for (const name of ["tenantId", "tenant_id"]) {
+    const options = { task: "idle", after: "1d", payload: "forged", [name]: "victim" };
+    is(await codeOf(() => client.jobs.update(job.id, options)), "KRON_OPTION_INVALID");
+    is(await codeOf(() => client.timers.update(job.id, options)), "KRON_OPTION_INVALID");
+    is(await codeOf(() => client.schedule(job.id, options)), "KRON_OPTION_INVALID");
+  }
+  is((await job.get())?.payload, "own");
+});
+
 test("a bulk change affects only the caller's tenant on every transport", async () => {
   const embedded = createKron();
   await embedded.start();

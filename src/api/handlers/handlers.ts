@@ -11,8 +11,14 @@ import { noRetry } from "../../core/model/timers/retry.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs, validateJobChanges } from "../../core/options/job-options.ts";
 import { optionError, parseChoice, parseInteger, validateOptions } from "../../core/options/option-parser.ts";
-import { cronOnlyNames, jobOptions, recurringOnlyNames, scheduleOptions } from "../../core/options/option-table.ts";
-import { scheduleChoices, timerOptionNames } from "../../core/options/options.ts";
+import {
+  cronOnlyNames,
+  jobOptions,
+  recurringOnlyNames,
+  scheduleOptions,
+  timerOptionNames,
+} from "../../core/options/option-table.ts";
+import { scheduleChoices } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
 import { planDismiss, stateError } from "../../core/plan/change-plans.ts";
 import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";

@@ -176,6 +176,8 @@ export const timerOptions: Readonly<Record<keyof TimerOptions, OptionSpec>> = {
   ...targetOptions,
 };
 
+export const timerOptionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
+
 /** The options that are only valid with `cron`. */
 export const cronOnlyNames = Object.entries(timerOptions).flatMap(([name, { requires }]) =>
   requires === "cron" ? [name] : [],

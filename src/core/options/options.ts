@@ -34,7 +34,7 @@ import {
   policyOptions,
   recurringOnlyNames,
   scheduleOptions,
-  timerOptions,
+  timerOptionNames,
 } from "./option-table.ts";
 import { instant, type ParseContext } from "./option-types.ts";
 import { providedRetryBits } from "./policy-options.ts";
@@ -61,8 +61,6 @@ const atSchedule = Object.freeze({ kind: "at" });
 
 /** The options that set a timer's schedule. Every timer has exactly one. */
 export const scheduleChoices = ["cron", "every", "after", "at"] as const;
-
-export const timerOptionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
 
 /**
  * Parses the options of `schedule`. `compile` validates a cron schedule's expression and time zone.
