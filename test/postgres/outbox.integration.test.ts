@@ -756,6 +756,22 @@ test("a row can't take a reserved ID, and gets a valid one whatever its task is 
   await kron.shutdown();
 });
 
+test("a row can't be a declaration, and schedule() doesn't fall back to enqueue()", async () => {
+  const schema = newSchema();
+  const { kron } = await start({ outbox: { url: server.url, schema }, maxBacklog: 1_500 });
+  const declared = { task: "note", payload: "x".repeat(1_000), declare: true };
+  const rows = [{ id: "once", after: "1d" }, { id: "daily", every: "1d" }, { payload: undefined }];
+  const jobs = rows.map((row) => ({ ...declared, ...row }));
+  is((await insertAndGetErrors(pool, schema, jobs)).length, 3);
+
+  for (const options of [{ after: 0, declare: true }, { after: 0, unique: "waiting" }, { debounce: "1s" }, {}]) {
+    const schedule = () => kron.within(autocommit).schedule("x", { task: "note", ...options } as never);
+    is(await codeOf(schedule), "KRON_OPTION_INVALID");
+  }
+  equal([await kron.jobs.count(), await kron.timers.list()], [0, []]);
+  await kron.shutdown();
+});
+
 test("a row can only target a task, not a command, module, HTTP request or callback", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
