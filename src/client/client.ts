@@ -43,7 +43,13 @@ import {
   parseEnqueueCall,
   resolveTask,
 } from "../core/options/job-options.ts";
-import { parseBoolean, parseNonEmptyString, rejectOptions, validateOptions } from "../core/options/option-parser.ts";
+import {
+  parseBoolean,
+  parseNonEmptyString,
+  rejectOptions,
+  rejectUndefined,
+  validateOptions,
+} from "../core/options/option-parser.ts";
 import { timerOptionNames } from "../core/options/option-table.ts";
 import { parseQueueName } from "../core/options/queue-options.ts";
 import type { Storable } from "../core/options/storable.ts";
@@ -66,7 +72,7 @@ import type { HttpCallOptions, ServerCalls } from "./server-calls.ts";
 
 /** Options for `new Client()`. */
 export interface ClientOptions extends ConnectionOptions {
-  /** The tenant to act on behalf of, if the token isn't scoped to one. */
+  /** The tenant to act on behalf of, if the token isn't scoped to one. An explicit `undefined` is rejected. */
   readonly tenant?: string | undefined;
   /** The time limit for a request, including retries. Default: 30 seconds. */
   readonly deadline?: DurationInput | undefined;
@@ -160,6 +166,7 @@ export class Client implements Disposable {
   constructor(server: string | readonly string[], options: ClientOptions = {}) {
     try {
       const { tenant } = validateOptions(options, "the Client options", "", optionNames);
+      rejectUndefined(options, "tenant", "Leave it out to use everything that the token can access");
       this.#connection = parseConnectionOptions(server, options);
       this.#deadlineMs = parseDuration(options.deadline ?? 30_000, "deadline", { minMs: 1 });
       this.#tenant = tenant === undefined ? undefined : parseNonEmptyString(tenant, "tenant", maxTenantChars);

@@ -143,7 +143,7 @@ test("a job's update can't give it a timer's options, or take it out of a task's
   await kron.shutdown();
 });
 
-test("an unset variable can't widen a bulk change", async () => {
+test("an unset variable can't widen a bulk change, or read other customers' jobs", async () => {
   const kron = createKron({ dataDir: freshDirectory() });
   const task = kron.task("mail", () => undefined);
   await kron.start();
@@ -155,7 +155,14 @@ test("an unset variable can't widen a bulk change", async () => {
     }
   }
 
-  is(await kron.jobs.count({ group: undefined }), 1);
+  for (const read of [kron.jobs.list, kron.jobs.count, task.jobs.list, kron.timers.list]) {
+    for (const unset of [{ group: undefined }, { tenant: undefined }])
+      is(await codeOf(() => read(unset as object)), "KRON_OPTION_INVALID");
+  }
+  is(await codeOf(() => new Client("127.0.0.1:1", { tenant: undefined })), "KRON_OPTION_INVALID");
+  is(await codeOf(() => kron.tenant(undefined as never)), "KRON_ID_INVALID");
+
+  is(await kron.jobs.count({ state: undefined }), 1);
   is((await kron.jobs.cancel({ all: true, group: undefined })).changedCount, 1);
   await kron.shutdown();
 });

@@ -105,6 +105,12 @@ export function rejectOptions(argument: unknown): void {
   if (isPlainObject(argument)) validateOptions(argument, "the options", "", new Set());
 }
 
+/** Throws `KRON_OPTION_INVALID` for an explicit `undefined`, where omitting the option would select more. */
+export function rejectUndefined(options: object, name: string, hint: string): void {
+  if (name in options && (options as RawOptions)[name] === undefined)
+    throw optionError(name, `Expected ${name} to have a value, got undefined`, hint);
+}
+
 /** Returns the hint for an unknown option: the likely intended name, or else the full list. */
 export function optionHint(name: string, names: ReadonlySet<string>): string {
   // The HTTP API uses snake case.

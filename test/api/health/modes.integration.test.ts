@@ -68,7 +68,9 @@ test("HTTP returns the same issues as the socket, and a tenant sees only its own
   const rig = new ServerRig();
   await rig.start();
   const kron = createKron({ dataDir: `${rig.directory}/data` });
-  const [admin, globex] = [undefined, "globex"].map((tenant) => new Client(rig.address, { token: adminToken, tenant }));
+  const [admin, globex] = [{}, { tenant: "globex" }].map(
+    (scope) => new Client(rig.address, { token: adminToken, ...scope }),
+  );
   try {
     kron.task("mail", { maxAttempts: 1 }, bounce);
     await kron.start({ attach: true });
