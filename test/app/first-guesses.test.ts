@@ -79,7 +79,7 @@ test("clear() covers the same tenants as jobs.count(), unless you ask for all", 
 test("a list can start with the oldest job, from any page", async () => {
   await using kron = await start();
   const mail = kron.task("mail", { retry: false }, ({ payload }) => assert.ok(payload));
-  await mail.schedule({ every: "1m", payload: true });
+  await mail.schedule("mail", { every: "1m", payload: true });
   for (let step = 0; step < 6; step++) {
     await mail.enqueueMany([{ payload: step % 2 === 0 }, { payload: true, after: "1d" }]);
     await kron.clock.advance("1m");

@@ -21,7 +21,7 @@ test("a group comes from the parsed payload, unless the job has its own", async 
   ];
   assert.deepEqual(await Promise.all(jobs.map(async (job) => (await job.get())?.group)), ["7", "8", "own", "a.test"]);
 
-  await mail.schedule({ every: "1d", payload: { customer: 9 } });
+  await mail.schedule("mail", { every: "1d", payload: { customer: 9 } });
   assert.equal((await kron.timers.get("mail"))?.group, "9");
 });
 

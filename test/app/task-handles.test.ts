@@ -65,7 +65,7 @@ test("search() accepts the state that a job finished in", async () => {
   await kron.shutdown();
 });
 
-test("a task's handle enqueues batches, schedules under its name, and operates its queue", async () => {
+test("a task's handle enqueues batches, schedules only with an ID, and operates its queue", async () => {
   const kron = createKron();
   kron.queue("math", { concurrency: 1 });
   const echo = kron.task("echo", { queue: "math" }, ({ payload }) => payload);
@@ -76,7 +76,9 @@ test("a task's handle enqueues batches, schedules under its name, and operates i
   const jobs = await echo.enqueueMany([{ payload: 1 }, { payload: 2 }]);
   await echo.queue.resume();
   assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [1, 2]);
-  assert.equal((await echo.schedule({ every: "1h" })).id, "echo");
+  assert.equal((await echo.schedule("hourly", { every: "1h" })).id, "hourly");
+  for (const options of [{ after: "1h" }, { every: "1h" }])
+    await assert.rejects(Reflect.apply(echo.schedule, echo, [options]), invalidOption);
 
   for (const batch of [[1], [{ to: "ada" }], [{ task: "other" }], {}])
     await assert.rejects(echo.enqueueMany(batch as never), invalidOption);

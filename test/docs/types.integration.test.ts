@@ -148,6 +148,7 @@ typeOf((await ship.jobs.get("a"))?.result).is<Arrived | undefined>(true);
 for (const job of (await ship.jobs.list({ state: "failed" })).items) typeOf(job.payload).is<{ to: string }>(true);
 // @ts-expect-error: not a job's state
 await ship.jobs.count({ state: "SUCCEEDED" });
+// @ts-expect-error: a timer needs an ID
 await ship.schedule({ every: 1, payload: { to: "a" } });
 
 const schema = z.object({ size: z.number(), copies: z.number().default(1) });
