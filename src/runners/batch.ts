@@ -218,7 +218,8 @@ async function call({ handler }: Batch, members: readonly Member[]): Promise<voi
 }
 
 function throwIfFailed(result: unknown): unknown {
-  const error = isPlainObject(result) && result.status === "rejected" ? result.reason : result;
-  if (isError(error)) throw error;
+  if (isError(result)) throw result;
+  // An entry from `Promise.allSettled`. Like a throw, it can have any reason.
+  if (isPlainObject(result) && result.status === "rejected" && "reason" in result) throw result.reason;
   return result;
 }

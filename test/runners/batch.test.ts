@@ -45,6 +45,12 @@ test("a rejection from Promise.allSettled fails its job", async () => {
   assert.deepEqual(await app.states(), ["completed", "completed", "retrying", "completed"]);
 });
 
+test("a rejection fails its job even if it isn't an Error", async () => {
+  const reasons = [{ status: 503 }, "Unavailable", null, undefined];
+  await using app = await start(4, () => Promise.allSettled(reasons.map((reason) => Promise.reject(reason))));
+  assert.deepEqual(await app.states(), ["retrying", "retrying", "retrying", "retrying"]);
+});
+
 test("a promise in the results counts as whatever it settles to", async () => {
   await using app = await start(4, () => [
     Promise.resolve(1),
