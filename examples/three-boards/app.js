@@ -21,7 +21,7 @@ await kron.schedule("report", { every: "2s" }, () => console.log("Reporting the 
 
 // The valve is wired to n2, so only n2 defines the task. While it's down, watering is recorded as missed instead of running late.
 if (id === "n2") kron.task("open-valve", () => console.log("Opening the valve"));
-await kron.schedule("water", { every: "3s", task: "open-valve", misfire: { within: "1s" } });
+await kron.schedule("water", { every: "3s", task: "open-valve", expireAfter: "1s" });
 
 // A node that has failed stays down, so exit and let the service manager restart the app.
 kron.on("error", (error) => {
