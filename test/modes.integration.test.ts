@@ -125,7 +125,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   async "bare payloads and durations are rejected, and an undefined element doesn't discard a result"({ kron }) {
     const scan = kron.task("scan", () => ({ count: 2, emails: ["ada@example.org", undefined] }));
     assert.equal(await codeOf(() => scan.enqueueMany([{ id: "u1" }] as never)), "KRON_OPTION_INVALID");
-    assert.equal(await codeOf(() => scan.queue.pause({ for: "120" })), "KRON_DURATION_INVALID");
+    assert.equal(await codeOf(() => scan.enqueue(null, { after: "120" })), "KRON_DURATION_INVALID");
     assert.equal((await (await scan.enqueue()).result()).count, 2);
   },
 

@@ -1,5 +1,6 @@
 import type { IncomingHttpHeaders } from "node:http";
-import { parseHttpDate, systemClock } from "../system/system.ts";
+import { parseHttpDate } from "../core/time/instant.ts";
+import { systemClock } from "../system/system.ts";
 
 /**
  * Returns the delay that a response's `Retry-After` header asks for, as a decimal number of seconds, or undefined if
@@ -8,6 +9,9 @@ import { parseHttpDate, systemClock } from "../system/system.ts";
  */
 export function parseRetryAfter({ "retry-after": value = "", date = "" }: IncomingHttpHeaders): string | undefined {
   if (/^\d+$/.test(value)) return String(Math.min(Number(value), Number.MAX_SAFE_INTEGER));
-  const delayMs = parseHttpDate(value) - (parseHttpDate(date) || systemClock().nowMs());
-  return Number.isNaN(delayMs) ? undefined : String(Math.max(0, Math.ceil(delayMs / 1_000)));
+
+  const untilMs = parseHttpDate(value);
+  if (untilMs === undefined) return undefined;
+  const delayMs = untilMs - (parseHttpDate(date) ?? systemClock().nowMs());
+  return String(Math.max(0, Math.ceil(delayMs / 1_000)));
 }

@@ -89,13 +89,6 @@ export function toDate(ms: number): Date {
   return new Date(ms);
 }
 
-/**
- * Parses an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` into epoch milliseconds. Returns NaN for anything else.
- */
-export function parseHttpDate(text: string): number {
-  return text.endsWith(" GMT") ? Date.parse(text) : Number.NaN;
-}
-
 /** Yields to the event loop. Resolves after pending microtasks and the callbacks of completed I/O have run. */
 export function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => {

@@ -13,7 +13,7 @@ test("rows of bare payloads, and durations without a unit, are rejected", async 
   await using kron = await start();
   const sync = kron.task("sync", () => undefined);
   await assert.rejects(sync.enqueueMany([{ id: "u1" }] as never), { code: "KRON_OPTION_INVALID" });
-  await assert.rejects(sync.queue.pause({ for: "120" }), { code: "KRON_DURATION_INVALID" });
+  await assert.rejects(kron.pauseAll({ for: "120" }), { code: "KRON_DURATION_INVALID" });
   assert.doesNotThrow(() => new SnoozeError("120"), "it takes a Retry-After header");
   assert.equal(await sync.jobs.count(), 0);
 });

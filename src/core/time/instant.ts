@@ -52,14 +52,30 @@ export function formatInstant(ms: number): string {
   return `${date}T${padded(hour, 2)}:${padded(minute, 2)}:${padded(second, 2)}.${padded(time % 1_000, 3)}Z`;
 }
 
+/** IMF-fixdate, and the obsolete formats of RFC 850 and `asctime`. All three are in UTC. */
+const httpDatePatterns = [
+  /^\w{3}, (?<day>\d\d?) (?<month>\w{3}) (?<year>\d{4}) (?<time>\d\d:\d\d:\d\d) GMT$/,
+  /^\w{3,6}day, (?<day>\d\d)-(?<month>\w{3})-(?<year>\d\d) (?<time>\d\d:\d\d:\d\d) GMT$/,
+  /^\w{3} (?<month>\w{3}) (?<day>[ \d]\d) (?<time>\d\d:\d\d:\d\d) (?<year>\d{4})$/,
+];
+
 /**
- * Rewrites an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` for `parseInstant`. Returns undefined for any other
- * format.
+ * Converts an HTTP date (RFC 9110, 5.6.7) to epoch milliseconds, or returns undefined if it isn't one. There's no clock
+ * here to compare a two-digit year with, so it's from 1970 to 2069.
  */
-export function httpDateToRfc3339(text: string): string | undefined {
-  const [, day, monthName = "", year, time] = /^\w{3}, (\d{2}) (\w{3}) (\d{4}) ([\d:]{8}) GMT$/.exec(text) ?? [];
-  const month = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ").indexOf(monthName) + 1;
-  return month === 0 ? undefined : `${year}-${padded(month, 2)}-${day}T${time}Z`;
+export function parseHttpDate(text: string): number | undefined {
+  const fields = httpDatePatterns.map((pattern) => pattern.exec(text)?.groups).find(Boolean);
+  if (fields === undefined) return undefined;
+
+  const digits = Number(fields.year);
+  const year = digits < 100 ? 1970 + ((digits + 30) % 100) : digits;
+  const month = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ").indexOf(String(fields.month)) + 1;
+  const day = Number(fields.day);
+  if (month === 0 || day < 1 || day > daysInMonth(year, month)) return undefined;
+
+  const [hour, minute, second] = String(fields.time).split(":").map(Number) as [number, number, number];
+  if (hour > 23 || minute > 59 || second > 60) return undefined;
+  return dayOfDate(year, month, day) * dayMs + ((hour * 60 + minute) * 60 + second) * 1_000;
 }
 
 function timeOf(value: unknown, label: string): unknown {

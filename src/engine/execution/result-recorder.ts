@@ -136,9 +136,10 @@ export class ResultRecorder {
     const snoozeMs =
       kind === Kind.RUN_FAILED ? (snoozeMsOf(error) ?? this.#rejections.onFailed(run, error)) : undefined;
     if (snoozeMs !== undefined) {
+      const nowMs = this.#clock.nowMs();
       this.#output.write(run);
       return {
-        record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs],
+        record: [Kind.RUN_SNOOZED, run.id, token, nowMs + retryDelayMs(error, snoozeMs, nowMs)],
         estimatedBytes: defaultRecordBytes,
       };
     }

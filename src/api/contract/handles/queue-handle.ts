@@ -1,9 +1,10 @@
 /** The object that `kron.queue()` and `client.queue()` return. */
 
 import { parseGroup } from "../../../core/model/group.ts";
-import { validateOptions } from "../../../core/options/option-parser.ts";
+import { missingRetryAfterMs, parseRetryDelay } from "../../../core/model/timers/retry.ts";
+import { optionError, validateOptions } from "../../../core/options/option-parser.ts";
 import { parseQueueChanges, type QueueChanges } from "../../../core/options/queue-options.ts";
-import { parseDuration } from "../../../core/time/duration.ts";
+import type { DurationInput } from "../../../core/time/duration.ts";
 import { parseInstant } from "../../../core/time/instant.ts";
 import { withCallerStacks } from "../../../system/caller-stack.ts";
 import type { InputOf, MethodName, OutputOf } from "../operations.ts";
@@ -17,7 +18,13 @@ import type {
 } from "../schemas/queue-schemas.ts";
 
 /** Options for a queue's `pause()`. Without `for` or `until`, the pause lasts until `resume()`. */
-export interface QueuePauseOptions extends Omit<PauseAllOptions, "dryRun"> {
+export interface QueuePauseOptions extends Omit<PauseAllOptions, "for" | "dryRun"> {
+  /**
+   * How long the pause lasts: a duration, or the value of a `Retry-After` header, so `"120"` means 120 seconds. Null, as
+   * for a missing header, means 30 seconds. Zero or a past date changes nothing. An explicit `undefined` is rejected
+   * unless there's an `until`, so a missing header can't pause the queue for good.
+   */
+  readonly for?: DurationInput | null | undefined;
   /**
    * Pauses only this group's jobs, including its future ones. An explicit `undefined` is rejected, so it can't pause
    * the whole queue.
@@ -94,9 +101,9 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
     status: async () => call("queue.get", { queue }),
     async pause(options = {}) {
       validateOptions(options, "the pause() options", "", pauseOptionNames);
-      const { for: length, until, reason } = options;
+      const { until, reason } = options;
       const times = {
-        for: length === undefined ? undefined : parseDuration(length, "for", { minMs: 1 }),
+        for: lengthOf(options),
         until: until === undefined ? undefined : parseInstant(until, "until"),
       };
       return call("queue.pause", parseInput("queue.pause", { queue, reason, ...groupOf(options), ...times }));
@@ -121,4 +128,15 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
 
 function groupOf(options: QueuePauseOptions): { readonly group?: string } {
   return "group" in options ? { group: parseGroup(options.group) } : {};
+}
+
+/** A header's date is passed along, since only the engine's clock can turn it into a length. */
+function lengthOf(options: QueuePauseOptions): DurationInput | undefined {
+  const { for: length, until } = options;
+  if (length === null) return missingRetryAfterMs;
+  if (length !== undefined) return parseRetryDelay(length, "for").retryAfterMs ?? length;
+  if (!("for" in options) || until !== undefined) return undefined;
+
+  const hint = "Leave it out to pause until resume(). For a header that may be missing, pass header ?? null";
+  throw optionError("for", "Expected for to be a duration or a Retry-After header, got undefined", hint);
 }

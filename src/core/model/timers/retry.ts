@@ -6,7 +6,7 @@
 
 import { unreachable } from "../../../primitives/assert.ts";
 import { type DurationInput, maxDurationMs, parseDuration } from "../../time/duration.ts";
-import { httpDateToRfc3339, parseInstant } from "../../time/instant.ts";
+import { parseHttpDate, parseInstant } from "../../time/instant.ts";
 import { type LoggedError, retryInstruction } from "../runs/logged-error.ts";
 
 /** How many times a run is attempted, and how long to wait between attempts. */
@@ -149,6 +149,8 @@ const nonRetriableName = "NonRetriableError";
 const secondMs = 1_000;
 /** Caps a `Retry-After` header at one day. */
 const maxRetryAfterMs = 86_400_000;
+/** How long a snooze or a pause lasts if its `Retry-After` header is missing. */
+export const missingRetryAfterMs = 30_000;
 
 /**
  * Throw this, or a subclass, from a handler when retrying won't help. The run is marked dead immediately.
@@ -170,7 +172,7 @@ export class RetryAfterError extends Error {
    * `delay` is a duration, a `Date`, or the value of a `Retry-After` header. So `"120"` means 120 seconds, while the
    * number 120 means milliseconds. If it's null or undefined, as for a missing header, the policy's backoff applies. A
    * negative number or a past date means no delay. Throws `KRON_DURATION_INVALID`, or `KRON_OPTION_INVALID` for an
-   * invalid date.
+   * invalid `Date`.
    */
   constructor(
     message: string,
@@ -196,12 +198,14 @@ export class SnoozeError extends Error {
   override name = "SnoozeError";
 
   /**
-   * A string without a unit means seconds, as in a `Retry-After` header. Throws `KRON_DURATION_INVALID` if `delay`
-   * isn't a valid duration.
+   * Takes the same `delay` as `RetryAfterError`, including any `Retry-After` header, and throws as it does. If it's
+   * null or undefined, as for a missing header, the snooze lasts 30 seconds.
    */
-  constructor(delay: DurationInput) {
+  constructor(delay: DurationInput | { getTime(): number } | null | undefined) {
     super("The handler snoozed");
-    Object.defineProperty(this, retryInstruction, { value: { snoozeMs: parseHandlerDelay(delay, "delay") } });
+    // A date overrides `snoozeMs` once it reaches the engine, which has the clock.
+    const { retryAfterMs: snoozeMs = missingRetryAfterMs, ...date } = parseRetryDelay(delay, "delay");
+    Object.defineProperty(this, retryInstruction, { value: { snoozeMs, ...date } });
   }
 }
 
@@ -209,15 +213,13 @@ export class SnoozeError extends Error {
  * Converts the `delay` of a `RetryAfterError` to the error details that `retryDelayMs` reads. Throws as its constructor
  * does.
  */
-export function parseRetryDelay(delay: unknown, label: string): Readonly<Record<string, number>> {
+export function parseRetryDelay(delay: unknown, label: string): Partial<Record<"retryAfterMs" | "retryAtMs", number>> {
   if (delay === undefined || delay === null) return {};
   if (typeof delay === "object" && "getTime" in delay)
     return { retryAtMs: parseInstant(delay as { getTime(): number }, label) };
 
-  const date = typeof delay === "string" ? httpDateToRfc3339(delay) : undefined;
-  return date === undefined
-    ? { retryAfterMs: parseHandlerDelay(delay, label) }
-    : { retryAtMs: parseInstant(date, label) };
+  const retryAtMs = typeof delay === "string" ? parseHttpDate(delay) : undefined;
+  return retryAtMs === undefined ? { retryAfterMs: parseHandlerDelay(delay, label) } : { retryAtMs };
 }
 
 /**
