@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { JobOptions } from "../../src/index.ts";
+import { type JobOptions, RetryAfterError, SnoozeError } from "../../src/index.ts";
 import { createTestKron } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
@@ -73,6 +73,60 @@ test("options that contradict them are rejected", async () => {
 
   const debounce = { wait: "10s", max: "5s" };
   await assert.rejects(kron.enqueue("index", null, { id: "doc", debounce }), { code: "KRON_DURATION_INVALID" });
+});
+
+/** Starts a job whose first call throws `error`, and records when each later call comes, counting from that one. */
+async function startFailing(error: Error, options: JobOptions, { mergesWhileRunning = false } = {}) {
+  const kron = await createTestKron({ logger: false });
+  const startMs = kron.clock.nowMs();
+  const runs: unknown[] = [];
+  const request = (version: number) => kron.enqueue("sync", version, { id: "doc", ...options });
+  kron.task("sync", async ({ payload }) => {
+    if (payload !== 0) return void runs.push([(kron.clock.nowMs() - startMs) / 1_000, payload]);
+    if (mergesWhileRunning) await request(1);
+    throw error;
+  });
+
+  await kron.enqueue("sync", 0, { id: "doc" });
+  await kron.clock.advance("10s");
+  return { kron, runs, request, [Symbol.asyncDispose]: () => kron.shutdown() };
+}
+
+for (const options of [{ debounce: { wait: "2s", max: "5s" } }, { throttle: "2s" }, { unique: "waiting" }] as const) {
+  for (const error of [new RetryAfterError("Busy", "120"), new SnoozeError("120")]) {
+    test(`${Object.keys(options)} doesn't cut the wait after a ${error.name} short`, async () => {
+      for (const mergesWhileRunning of [false, true]) {
+        await using app = await startFailing(error, options, { mergesWhileRunning });
+        for (const version of [2, 3, 4]) {
+          await app.request(version);
+          await app.kron.clock.advance("40s");
+        }
+        assert.deepEqual(app.runs, [[120, 4]]);
+      }
+    });
+  }
+}
+
+test("a merged request doesn't wait for the policy's backoff", async () => {
+  await using app = await startFailing(new Error("Bad payload"), { debounce: "2s" });
+  await app.request(1);
+  await app.kron.clock.advance("1m");
+  assert.deepEqual(app.runs, [[12, 1]]);
+});
+
+test("a follow-up doesn't wait past its deadline", async () => {
+  const options = { debounce: "2s", expireAfter: "1m" };
+  await using app = await startFailing(new SnoozeError("1h"), options, { mergesWhileRunning: true });
+  assert.deepEqual(app.runs, [[2, 1]]);
+});
+
+test("promoting a merged request ends its wait, and starts its deadline", async () => {
+  await using app = await startFailing(new SnoozeError("1h"), { debounce: "2s", expireAfter: "2h" });
+  await app.request(1);
+  await app.kron.queue("sync").pause();
+  await app.kron.jobs.promote("doc");
+  await app.kron.clock.advance("2h1s");
+  assert.equal((await app.kron.jobs.get("doc"))?.state, "missed");
 });
 
 test.run();

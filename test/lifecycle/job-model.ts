@@ -1,7 +1,7 @@
 /** The "Jobs" table in docs/reference/lifecycle.md, as code. */
 
 import type { RunOutcome, TimerState } from "../../src/index.ts";
-import type { Settings, When } from "./sequence.ts";
+import type { Ending, Settings, When } from "./sequence.ts";
 import { isSame, type Result, type Run, TimerModel, type Work, wrongState } from "./timer-model.ts";
 
 const noWork: Work = { scheduledAt: -1_000 };
@@ -83,7 +83,7 @@ export class JobModel extends TimerModel {
     const keepsCutoff = this.#pending !== undefined && this.settings?.hasCutoff === true;
     const settings = keepsCutoff ? { ...requested, hasCutoff: true } : requested;
     if (this.isEvicted && !this.isBusy && !("at" in when) && this.state !== "dead") this.latest = noWork;
-    if (this.#pending?.isKeyUsed !== false) return this.#request(when, settings);
+    if (this.#pending?.isKeyUsed !== false) return this.#request(when, settings, unique === "waiting");
     this.#edit(settings);
     // The run keeps its time, so the request's `at` doesn't become the job's.
     const { scheduledAt, isExact } = this.#pending.work;
@@ -157,6 +157,13 @@ export class JobModel extends TimerModel {
     return isChange ? "changed" : abort && this.active !== undefined ? "accepted" : "unchanged";
   }
 
+  override end(ending: Ending | "stop" | "crash", settings = this.settings): void {
+    const { run, abortedBy } = this.active ?? {};
+    const isReplaced = run?.isMerged && !run.isCancelled && this.isSuperseded(run);
+    if (isReplaced && ending === "snooze" && abortedBy === undefined) this.#postpone(this.world.now + 1);
+    super.end(ending, settings);
+  }
+
   override remove(): Result {
     const result = super.remove();
     if (result === "changed") Object.assign(this, { declaration: undefined, latest: noWork, history: [] });
@@ -197,7 +204,7 @@ export class JobModel extends TimerModel {
   }
 
   /** Requests a run. A pending run is moved if it hasn't started, followed if it has a cursor, and otherwise replaced. */
-  #request(when: When, settings: Settings): Result {
+  #request(when: When, settings: Settings, isMerged = false): Result {
     const older = this.#pending;
     const { payload } = this.settings ?? {};
     this.when = when;
@@ -212,12 +219,21 @@ export class JobModel extends TimerModel {
 
     const isReplaced = older !== undefined && older.work.cursor === undefined;
     if (isReplaced) this.cancelQueued(older);
+    if (isReplaced && isMerged && older.isSnoozed) this.#postpone(older.dueAt);
     for (const earlier of [this.active?.run, isReplaced ? undefined : older]) {
       if (earlier === undefined || earlier.hasFollowUp) continue;
       earlier.hasFollowUp = true;
+      earlier.isMerged = isMerged;
       earlier.work.payload = payload;
     }
     return "changed";
+  }
+
+  #postpone(dueAt: number): void {
+    const run = this.#pending;
+    if (run === undefined || dueAt <= this.world.now || dueAt < run.dueAt) return;
+    run.dueAt = dueAt;
+    Object.assign(run.work, { scheduledAt: dueAt, isExact: false });
   }
 
   #move(when: When): Result {

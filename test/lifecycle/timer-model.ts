@@ -46,6 +46,8 @@ export interface Run {
   excusedFailures: number;
   snoozes: number;
   isSnoozed: boolean;
+  /** Whether the request that superseded it was a merged one, which waits for its snooze. */
+  isMerged?: boolean;
   isCancelled: boolean;
   /** Whether a newer request arrived while the run was active, or had a cursor. */
   hasFollowUp?: boolean;

@@ -252,6 +252,11 @@ export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
   return name === nonRetriableName || details?.noRetry === true;
 }
 
+/** Whether the error says when to retry, rather than leaving that to the policy. */
+export function hasRetryDelay(error: LoggedError): boolean {
+  return retryDelayMs(error, -1, 0) >= 0;
+}
+
 /**
  * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's
  * `Retry-After` header, in seconds, can only lengthen it.

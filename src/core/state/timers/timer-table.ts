@@ -125,7 +125,7 @@ export class TimerTable {
   readonly runCounts = new Map<number, number>();
   /**
    * When a job's pending run was requested or, once it's due, when `expireAfter` last started over. Absent if that hasn't
-   * happened since the job was created.
+   * happened since the job was created. It can be in the future: see `inheritWait`.
    */
   readonly requestedAtMs = new Map<number, number>();
   /** The cursor of the run that `retry` would reopen. See `setReopenCursor`. */
