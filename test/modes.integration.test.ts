@@ -251,6 +251,17 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal(await codeOf(() => kron.timers.trigger("no-such-timer")), "KRON_TIMER_NOT_FOUND");
   },
 
+  async "a pause takes a Retry-After header, and a job that expires during it triggers onDead"({ kron }) {
+    const expired: unknown[] = [];
+    kron.task("give-up", ({ payload }) => void expired.push(payload));
+    const call = kron.task("call", { onDead: "give-up" }, () => undefined);
+    assert.equal((await call.queue.pause({ for: "Sun Nov  6 08:49:37 1994" })).changed, false);
+
+    await call.queue.pause({ for: "120" });
+    await call.enqueue(null, { expireAfter: 50 });
+    await until(() => expired.length > 0, "onDead has run");
+  },
+
   async "a failing job uses its task's retries, then triggers onDead"({ kron }) {
     const attempts: number[] = [];
     const dead: string[] = [];

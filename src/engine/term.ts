@@ -17,6 +17,7 @@ import { MisfireLog } from "./alerts/misfire-log.ts";
 import type { Apps } from "./apps/apps.ts";
 import type { ClockMonitor } from "./clock/clock-monitor.ts";
 import type { BackPressure } from "./commands/back-pressure.ts";
+import type { TaskDefaults } from "./commands/task-defaults.ts";
 import type { EnginePhase } from "./engine-table.ts";
 import type { AttemptStopper } from "./execution/attempt-stopper.ts";
 import type { ResultRecorder } from "./execution/result-recorder.ts";
@@ -47,6 +48,7 @@ interface EngineView {
   readonly results: ResultRecorder;
   readonly queues: QueueRegistry;
   readonly backPressure: BackPressure;
+  readonly taskDefaults: TaskDefaults;
   readonly finishedTimers: FinishedTimers;
   readonly orphanDeadlines: OrphanDeadlines;
   readonly clockMonitor: ClockMonitor;
@@ -127,7 +129,7 @@ export class Term {
   #createChores(): Chore[] {
     const engine = this.#engine;
     const { scheduler, workerRegistry, queues, finishedTimers, orphanDeadlines, clockMonitor, healthSchedule } = engine;
-    const dependencyFailures = new DependencyFailures(engine.logWriter);
+    const dependencyFailures = new DependencyFailures(engine.logWriter, engine.taskDefaults);
     const isInService = (): boolean => engine.isInService;
     const canTrustDeadlines = (): boolean => engine.isInService && clockMonitor.isInSync;
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { SnoozeError } from "../../src/index.ts";
+import { type DeadJob, SnoozeError } from "../../src/index.ts";
 import { createTestKron } from "../../src/testing.ts";
 import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -109,6 +109,39 @@ test("a job or timer can be given a deadline, updated, and copied from its optio
   const options = (await kron.timers.get("hourly"))?.options;
   assert.ok(options?.expireAfter === "1m");
   await kron.schedule("copy", options as never);
+});
+
+test("onDead runs once for a job that never started, even if its task was defined after it", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const dead: string[] = [];
+  kron.task<DeadJob>("fallback", ({ payload: { jobId, payload, attempts, error } }) => {
+    dead.push(`${jobId} ${payload} ${attempts} ${error.code}`);
+  });
+
+  await kron.queue("send").pause();
+  await kron.enqueue("send", 1, { id: "early", expireAfter: "1m" });
+  await kron.enqueue("send", 7, { id: "inherits-deadline" });
+  await kron.enqueue("send", 2, { id: "dependent", dependsOn: ["early"] });
+  const send = kron.task("send", { expireAfter: "1m", onDead: "fallback" }, noop);
+  await send.enqueue(3, { id: "plain" });
+  await send.enqueue(4, { id: "triggered" });
+  await kron.timers.trigger("triggered");
+  await send.enqueue(5, { id: "cancelled" });
+  await kron.jobs.cancel("cancelled");
+  await send.schedule("timer", { every: "3m", payload: 6 });
+  const dueAt = new Date(kron.clock.nowMs() + 180_000).toISOString().replace(/[-:]/g, "");
+
+  await kron.clock.advance("5m");
+  await send.queue.resume();
+  await kron.clock.advance("1s");
+  assert.deepEqual(dead.sort(), [
+    "dependent 2 0 KRON_DEPENDENCY_FAILED",
+    "early 1 0 KRON_JOB_EXPIRED",
+    "inherits-deadline 7 0 KRON_JOB_EXPIRED",
+    "plain 3 0 KRON_JOB_EXPIRED",
+    `timer@${dueAt} 6 0 KRON_JOB_EXPIRED`,
+    "triggered 4 0 KRON_JOB_EXPIRED",
+  ]);
 });
 
 test.run();

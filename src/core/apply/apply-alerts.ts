@@ -32,6 +32,7 @@ import { fingerprintOf, summarizeMessage } from "../model/runs/error-fingerprint
 import type { LoggedError } from "../model/runs/logged-error.ts";
 import { Status } from "../model/runs/outcome.ts";
 import { formatRunId, outcomeFrom, type Run } from "../model/runs/run.ts";
+import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
 import { oneShotMisfire } from "../model/timers/definition.ts";
 import { encodeDefinition } from "../model/timers/definition-codec.ts";
 import { defaultRetry } from "../model/timers/retry.ts";
@@ -60,6 +61,7 @@ const slowMarginMs = 60_000;
 /** Sentinel in the `expectedMs` column: the timer was reported late and hasn't succeeded since. */
 const reportedLate = 1;
 const maxErrorChars = 500;
+const expiredError = { name: "KronError", message: "The job expired before it started", code: "KRON_JOB_EXPIRED" };
 
 /** Whether there are any rules or timers that require calling `updateAlerts`. */
 export function hasAlerts({ alerts, definitions }: State): boolean {
@@ -80,7 +82,7 @@ export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: 
   else if (outcome.kind === "run" && (record[0] === Kind.RUN_FAILED || record[0] === Kind.RUN_TIMED_OUT))
     onRetry(context, outcome);
   else if (record[0] === Kind.RUN_DUE) onDue(context.state, timerIndex, record);
-  else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onMissed(context, timerIndex, fieldsOf(record));
+  else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onOccurrencesMissed(context, timerIndex, record);
   else if (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)
     waiveExpectation(context.state, timerIndex, record);
   else if (record[0] === Kind.TIMER_RESUMED) restartExpectWindow(context.state, timerIndex, context.atMs);
@@ -99,18 +101,18 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   const { state } = context;
   state.alerts.slowRuns.delete(run.id);
   if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, durationUsOf(record));
-  else if (outcomeFrom(record, run) === "MISSED")
+  else if (outcomeFrom(record, run) === "MISSED") {
+    if (state.format >= 4) createOnDeadJob(context, run, expiredError);
     onMissed(context, run.timerIndex, { firstAtMs: run.scheduledAtMs, count: 1, reason: "late" });
-  else if (run.cancellation === undefined) onRunDead(context, run, run.failures?.latest().error as LoggedError);
+  } else if (run.cancellation === undefined) onRunDead(context, run, run.failures?.latest().error as LoggedError);
 }
 
 function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const { state } = context;
   const [name, message, , code] = logged;
-  const { onDead } = state.definitionOf(run.timerIndex);
   const error = { name, message, ...(code !== null && { code }) };
   const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
-  if (onDead !== undefined) createOnDeadJob(context, run, onDead, error);
+  createOnDeadJob(context, run, error);
 
   const rules = rulesForDeath(state, run.timerIndex);
   if (rules.length === 0) return;
@@ -138,13 +140,24 @@ function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[]
   return rules.filter(([, { 1: on, 4: match }]) => !(on.includes(event) && matchesRule(match, subject)));
 }
 
-/** Creates the `onDead` job. It doesn't inherit `onDead` from its own task, which rules out endless chains. */
-function createOnDeadJob(context: ApplyContext, run: Run, task: string, error: DeadJob["error"]): void {
+/** Work that came due, but never became a run. */
+interface Occurrence extends Pick<Run, "timerIndex" | "scheduledAtMs"> {
+  readonly kind: "occurrence";
+}
+
+/** Creates the `onDead` job, if any. It doesn't inherit `onDead` from its own task, which rules out endless chains. */
+function createOnDeadJob(context: ApplyContext, work: Run | Occurrence, error: DeadJob["error"]): void {
   const { state, atMs } = context;
-  const { tenant = null, sinceMs, ...timer } = describeTimer(state, run.timerIndex, run.scheduledAtMs);
-  const runId = formatRunId(run.id);
-  const jobId = splitScopedId(state.jobIdOf(run)).name;
-  const job: DeadJob = { ...timer, jobId, runId, scheduledAtMs: sinceMs, attempts: run.attempt, error };
+  const { timerIndex, scheduledAtMs } = work;
+  const { onDead: task } = state.definitionOf(timerIndex);
+  if (task === undefined) return;
+
+  const run = work.kind === "run" ? work : undefined;
+  const { tenant = null, sinceMs, ...timer } = describeTimer(state, timerIndex, scheduledAtMs);
+  // A run is numbered after the record that created it, so none has this record's number.
+  const runId = formatRunId(run?.id ?? state.recordCount);
+  const jobId = splitScopedId(jobIdOf(state, work)).name;
+  const job: DeadJob = { ...timer, jobId, ...(run && { runId }), scheduledAtMs, attempts: run?.attempt ?? 0, error };
 
   // Listed explicitly, because replaying an old log must create the same job even after options are added.
   const { retry, timeout, grace, expect } = policyOptions;
@@ -162,8 +175,15 @@ function createOnDeadJob(context: ApplyContext, run: Run, task: string, error: D
     inheritedOptions: retry.inheritBit + timeout.inheritBit + grace.inheritBit + expect.inheritBit,
   });
 
-  const payload = decodeValue(payloadOfRun(state, run));
+  const payload = decodeValue(run ? payloadOfRun(state, run) : state.timers.payloads.get(timerIndex));
   createJob(context, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));
+}
+
+function jobIdOf(state: State, work: Run | Occurrence): string {
+  if (work.kind === "run") return state.jobIdOf(work);
+  const { timerIndex, scheduledAtMs } = work;
+  const timerId = state.timers.ids.read(timerIndex);
+  return state.isJob(timerIndex) ? timerId : timerJobIdOf({ timerId, keyRun: 0, scheduledAtMs });
 }
 
 function withPayload(job: DeadJob, payload: unknown): DeadJob {
@@ -175,6 +195,19 @@ function withPayload(job: DeadJob, payload: unknown): DeadJob {
     // The payload is still available in the dead run's history.
     return { ...job, payloadOmitted: true };
   }
+}
+
+/** A timer's occurrences that expire together get one `onDead` job, for the last of them. */
+function onOccurrencesMissed(context: ApplyContext, timerIndex: number, record: RunMissed): void {
+  const { state, atMs } = context;
+  const missed = fieldsOf(record);
+  const { expireAfterMs } = state.definitionOf(timerIndex);
+  // The misfire policy also drops occurrences that are still within their deadline.
+  const hasExpired = expireAfterMs !== undefined && missed.lastAtMs + expireAfterMs < atMs;
+
+  if (hasExpired && state.format >= 4)
+    createOnDeadJob(context, { kind: "occurrence", timerIndex, scheduledAtMs: missed.lastAtMs }, expiredError);
+  onMissed(context, timerIndex, missed);
 }
 
 function onMissed(

@@ -121,17 +121,21 @@ export interface NotificationContext {
 
 /** The payload passed to an `onDead` task. */
 export interface DeadJob<Payload = unknown> {
-  /** The dead job, which you can pass to `jobs.retry`. The `onDead` job belongs to the same tenant. */
+  /**
+   * The job, which you can pass to `jobs.retry` unless it's a timer's missed occurrence. The `onDead` job belongs to the
+   * same tenant.
+   */
   readonly jobId: string;
   /** The timer that created the job, or else the job's own ID. */
   readonly timerId: string;
   readonly task?: string;
-  readonly runId: string;
+  /** May be absent if the job expired before it started. */
+  readonly runId?: string;
   /** When the dead run was scheduled. */
   readonly scheduledAtMs: number;
   /** How many attempts the run used. */
   readonly attempts: number;
-  /** The last attempt's error, without its stack or details. */
+  /** Why the job ended, without the error's stack or details. */
   readonly error: ErrorInfo;
   readonly payload?: Payload;
   /** Set instead of `payload` if the original is too large or too deeply nested to embed. */

@@ -144,7 +144,7 @@ export interface AttemptOptions {
    * never page anyone, and `"critical"` if even one dead job should. By default, the severity depends on the issue.
    */
   readonly severity?: "warning" | "critical" | undefined;
-  /** A task to enqueue for each dead run, with a `DeadJob` as its payload. */
+  /** A task to enqueue for each job that dies or expires, with a `DeadJob` as its payload. */
   readonly onDead?: string | undefined;
   /**
    * Orders the due work in a queue: lower runs first. A 32-bit integer that defaults to 0 and may be negative. It never

@@ -7,7 +7,7 @@
  */
 
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { Kind, type TimerOptionsInherited } from "../../core/model/record.ts";
+import { Kind } from "../../core/model/record.ts";
 import type { CronSpec } from "../../core/model/timers/definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
@@ -15,6 +15,7 @@ import { withTaskOptions } from "../../core/options/options.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
 import type { RawOptions } from "../../primitives/guards.ts";
+import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** A definition with its `definitionKey`. */
@@ -30,6 +31,8 @@ interface Defaults {
 }
 
 const maxCacheEntries = 1_000;
+/** The approximate size of a `TIMER_OPTIONS_INHERITED` record. */
+const updateBytes = 256;
 
 export class TaskDefaults {
   readonly #state: State;
@@ -82,17 +85,24 @@ export class TaskDefaults {
   }
 
   /**
-   * Returns the record that brings a timer's inherited options up to date, or undefined if they are. Propose it before
-   * an attempt.
+   * Brings a timer's inherited options up to date. Call it before an attempt. If the log rejects the record, that attempt
+   * uses the old options, and the next one tries again.
    */
-  recordFor(timerIndex: number): TimerOptionsInherited | undefined {
+  propose(timerIndex: number, logWriter: LogWriter): void {
     const { timers, definitions } = this.#state;
     const before = timers.definition.get(timerIndex);
     const { definition, key } = this.of(timerIndex);
-    if (key === definitions.keyOf(before)) return undefined;
+    if (key === definitions.keyOf(before)) return;
 
     const field = definitions.numberOf(key) || encodeDefinition(definition);
-    return [Kind.TIMER_OPTIONS_INHERITED, timers.reference(timerIndex), field, before];
+    const record = [Kind.TIMER_OPTIONS_INHERITED, timers.reference(timerIndex), field, before] as const;
+    logWriter.propose(record, () => undefined, updateBytes);
+  }
+
+  /** Call before a record that ends a job without an attempt, so that `apply` sees its task's current `onDead`. */
+  proposeOnDead(timerIndex: number, logWriter: LogWriter): void {
+    const onDead = this.of(timerIndex).definition.onDead ?? this.#state.definitionOf(timerIndex).onDead;
+    if (onDead !== undefined) this.propose(timerIndex, logWriter);
   }
 
   /** Applies the task's options to a definition. Compare the result by `key`, since it may be an unchanged copy. */

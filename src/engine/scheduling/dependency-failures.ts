@@ -6,6 +6,7 @@
 import { canFail } from "../../core/apply/apply-dependencies.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Dependent } from "../../core/state/timers/dependency-table.ts";
+import type { TaskDefaults } from "../commands/task-defaults.ts";
 import type { LogWriter } from "../log-writer.ts";
 
 const maxBatchSize = 256;
@@ -15,10 +16,12 @@ const maxBatchBytes = 4 << 20;
 /** Works through `DependencyTable.failing`. */
 export class DependencyFailures {
   readonly #logWriter: LogWriter;
+  readonly #defaults: TaskDefaults;
   #inFlightCount = 0;
 
-  constructor(logWriter: LogWriter) {
+  constructor(logWriter: LogWriter, defaults: TaskDefaults) {
     this.#logWriter = logWriter;
+    this.#defaults = defaults;
   }
 
   /** Proposes the next batch, if there is one. Leader only. */
@@ -31,6 +34,7 @@ export class DependencyFailures {
     };
     for (const { timerIndex } of this.#nextBatch()) {
       this.#inFlightCount += 1;
+      this.#defaults.proposeOnDead(timerIndex, this.#logWriter);
       this.#logWriter.propose([Kind.RUN_DEPENDENCY_FAILED, state.timers.reference(timerIndex)], settle);
     }
   }
