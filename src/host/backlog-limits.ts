@@ -25,6 +25,10 @@ export function createBacklogLimits(budget: DiskBudget, maxBacklogBytes: number)
     get disk() {
       return budget.backlogBytes;
     },
+
+    get isDiskFull() {
+      return budget.isFull;
+    },
   };
 }
 

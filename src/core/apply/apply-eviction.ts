@@ -119,7 +119,7 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   const { group, reopenCursor: cursor } = fieldsOf(record);
   if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
   timers.groups.set(timerIndex, group || undefined);
-  if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
+  if (lastError !== null) state.setLastError(timerIndex, lastError);
 
   timers.status.set(timerIndex, tombstone.status);
   timers.lastOutcome.set(timerIndex, tombstone.lastOutcome);

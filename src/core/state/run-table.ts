@@ -1,8 +1,9 @@
-/** The live runs, and the memory that they take. */
+/** The live runs, and the memory and disk space that they take. */
 
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { Run } from "../model/runs/run.ts";
 import { charsOf } from "../model/runs/run-details.ts";
+import { storedBytesOf } from "../values/stored-bytes.ts";
 import { floatColumn } from "./column.ts";
 
 /** The approximate memory that a run takes without a payload, failures, or log lines. */
@@ -21,11 +22,17 @@ export class RunTable {
   readonly #idByTimer = floatColumn();
   readonly #multiple = new ChurnMap<number, ChurnSet<Run>>();
   #bytes = 0;
+  #storedBytes = 0;
   #payloadBytes = 0;
 
-  /** The approximate memory that the runs take, with their own payloads, failures, log lines, and cursors. */
+  /** The approximate memory that the runs take, with their own payloads, failures, log lines, progress, and cursors. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** Their approximate size in a snapshot, without their own payloads. */
+  get storedBytes(): number {
+    return this.#storedBytes;
   }
 
   /** The size of the runs' own payloads. */
@@ -70,7 +77,7 @@ export class RunTable {
     this.#multiple.set(run.timerIndex, runs);
   }
 
-  /** Sets the fields that affect a run's size. Metadata other than `log` and `cursor` can also be assigned directly. */
+  /** Sets the fields that affect a run's size. In its metadata, those are `log`, `progress`, and `cursor`. */
   update(run: Run, fields: Partial<Pick<Run, "payload" | "failures" | "metadata">>): void {
     this.#count(run, -1);
     Object.assign(run, fields);
@@ -82,9 +89,11 @@ export class RunTable {
     const failureBytes = failures === null ? 0 : retryBytes + failures.bytes;
     const lines = metadata?.log?.lines;
     const logBytes = lines === undefined ? 0 : lines.length * logLineBytes + charsOf(lines);
+    const positionBytes = storedBytesOf(metadata?.progress) + (metadata?.cursor?.length ?? 0);
 
     this.#payloadBytes += sign * payloadBytes;
-    this.#bytes += sign * (baseRunBytes + payloadBytes + failureBytes + logBytes + (metadata?.cursor?.length ?? 0));
+    this.#bytes += sign * (baseRunBytes + payloadBytes + failureBytes + logBytes + positionBytes);
+    this.#storedBytes += sign * (baseRunBytes + (failures?.storedBytes ?? 0) + storedBytesOf(lines) + positionBytes);
   }
 
   remove(run: Run): void {

@@ -4,6 +4,7 @@ import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { Tally } from "../health/tally.ts";
 import { noFormat } from "../model/format.ts";
 import type { HistorySink } from "../model/runs/history.ts";
+import type { LoggedError } from "../model/runs/logged-error.ts";
 import { Status } from "../model/runs/outcome.ts";
 import { keyRunOf, type Run } from "../model/runs/run.ts";
 import { charsOf } from "../model/runs/run-details.ts";
@@ -86,7 +87,10 @@ export class State {
   /** The cluster nodes that the leader has lost contact with, by name, and when it recorded that. */
   readonly lostNodes = new Map<string, number>();
   readonly changes = new Changes();
-  readonly evictable = new EvictableTimers((timerIndex) => this.timers.payloads.bytesOf(timerIndex));
+  readonly evictable = new EvictableTimers(
+    (timerIndex) => this.timers.payloads.bytesOf(timerIndex),
+    (timerIndex) => this.timers.lastErrorBytesOf(timerIndex),
+  );
   readonly tombstones = new Tombstones();
   readonly tenantTasks = new TenantTasks();
   /** The newest format that records and snapshots may use. See `format.ts`. */
@@ -202,6 +206,11 @@ export class State {
       this.tenantTasks.recount(timerIndex, tenant, this.definitionOf(timerIndex), timers.status.get(timerIndex));
   }
 
+  setLastError(timerIndex: number, error: LoggedError | undefined): void {
+    this.timers.setLastError(timerIndex, error);
+    if (this.evictable.has(timerIndex)) this.evictable.recount(timerIndex);
+  }
+
   /** Returns the size of the payload that a run gets, or else the timer's next run, without reading it. */
   payloadBytesOf(timerIndex: number, run?: Run): number {
     return run?.payload?.length ?? this.timers.payloads.bytesOf(timerIndex);
@@ -245,8 +254,12 @@ export class EvictableTimers {
   /** What each timer contributes to `payloadBytes`. */
   readonly #countedBytes = wordColumn();
   #payloadBytes = 0;
+  readonly #errorBytesOf: (timerIndex: number) => number;
+  readonly #countedErrorBytes = wordColumn();
+  #errorBytes = 0;
 
-  constructor(payloadBytesOf: (timerIndex: number) => number) {
+  constructor(payloadBytesOf: (timerIndex: number) => number, errorBytesOf: (timerIndex: number) => number) {
+    this.#errorBytesOf = errorBytesOf;
     this.#payloadBytesOf = payloadBytesOf;
   }
 
@@ -255,11 +268,20 @@ export class EvictableTimers {
     return this.#payloadBytes;
   }
 
-  /** Call after changing a timer's payload. */
+  /** The total size of their last errors. */
+  get errorBytes(): number {
+    return this.#errorBytes;
+  }
+
+  /** Call after changing a timer's payload or last error. */
   recount(timerIndex: number): void {
     const bytes = this.has(timerIndex) ? this.#payloadBytesOf(timerIndex) : 0;
     this.#payloadBytes += bytes - this.#countedBytes.get(timerIndex);
     this.#countedBytes.set(timerIndex, bytes);
+
+    const errorBytes = this.has(timerIndex) ? this.#errorBytesOf(timerIndex) : 0;
+    this.#errorBytes += errorBytes - this.#countedErrorBytes.get(timerIndex);
+    this.#countedErrorBytes.set(timerIndex, errorBytes);
   }
 
   get size(): number {

@@ -36,7 +36,7 @@ import {
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import type { BackPressure } from "../commands/back-pressure.ts";
+import { type BackPressure, maxRunPressure } from "../commands/back-pressure.ts";
 import { defaultRecordBytes } from "../log-writer.ts";
 import type { PayloadRejections } from "./payload-rejections.ts";
 import type { RunOutput } from "./run-output.ts";
@@ -56,6 +56,9 @@ export type ResultReport =
       /** True if retrying can't help. */
       readonly isFinal?: boolean;
     };
+
+/** How long a run waits after there was no room for its cursor. */
+const noRoomSnoozeMs = 30_000;
 
 /** The record kinds for an interrupted attempt. */
 export type LostKind = typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED;
@@ -133,8 +136,7 @@ export class ResultRecorder {
     }
 
     const kind = failureKindOf(report, lostKind);
-    const snoozeMs =
-      kind === Kind.RUN_FAILED ? (snoozeMsOf(error) ?? this.#rejections.onFailed(run, error)) : undefined;
+    const snoozeMs = kind === Kind.RUN_FAILED ? this.#snoozeMs(run, token, error) : undefined;
     if (snoozeMs !== undefined) {
       const nowMs = this.#clock.nowMs();
       this.#output.write(run);
@@ -155,6 +157,13 @@ export class ResultRecorder {
       wasStopped: isExcused || isDeliberateStop(abortReason),
     });
     return { record, estimatedBytes: estimateFailureBytes(record) };
+  }
+
+  /** Returns how long to snooze the run for, or undefined if the error is a failure. */
+  #snoozeMs(run: Run, token: number, error: LoggedError): number | undefined {
+    const hadNoRoom = error[3] === "KRON_QUEUE_FULL" && this.#output.hasRefusedCursor(run, token);
+    if (hadNoRoom && maxInterruptionsOf(this.#state.definitionOf(run.timerIndex).retry) > 0) return noRoomSnoozeMs;
+    return snoozeMsOf(error) ?? this.#rejections.onFailed(run, error);
   }
 
   /**
@@ -213,7 +222,7 @@ export class ResultRecorder {
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
-    const error = !isLast && this.#backPressure.runPressure > 1 ? abbreviate(failure.error) : failure.error;
+    const error = isLast ? this.#fitLastError(run, failure.error) : this.#fitRetriedError(failure.error);
 
     return runFailed({
       kind,
@@ -227,6 +236,17 @@ export class ResultRecorder {
       isInterrupted,
       wasStopped,
     });
+  }
+
+  #fitRetriedError(error: LoggedError): LoggedError {
+    const [name, , , code] = error;
+    if (this.#backPressure.runPressure() > maxRunPressure) return [name, "No room to store the message", null, code];
+    return this.#output.isShortOfRoom ? abbreviate(error) : error;
+  }
+
+  /** A dead job is evicted along with its error, but a recurring timer keeps its last one. */
+  #fitLastError({ timerIndex }: Run, error: LoggedError): LoggedError {
+    return !this.#state.isJob(timerIndex) && this.#backPressure.isOverDiskLimit ? abbreviate(error) : error;
   }
 
   /** Returns the backoff after a failure, or undefined if there are no attempts left or the error isn't retriable. */

@@ -12,15 +12,19 @@ import type { Run } from "../../core/model/runs/run.ts";
 import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/runs/run-details.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { isEqualData } from "../../core/values/plain-data.ts";
+import { storedBytesOf } from "../../core/values/stored-bytes.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import type { BackPressure } from "../commands/back-pressure.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { type BackPressure, maxRunPressure } from "../commands/back-pressure.ts";
 import type { LogWriter } from "../log-writer.ts";
 
 const flushIntervalMs = 1_000;
 const progressIntervalMs = 30_000;
 /** An upper bound on the size of a progress value in a record. */
 const maxProgressRecordBytes = 4_200;
+/** A run's estimated size leaves room for a cursor or progress this large, so it's always stored. */
+const smallValueBytes = 256;
 
 /** If the disk is full, these lines are dropped and the run continues. */
 const ignoreOutcome = (): void => undefined;
@@ -35,11 +39,22 @@ export class RunOutput {
   readonly #backPressure: BackPressure;
   readonly #buffered = new ChurnMap<Run, BufferedOutput>();
   #cancelWait: CancelWait | undefined;
+  /** How much the cursors that are being written will add to their runs. */
+  #pendingCursorBytes = 0;
+  /** The one run whose cursor may grow when there's no room, so that there's always a run that can finish. */
+  #exemptRun: Run | undefined;
+  /** The token of each run's latest attempt to have a cursor refused. */
+  readonly #refusedTokens = new WeakMap<Run, number>();
 
   constructor(logWriter: LogWriter, clock: Clock, backPressure: BackPressure) {
     this.#backPressure = backPressure;
     this.#logWriter = logWriter;
     this.#clock = clock;
+  }
+
+  /** Whether attempts should store less. It counts unwritten entries, because many attempts can end at once. */
+  get isShortOfRoom(): boolean {
+    return this.#backPressure.runPressure(this.#logWriter.pending.bytes) > 1 || this.#backPressure.isJournalFull();
   }
 
   /** Buffers log lines from a run's current attempt. */
@@ -56,19 +71,47 @@ export class RunOutput {
   }
 
   /**
-   * Commits an attempt's cursor, without buffering. Rejects with `KRON_LEASE_LOST` if the attempt has ended, or if the
-   * log can't be written.
+   * Commits an attempt's cursor, without buffering. Rejects with `KRON_LEASE_LOST` if the attempt has ended,
+   * `KRON_QUEUE_FULL` if there's no room for a larger one, or one of `unwritableCodes`.
    */
   async saveCursor(run: Run, token: number, cursor: EncodedValue, sequence?: number): Promise<void> {
     const blocker = this.#logWriter.checkWritable();
     if (blocker !== undefined) throw blocker;
+    if (cursor.length > smallValueBytes && this.#backPressure.isJournalFull())
+      throw new KronError("KRON_BACKLOG_FULL", "Cursors are being saved faster than Kron can free their disk space");
+
+    const addedBytes = Math.max(0, cursor.length - Math.max(smallValueBytes, run.metadata?.cursor?.length ?? 0));
+    if (addedBytes > 0) this.#requireRoom(run, token, addedBytes);
 
     const record = [Kind.RUN_CURSOR_SAVED, run.id, token, cursor] as const;
-    const outcome = await this.#logWriter.submit(
-      sequence === undefined ? record : [...record, sequence],
-      64 + cursor.length,
-    );
-    if (outcome.kind === "rejected") throw staleCursorError();
+    this.#pendingCursorBytes += addedBytes;
+    try {
+      const outcome = await this.#logWriter.submit(
+        sequence === undefined ? record : [...record, sequence],
+        64 + cursor.length,
+      );
+      if (outcome.kind === "rejected") throw staleCursorError();
+    } finally {
+      this.#pendingCursorBytes -= addedBytes;
+    }
+  }
+
+  /** Waiting here instead would fill the slots, and keep out the runs that could make room by finishing. */
+  #requireRoom(run: Run, token: number, addedBytes: number): void {
+    if (run.state !== "running" || run.token !== token) throw staleCursorError();
+    if (this.#backPressure.runPressure(this.#pendingCursorBytes + addedBytes) <= maxRunPressure) return;
+
+    if (this.#exemptRun === undefined || !this.#logWriter.state.runs.has(this.#exemptRun.id)) this.#exemptRun = run;
+    if (this.#exemptRun === run) return;
+
+    this.#refusedTokens.set(run, token);
+    throw new KronError("KRON_QUEUE_FULL", "There's no room for a larger cursor until other jobs finish", {
+      hint: "Let this error stop the handler, and the job will resume later. Smaller cursors need less room",
+    });
+  }
+
+  hasRefusedCursor(run: Run, token: number): boolean {
+    return this.#refusedTokens.get(run) === token;
   }
 
   /** Returns a run's metadata, including buffered output. */
@@ -83,9 +126,12 @@ export class RunOutput {
     const buffered = this.#buffered.size === 0 ? undefined : this.#buffered.get(run);
     if (buffered === undefined) return;
 
-    const { log = { lines: [], droppedCount: 0 }, progress } = buffered;
-    // A run that's retried keeps its lines in memory.
-    const lines = this.#backPressure.runPressure > 1 ? [] : log.lines;
+    const { log = { lines: [], droppedCount: 0 } } = buffered;
+    // A run that's retried keeps its output. Small progress is still stored, to show that a long job is moving.
+    const { isShortOfRoom } = this;
+    const lines = isShortOfRoom ? [] : log.lines;
+    const progress =
+      isShortOfRoom && storedBytesOf(buffered.progress) > smallValueBytes ? undefined : buffered.progress;
     const droppedCount = log.droppedCount + log.lines.length - lines.length;
 
     const logged = [Kind.RUN_LOGGED, run.id, lines, droppedCount] as const;

@@ -130,16 +130,22 @@ export class FinishedTimers {
   }
 
   get #finishedBytes(): number {
-    return (
-      this.#state.evictable.payloadBytes + this.#state.dependencies.finishedBytes + this.#state.timers.reopenCursorBytes
-    );
+    const { evictable, dependencies, timers } = this.#state;
+    const errorBytes = this.#weighErrors(evictable.errorBytes);
+    return evictable.payloadBytes + dependencies.finishedBytes + timers.reopenCursorBytes + errorBytes;
+  }
+
+  /** Only the disk limits the size of errors, so they count for less where its share is more than `#maxBytes`. */
+  #weighErrors(bytes: number): number {
+    if (bytes === 0) return 0;
+    return bytes * Math.min(1, maxPayloadBytesPerBudget / (this.#deps.maxBytes?.() ?? Number.POSITIVE_INFINITY));
   }
 
   #bytesOf(timerIndex: number): number {
     const cursorBytes = this.#state.timers.reopenCursors.get(timerIndex)?.length ?? 0;
-    return (
-      this.#state.payloadBytesOf(timerIndex) + (this.#state.dependencies.get(timerIndex)?.bytes ?? 0) + cursorBytes
-    );
+    const dependencyBytes = this.#state.dependencies.get(timerIndex)?.bytes ?? 0;
+    const errorBytes = this.#weighErrors(this.#state.timers.lastErrorBytesOf(timerIndex));
+    return this.#state.payloadBytesOf(timerIndex) + dependencyBytes + cursorBytes + errorBytes;
   }
 
   /**

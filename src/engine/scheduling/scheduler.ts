@@ -31,7 +31,7 @@ import { isTaskRoute, TaskRouter } from "./task-router.ts";
 import { Timeline } from "./timeline.ts";
 import { WaitReasons } from "./wait-reasons.ts";
 
-const memoryDelay = "retrying jobs are using all of the available memory";
+const roomDelay = "retrying jobs are using all of the available memory or disk space";
 const schemaDelay = "its payload doesn't match this release's schema";
 
 /**
@@ -98,7 +98,7 @@ export class Scheduler implements SchedulerParts {
     if (!this.#canStart()) return;
 
     this.slots.refresh();
-    this.timeline.checkMemory();
+    this.timeline.checkRoom();
     this.waitReasons.setTime(nowMs);
     if (this.#nextResumeAtMs() <= nowMs) this.#resume();
 
@@ -279,7 +279,7 @@ export class Scheduler implements SchedulerParts {
 
     const [run] = this.#state.runs.ofTimer(timerIndex);
     if (run?.isSnoozed && this.#deps.rejections.of(run) !== undefined) return schemaDelay;
-    if (this.#isDue(timerIndex) && this.timeline.isHeldForMemory(timerIndex)) return memoryDelay;
+    if (this.#isDue(timerIndex) && this.timeline.isHeldForRoom(timerIndex)) return roomDelay;
     return describeDelay(this, this.#state, timerIndex, this.dueLaneOf(timerIndex));
   }
 

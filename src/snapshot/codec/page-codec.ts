@@ -266,7 +266,7 @@ export class PageDecoder {
     if (typeof requestedAtMs === "number") timers.requestedAtMs.set(timerIndex, requestedAtMs);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
-    if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, reader, 4, 5) as unknown as LoggedError);
+    if (error !== null) timers.setLastError(timerIndex, asArray(error, reader, 4, 5) as unknown as LoggedError);
     if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, reader) as number[]);
 
     for (let remaining = reader.number(); remaining > 0; remaining--) {

@@ -9,7 +9,10 @@ test("keeps timers in the order they finished", () => {
   const step = fc.tuple(fc.constantFrom("add", "add", "delete"), fc.nat(20));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
-      const timers = new EvictableTimers(() => 0);
+      const timers = new EvictableTimers(
+        () => 0,
+        () => 0,
+      );
       const model = new Map<number, number>();
       for (const [at, [operation, timerIndex]] of steps.entries()) {
         model.delete(timerIndex);

@@ -1,6 +1,8 @@
 import * as assert from "uvu/assert";
 import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
+import type { RunContext } from "../../../src/index.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
+import { packRun } from "../../../src/snapshot/codec/page-codec.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -73,13 +75,76 @@ test.slow("failing jobs stop growing near the heap's limit, and all run once the
   const { state, scheduler } = rig.engine;
   assert.ok(state.runs.bytes > heap && state.runs.bytes < 1.5 * heap, `runs take ${state.runs.bytes} bytes`);
   assert.ok([...state.runs.values()].some(({ metadata }) => (metadata?.log?.droppedCount ?? 0) > 0));
-  assert.ok(scheduler.timeline.isHeldForMemory(ids.length - 1));
+  assert.ok(scheduler.timeline.isHeldForRoom(ids.length - 1));
   assert.equal(await scheduleAll(rig, ["more"]), ["KRON_QUEUE_FULL"]);
 
   isDown = false;
   await rig.clock.advance("15s");
   assert.ok(ids.every((id) => rig.view(id).state === "completed"));
   assert.is(state.runs.bytes, 0);
+});
+
+const roomBytes = 300_000;
+const smallDisk = { ...noBacklogLimits, disk: 10 * roomBytes };
+
+function snapshotBytesOf({ engine }: EngineRig): number {
+  return [...engine.state.runs.values()].reduce((sum, run) => sum + packRun(run).length, 0);
+}
+
+function errorWith(message: string, stack = ""): Error {
+  return Object.assign(new Error(message), { stack });
+}
+
+const waysToGrow: Record<string, (context: RunContext) => unknown> = {
+  "a shared stack": () => Promise.reject(errorWith("Down", payload.repeat(8))),
+  "multibyte messages": () => Promise.reject(errorWith("停".repeat(3_000))),
+  "changing messages": ({ attempt }) => Promise.reject(errorWith((attempt % 2 ? "no way " : "try,later,").repeat(40))),
+  progress: ({ progress }) => progress({ note: payload.repeat(4) }),
+  "a cursor on a retry": ({ attempt, saveCursor }) => attempt > 1 && saveCursor(payload.repeat(20)),
+};
+
+for (const [name, grow] of Object.entries(waysToGrow)) {
+  test.slow(`jobs that grow by ${name} keep to the disk's limit, and all finish`, async () => {
+    const rig = new EngineRig({ concurrency: 4, backlogLimits: { ...smallDisk, isDiskFull: true } });
+    const ids = idsOf(150);
+    let isDown = true;
+    for (const id of ids) {
+      await rig.add(id, { after: "1s", retry: { maxAttempts: 100, base: "1s", maxDelay: "1s" } }, async (context) => {
+        await rig.sleep(30);
+        if (!isDown) return;
+        await grow(context);
+        throw errorWith("Down");
+      });
+    }
+
+    await rig.clock.advance("25s");
+    assert.ok(snapshotBytesOf(rig) < 1.8 * roomBytes, `runs take ${snapshotBytesOf(rig)} bytes`);
+
+    isDown = false;
+    await rig.clock.advance("1m");
+    assert.ok(ids.every((id) => rig.view(id).state === "completed"));
+    assert.ok(rig.engine.backPressure.usage().every(({ usedBytes }) => usedBytes === 0));
+  });
+}
+
+test.slow("jobs whose cursors don't all fit take turns, without using an attempt", async () => {
+  const rig = new EngineRig({ concurrency: 20, backlogLimits: smallDisk });
+  const ids = idsOf(20);
+  const attempts = new Set<number>();
+  let peakBytes = 0;
+  for (const id of ids) {
+    await rig.add(id, { after: "1s", retry: { maxAttempts: 2 } }, async ({ attempt, cursor, saveCursor }) => {
+      attempts.add(attempt);
+      if (cursor === undefined) await saveCursor(payload.repeat(21));
+      await saveCursor(payload.repeat(60));
+      peakBytes = Math.max(peakBytes, snapshotBytesOf(rig));
+    });
+  }
+
+  await rig.clock.advance("10m");
+  assert.ok(ids.every((id) => rig.view(id).state === "completed"));
+  assert.equal([...attempts], [1]);
+  assert.ok(peakBytes < 1.8 * roomBytes, `runs took ${peakBytes} bytes`);
 });
 
 test.run();

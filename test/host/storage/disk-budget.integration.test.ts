@@ -5,8 +5,11 @@ import { cpSync, readdirSync, rmSync, statfsSync, writeFileSync } from "node:fs"
 import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { parseKronOptions } from "../../../src/config/kron-options.ts";
+import { DiskBudget } from "../../../src/host/storage/disk-budget.ts";
+import type { RunContext } from "../../../src/index.ts";
 import { Kron } from "../../support/shipped.ts";
-import { mountDisk } from "../../support/small-disk.ts";
+import { emptyDisk, fillDisk, mountDisk } from "../../support/small-disk.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("disk budget", 120_000);
@@ -143,6 +146,90 @@ test("starting compacts a journal that has outgrown its share, in case the proce
   const { bavail, bsize } = statfsSync(disk);
   await second.shutdown();
   assert.ok(bavail * bsize > 40 * mebibyte);
+});
+
+test("a full disk doesn't lift the backlog's limit", () => {
+  resize("16m");
+  fillDisk(disk);
+  assert.equal(new DiskBudget(disk, parseKronOptions({})).backlogBytes, 0);
+});
+
+const errorPage = "<p>The service is down for maintenance.</p>".repeat(90);
+
+/** Starts an app on a 16 MiB disk, with one task. `notices` gets the storage's warnings. */
+async function startSmallApp(maxAttempts: number, handler: (context: RunContext) => unknown) {
+  resize("16m");
+  const notices: object[] = [];
+  const warn = (fields: object) => {
+    if ("kind" in fields && /-failed|low-disk/.test(String(fields.kind))) notices.push(fields);
+  };
+  const kron = new Kron({ dataDir: join(disk, "data"), concurrency: 20, logger: { ...quiet, warn } });
+  const upload = kron.task("upload", { retry: { maxAttempts, base: "1h" } }, handler);
+  await kron.start();
+
+  const enqueue = (length: number) => upload.enqueueMany(Array.from({ length }, (_, n) => ({ payload: n })));
+  return { kron, upload, notices, enqueue };
+}
+
+function failWithPage(): never {
+  throw new Error(errorPage);
+}
+
+for (const ending of ["drained", "cleared"]) {
+  test(`failing jobs can be ${ending}, even after a restart on a full disk`, async () => {
+    const first = await startSmallApp(100, failWithPage);
+    const last = (await first.enqueue(4_000)).at(-1)?.id ?? "";
+    const isHeld = async (kron: Kron) => /disk space/.test((await kron.jobs.get(last))?.delayedBy ?? "");
+    await until(() => isHeld(first.kron), "jobs are held back").finally(() => first.kron.shutdown());
+    assert.deepEqual(first.notices, []);
+
+    fillDisk(disk);
+    let isDown = true;
+    const { kron, upload } = await startSmallApp(100, () => isDown && failWithPage());
+    try {
+      await until(() => isHeld(kron), "jobs are still held back");
+      emptyDisk(disk);
+      isDown = false;
+
+      if (ending === "cleared") await upload.queue.clear();
+      else await upload.jobs.promote({ state: "retrying" });
+      const state = ending === "cleared" ? "cancelled" : "completed";
+      await until(async () => (await kron.jobs.get(last))?.state === state, "the last job has finished");
+      await kron.checkpoint();
+    } finally {
+      await kron.shutdown();
+    }
+  });
+}
+
+test("dead jobs' errors don't fill the disk, even when they're all retried", async () => {
+  const { kron, upload, notices, enqueue } = await startSmallApp(1, failWithPage);
+  try {
+    const last = (await enqueue(1_500)).at(-1);
+    await until(async () => notices.length > 0 || (await kron.jobs.get(last?.id ?? ""))?.state === "dead", "they die");
+    await kron.checkpoint();
+
+    await upload.queue.pause();
+    await upload.jobs.retry({ state: "dead" });
+    await kron.checkpoint();
+    assert.deepEqual(notices, []);
+  } finally {
+    await kron.shutdown();
+  }
+});
+
+test("cursors can't be saved faster than checkpoints free the journal", async () => {
+  const { kron, notices, enqueue } = await startSmallApp(3, async ({ saveCursor }) => {
+    for (let page = 0; page < 30; page++) await saveCursor(randomBytes(50_000));
+  });
+  try {
+    const jobs = await enqueue(20);
+    for (const { id } of jobs)
+      await until(async () => notices.length > 0 || (await kron.jobs.get(id))?.state === "completed", "it completes");
+    assert.deepEqual(notices, []);
+  } finally {
+    await kron.shutdown();
+  }
 });
 
 test.run();

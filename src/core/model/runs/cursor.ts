@@ -17,6 +17,7 @@ export const unwritableCodes: readonly KronErrorCode[] = ["KRON_DISK_FULL", "KRO
 export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_LEASE_LOST",
   "KRON_PAYLOAD_INVALID",
+  "KRON_QUEUE_FULL",
   ...unwritableCodes,
 ];
 

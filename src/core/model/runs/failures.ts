@@ -8,6 +8,7 @@
  * format (`format.ts`).
  */
 
+import { estimateStoredBytes } from "../../values/stored-bytes.ts";
 import { type LoggedDetails, type LoggedError, maxDetailsBytes } from "./logged-error.ts";
 import type { AttemptOutcome, Termination } from "./outcome.ts";
 
@@ -44,6 +45,7 @@ export class Failures {
   /** The approximate size of the attachments that aren't shared with earlier runs. */
   readonly #attachmentBytes: number;
   #firstEndedAtMs: number | undefined;
+  #storedBytes: number | undefined;
 
   /** `previous` is the list that this one extends, whose attachments it starts with. */
   constructor(text: string, attachments: readonly Attachment[], previous: Failures | null = null) {
@@ -78,6 +80,12 @@ export class Failures {
   /** The approximate memory that the text and attachments take. */
   get bytes(): number {
     return this.text.length + this.#attachmentBytes;
+  }
+
+  /** The approximate size in a snapshot, where runs don't share their attachments. */
+  get storedBytes(): number {
+    this.#storedBytes ??= estimateStoredBytes(this.text) + estimateStoredBytes(this.attachments);
+    return this.#storedBytes;
   }
 
   /** The approximate size of `list()`, assuming that the attempts are alike. */

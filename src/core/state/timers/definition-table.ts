@@ -192,6 +192,11 @@ export class DefinitionTable {
     return this.size * definitionBytes + 2 * this.#keyChars;
   }
 
+  /** Their approximate size in a snapshot. */
+  get storedBytes(): number {
+    return this.#keyChars;
+  }
+
   get size(): number {
     return this.#byNumber.size;
   }

@@ -16,6 +16,7 @@ import type { LoggedError } from "../../model/runs/logged-error.ts";
 import { noTags } from "../../model/tags.ts";
 import { hourMs } from "../../time/units.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../values/encoded-value.ts";
+import { storedBytesOf } from "../../values/stored-bytes.ts";
 import type { Span } from "../clock-history.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "../column.ts";
 import { GroupTable } from "./group-table.ts";
@@ -115,8 +116,10 @@ export class TimerTable {
   readonly #freePosition = wordColumn();
   readonly #isKeyedByRank = byteColumn();
   readonly payloads: PayloadTable;
+  readonly #lastErrors = new Map<number, LoggedError>();
   /** The most recent error from each timer's finished runs. Cleared when a run succeeds on its first attempt. */
-  readonly lastErrors = new Map<number, LoggedError>();
+  readonly lastErrors: ReadonlyMap<number, LoggedError> = this.#lastErrors;
+  lastErrorBytes = 0;
   /** When a recurring timer's jobs began to die or be missed. Cleared by a success or a dismissal. */
   readonly failingSinceMs = new Map<number, number>();
   /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
@@ -229,7 +232,7 @@ export class TimerTable {
     this.setKeyedByRank(timerIndex, false);
     this.groups.set(timerIndex, undefined);
     if (this.#retries.size > 0) this.#retries.delete(timerIndex);
-    if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
+    this.setLastError(timerIndex, undefined);
     this.setReopenCursor(timerIndex, undefined);
     if (this.failingSinceMs.size > 0) this.failingSinceMs.delete(timerIndex);
     if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
@@ -240,6 +243,17 @@ export class TimerTable {
     this.#generation.add(timerIndex, 1);
     this.#free.push(timerIndex);
     this.#freePosition.set(timerIndex, this.#free.length);
+  }
+
+  /** If the timer may be evictable, use `State.setLastError`. */
+  setLastError(timerIndex: number, error: LoggedError | undefined): void {
+    this.lastErrorBytes += storedBytesOf(error) - this.lastErrorBytesOf(timerIndex);
+    if (error !== undefined) this.#lastErrors.set(timerIndex, error);
+    else if (this.#lastErrors.size > 0) this.#lastErrors.delete(timerIndex);
+  }
+
+  lastErrorBytesOf(timerIndex: number): number {
+    return this.#lastErrors.size === 0 ? 0 : storedBytesOf(this.#lastErrors.get(timerIndex));
   }
 
   /** Stores a copy of `cursor`, or deletes the timer's if it's undefined. */
