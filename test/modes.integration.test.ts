@@ -377,7 +377,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     for (const pause of [(options: object) => queue.pause(options), (options: object) => tenant.pauseAll(options)]) {
       const changes: boolean[] = [];
       for (const length of ["2h", "1h", "3h", undefined, "4h"])
-        changes.push((await pause({ for: length, reason: length ?? "outage" })).changed);
+        changes.push((await pause({ ...(length && { for: length }), reason: length ?? "outage" })).changed);
       assert.deepEqual(changes, [true, false, true, true, false]);
     }
 
