@@ -164,4 +164,11 @@ test("a bulk change finds a job that finishes and is evicted after it's selected
   return checkSequence({ seed: 0, hangs: true, evicts: true, steps }, new Embedded());
 });
 
+test("a merged request waits for a snooze, whichever comes first", async () => {
+  const snooze = calls({ id, op: "end", ending: "snooze" });
+  const merge = calls({ id, op: "enqueue", when: { after: 0 }, settings, unique: "waiting" });
+  await check(calls(scheduleNow), snooze, merge, merge, { op: "advance" });
+  await check(calls(scheduleNow), merge, snooze, merge, { op: "advance" });
+});
+
 test.run();
