@@ -1,5 +1,5 @@
 /**
- * The test runner. Each file gets its own process and deadline, and nothing can pass silently.
+ * The test runner. Files run in child processes, with deadlines, and nothing can pass silently.
  *
  *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--idle-timeout-ms N] [pattern …]
  *
@@ -13,11 +13,11 @@
  */
 
 import { availableParallelism } from "node:os";
-import { dirname } from "node:path";
+import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { findTestFiles, needsOwnCore, type Tier, tiers } from "./support/find-test-files.ts";
-import { type FileResult, killTestProcesses, runTestFile } from "./support/run-test-file.ts";
+import { assignProcesses, findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
+import { type FileResult, killTestProcesses, runTestFiles } from "./support/run-test-files.ts";
 import { freshSeed } from "./support/seeded.ts";
 
 /**
@@ -61,7 +61,8 @@ async function main(): Promise<number> {
   const idleTimeoutMs = parsePositiveInteger("--idle-timeout-ms", values["idle-timeout-ms"]);
   const selectedTiers =
     values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
-  const { files, unmatched } = findTestFiles(values.root, positionals, selectedTiers);
+  const root = resolve(values.root);
+  const { files, unmatched } = findTestFiles(root, positionals, selectedTiers);
   // In any other zone, Kron warns about cron expressions that have no time zone.
   process.env.TZ = "UTC";
   if (values.all) {
@@ -71,16 +72,17 @@ async function main(): Promise<number> {
   }
 
   const results: FileResult[] = [];
-  const work = async (queue: string[]): Promise<void> => {
-    for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-      const result = await runTestFile(values.root, file, selectedTiers, idleTimeoutMs);
-      results.push(result);
-      print(result);
+  const onResult = (result: FileResult): void => {
+    results.push(result);
+    print(result);
+  };
+  const work = async (queue: string[][]): Promise<void> => {
+    for (let group = queue.shift(); group !== undefined; group = queue.shift()) {
+      await runTestFiles(group, { root, selectedTiers, stallTimeoutMs: idleTimeoutMs, onResult });
     }
   };
 
-  const demanding = files.filter((file) => needsOwnCore(values.root, file));
-  const others = files.filter((file) => !demanding.includes(file));
+  const { demanding, others } = assignProcesses(root, files, selectedTiers);
   await Promise.all(Array.from({ length: Math.min(jobs, availableParallelism()) }, () => work(demanding)));
   await Promise.all(Array.from({ length: jobs }, () => work(others)));
   return summarize(results, unmatched, !values["no-skips"]);
@@ -102,7 +104,7 @@ function print({ file, report, problems, output, seconds }: FileResult): void {
   const verdict = problems.length === 0 ? "ok  " : "FAIL";
   const counts = report === undefined ? "no report" : `${report.passed} of ${report.registered} tests`;
   console.log(`${verdict} ${file.replace(/\.js$/, "")} (${counts}, ${seconds.toFixed(1)} s)`);
-  if (report !== undefined && report.skipped > 0) console.log(output.match(/^skipped: .*$/gm)?.join("\n") ?? "");
+  for (const skip of report?.skips ?? []) console.log(skip);
   if (problems.length > 0) console.log(`${output.slice(-maxOutputTailChars)}\n  ${problems.join("\n  ")}\n`);
 }
 
@@ -112,7 +114,7 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[],
   let skipped = 0;
   for (const { report, problems } of results) {
     passed += report?.passed ?? 0;
-    skipped += report?.skipped ?? 0;
+    skipped += report?.skips.length ?? 0;
     if (problems.length > 0) failed += Math.max(1, report?.failed ?? 0);
   }
   // Rerun with `--all`, because a sampled campaign may skip the failing case.

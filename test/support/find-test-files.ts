@@ -12,6 +12,9 @@ export const tiers = ["unit", "integration", "campaign"] as const;
 
 export type Tier = (typeof tiers)[number];
 
+/** This doesn't depend on the number of cores, so that a file has the same neighbors on every machine. */
+const maxFilesPerProcess = 60;
+
 /** Tests in `test/registry` install packages. */
 export const isForRegistry = (file: string): boolean => file.startsWith("registry/");
 
@@ -48,10 +51,43 @@ export function findTestFiles(
 }
 
 /**
+ * Returns the files for each process. `demanding` processes need a core each. When only the unit tier runs, neighboring
+ * files share a process, because loading Kron takes longer than most of their tests.
+ */
+export function assignProcesses(
+  root: string,
+  files: readonly string[],
+  selectedTiers: readonly Tier[],
+): { readonly demanding: string[][]; readonly others: string[][] } {
+  const isUnitRun = selectedTiers.every((tier) => tier === "unit");
+  const demanding: string[][] = [];
+  const isolated: string[][] = [];
+  const shareable: string[] = [];
+  for (const file of files) {
+    if (needsOwnCore(root, file)) demanding.push([file]);
+    else if (isUnitRun && !needsOwnProcess(root, file)) shareable.push(file);
+    else isolated.push([file]);
+  }
+
+  const shared: string[][] = [];
+  shareable.sort();
+  while (shareable.length > 0) shared.push(shareable.splice(0, maxFilesPerProcess));
+
+  return { demanding, others: [...shared, ...isolated] };
+}
+
+/** Whether a file could leave something to the next one in its process: a changed global, or a child process. */
+function needsOwnProcess(root: string, file: string): boolean {
+  const signs =
+    /process\.env\S* =\s|assign\(process\.env|process\.chdir|globalThis|syncBuiltinESMExports|setFlagsFromString|\b(spawn|fork)\(/;
+  return signs.test(readFileSync(join(root, file), "utf8"));
+}
+
+/**
  * Whether a file needs a core to itself. Once a process is killed or suspended, the others race Kron's own leases and
  * grace periods, which, unlike the tests' deadlines, don't stretch on a busy machine.
  */
-export function needsOwnCore(root: string, file: string): boolean {
+function needsOwnCore(root: string, file: string): boolean {
   return tierOf(file) === "campaign" || /SIGKILL|SIGSTOP|\.kill\(\)/.test(readWithHelpers(join(root, file)));
 }
 

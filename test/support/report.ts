@@ -1,6 +1,7 @@
 /**
  * The protocol between a test process and the runner. The process writes a line as each test starts, with its deadline
- * in milliseconds and its name. On exit, it writes a final line with a `TestReport` as JSON.
+ * in milliseconds and its name. It also writes a `TestReport` for each file, as JSON: on a line of its own if it goes
+ * on to another file, and otherwise on exit, without a newline.
  */
 
 /** The file descriptor for reporting to `run.ts`, separate from the tests' own output. */
@@ -17,7 +18,8 @@ export interface TestReport {
   readonly registered: number;
   readonly passed: number;
   readonly failed: number;
-  readonly skipped: number;
+  /** A line for each skipped test, with the reason. */
+  readonly skips: readonly string[];
   readonly problems: readonly string[];
 }
 

@@ -35,10 +35,12 @@ export interface Suite {
 
 const testMs = 120_000;
 const leakGraceMs = 5_000;
-const counts = { registered: 0, passed: 0, failed: 0, skipped: 0 };
+const counts = { registered: 0, passed: 0, failed: 0 };
+const skips: string[] = [];
 const problems: string[] = [];
 const suitesNotRun = new Set<{ readonly name: string }>();
 let suitesUnfinished = 0;
+let leakCheck: Deadline | undefined;
 
 // A child process that also imports this file must not report on its parent's behalf.
 const reportsToRunner = process.env[REPORT_VARIABLE] === String(REPORT_FD);
@@ -48,15 +50,10 @@ const selectedTiers = process.env[TIERS_VARIABLE]?.split(",");
 delete process.env[TIERS_VARIABLE];
 
 process.on("exit", (code) => {
-  for (const { name } of suitesNotRun) problems.push(`suite "${name}" was never run()`);
-  if (suitesUnfinished > suitesNotRun.size) problems.push("exited before the last suite finished");
-  if (counts.registered + counts.skipped === 0) problems.push("no tests");
-  const finished = counts.passed + counts.failed;
-  if (finished !== counts.registered) problems.push(`only ${finished} of ${counts.registered} tests finished`);
-  const report: TestReport = { ...counts, problems };
-  if (code === 0 && (counts.failed > 0 || problems.length > 0)) process.exitCode = 1;
+  const report = createReport();
+  if (code === 0 && hasFailed(report)) process.exitCode = 1;
   if (reportsToRunner) writeSync(REPORT_FD, JSON.stringify(report));
-  else for (const problem of problems) process.stderr.write(`FAIL: ${problem}\n`);
+  else for (const problem of report.problems) process.stderr.write(`FAIL: ${problem}\n`);
 });
 
 /** Creates a suite. Each test and hook times out after `deadlineMs`, which is extended on a slow machine. */
@@ -69,8 +66,9 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   let restSkipReason: string | undefined;
 
   const skip = (title: string, reason: string): void => {
-    counts.skipped += 1;
-    process.stdout.write(`skipped: ${name}: ${title} (${reason})\n`);
+    const line = `skipped: ${name}: ${title} (${reason})`;
+    skips.push(line);
+    if (!reportsToRunner) console.log(line);
   };
 
   const add = (title: string, body: TestBody): void => {
@@ -129,6 +127,33 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   });
 }
 
+/** Reports the file that just ran in a shared process, and prepares for the next. Exits instead if the file failed. */
+export function finishFile(): void {
+  const report = createReport();
+  if (hasFailed(report) || process.exitCode) process.exit();
+  if (reportsToRunner) writeSync(REPORT_FD, `${JSON.stringify(report)}\n`);
+
+  leakCheck?.clear();
+  Object.assign(counts, { registered: 0, passed: 0, failed: 0 });
+  skips.length = 0;
+}
+
+function createReport(): TestReport {
+  const all = [...problems];
+  for (const { name } of suitesNotRun) all.push(`suite "${name}" was never run()`);
+  if (suitesUnfinished > suitesNotRun.size) all.push("exited before the last suite finished");
+  if (counts.registered + skips.length === 0) all.push("no tests");
+
+  const finished = counts.passed + counts.failed;
+  if (finished !== counts.registered) all.push(`only ${finished} of ${counts.registered} tests finished`);
+
+  return { ...counts, skips, problems: all };
+}
+
+function hasFailed(report: TestReport): boolean {
+  return report.failed > 0 || report.problems.length > 0;
+}
+
 /** uvu assumes that `error.details` is a string, and crashes on ours, which is an object. */
 function toPrintableError(error: unknown): unknown {
   const { details } = (error ?? {}) as { details?: unknown };
@@ -157,7 +182,7 @@ function suiteFinished(): void {
   suitesUnfinished -= 1;
   if (suitesUnfinished > 0) return;
   if (reportsToRunner) writeSync(REPORT_FD, `${leakGraceMs} ${END_OF_FILE}\n`);
-  new Deadline(leakGraceMs, () => {
+  leakCheck = new Deadline(leakGraceMs, () => {
     const held = process.getActiveResourcesInfo().join(", ") || "unknown";
     problems.push(`still alive ${leakGraceMs} ms after the last test, held by: ${held}`);
     process.exit(1);

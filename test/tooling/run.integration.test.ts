@@ -28,7 +28,7 @@ const failures: readonly (readonly [title: string, expectedOutput: RegExp, sourc
   ["a test added after run()", /only 1 of 2 tests finished/, `${good} test("late", () => {});`],
   ["no tests", /no tests/, `suite("s").run();`],
   ["no report", /no report \(exit SIGKILL\)/, `process.kill(process.pid, "SIGKILL");`],
-  ["a syntax error", /SyntaxError[\s\S]*no report/, "const const = 1;"],
+  ["a syntax error", /SyntaxError[\s\S]*no (report|tests)/, "const const = 1;"],
   [
     "a throwing before hook",
     /before hook of suite "s" failed: Error: no/,
@@ -98,18 +98,39 @@ const failures: readonly (readonly [title: string, expectedOutput: RegExp, sourc
 ];
 
 const bad = Object.fromEntries(failures.map(([, , source], index) => [`bad-${index}.test.js`, source]));
-const badRun = runFixtures({ ...bad, "good.test.js": good });
 
-for (const [index, [title, expectedOutput]] of failures.entries()) {
-  test(`a file with ${title} fails`, () => {
-    const [, printed = ""] = badRun.output.split(new RegExp(`^FAIL bad-${index}\\.test \\(`, "m"));
-    assert.match(printed.split(/^(?:FAIL|ok) +\S+\.test \(/m)[0] ?? "", expectedOutput);
+for (const [where, args] of [
+  ["a shared process", []],
+  ["its own process", ["--all"]],
+] as const) {
+  const run = runFixtures({ "a-good.test.js": good, ...bad, "good.test.js": good }, args);
+
+  for (const [index, [title, expectedOutput]] of failures.entries()) {
+    test(`a file with ${title} fails in ${where}`, () => {
+      const [, printed = ""] = run.output.split(new RegExp(`^FAIL bad-${index}\\.test \\(`, "m"));
+      assert.match(printed.split(/^(?:FAIL|ok) +\S+\.test \(/m)[0] ?? "", expectedOutput);
+    });
+  }
+
+  test(`counts each failed test, plus one for each file that failed some other way, in ${where}`, () => {
+    assert.is(run.exitCode, 1);
+    assert.match(run.lastLine, new RegExp(`^\\d+ passed, ${failures.length} failed, 0 skipped$`));
+    assert.is(run.output.match(/^ok +(a-)?good/gm)?.length, 2);
   });
 }
 
-test("counts each failed test, plus one for each file that failed some other way", () => {
-  assert.is(badRun.exitCode, 1);
-  assert.match(badRun.lastLine, new RegExp(`^\\d+ passed, ${failures.length} failed, 0 skipped$`));
+test("unit files share a process, unless they change its globals", () => {
+  const source = `const test = suite("s"); test("t", () => {}); test.skip("pid", String(process.pid)); test.run();`;
+  const run = runFixtures({
+    "a.test.js": source,
+    "b.test.js": `process.env.TZ = "CET"; ${source}`,
+    "c.test.js": source,
+  });
+  const pidOf = (name: string) => new RegExp(`^ok +${name}.*\\nskipped: (.*)`, "m").exec(run.output)?.[1];
+
+  assert.is(run.lastLine, "3 passed, 0 failed, 3 skipped");
+  assert.is(pidOf("a"), pidOf("c"));
+  assert.is.not(pidOf("a"), pidOf("b"));
 });
 
 test("kills a stalled file and names the test that hung", () => {

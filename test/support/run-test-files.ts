@@ -1,5 +1,5 @@
 /**
- * Runs a test file in a child process and evaluates the result. The child gets its own process group, so everything the
+ * Runs test files in a child process and evaluates the results. The child gets its own process group, so everything the
  * test started can be killed along with it, even if it hangs.
  */
 
@@ -28,6 +28,7 @@ const outputGraceMs = 3_000;
 const withoutCoverage = { NODE_V8_COVERAGE: undefined, TEST_KRON_PROGRAM: undefined };
 /** The compile cache that a run's processes share on Node.js 22 and later. Each build deletes it. */
 const compiledPath = fileURLToPath(new URL("../../compiled", import.meta.url));
+const sharedProcessPath = fileURLToPath(new URL("./shared-process.js", import.meta.url));
 const maxOutputBytes = 16 * 1024 * 1024;
 const groups = new Set<number>();
 
@@ -36,19 +37,58 @@ export function killTestProcesses(): void {
   for (const pid of groups) killGroup(pid);
 }
 
-/**
- * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `stallTimeoutMs`, or
- * if any other phase takes that long. Never rejects.
- */
-export async function runTestFile(
-  root: string,
-  file: string,
-  selectedTiers: readonly Tier[],
-  stallTimeoutMs: number,
-  isRetry = false,
-): Promise<FileResult> {
-  const startedMs = performance.now();
-  const child = spawn(process.execPath, [join(root, file)], {
+export interface RunOptions {
+  readonly root: string;
+  readonly selectedTiers: readonly Tier[];
+  /** How long a test may overrun its own deadline, or any other phase may take, before the process is killed. */
+  readonly stallTimeoutMs: number;
+  readonly onResult: (result: FileResult) => void;
+}
+
+/** Runs `files` in order, in one process. If that ends early, the rest continue in a new one. Never rejects. */
+export async function runTestFiles(files: readonly string[], options: RunOptions, isRetry = false): Promise<void> {
+  const remaining = [...files];
+  let startedMs = performance.now();
+  const finishFile = (result: Omit<FileResult, "file" | "seconds">): void => {
+    options.onResult({ ...result, file: remaining.shift() ?? "", seconds: (performance.now() - startedMs) / 1000 });
+    startedMs = performance.now();
+  };
+
+  const child = spawnTests(files, options);
+  const output = collect([child.stdout, child.stderr]);
+  const reports = child.stdio[REPORT_FD] as Readable;
+
+  let currentTest = "";
+  let partialLine = "";
+  reports.setEncoding("utf8").on("data", (text: string) => {
+    const lines = (partialLine + text).split("\n");
+    partialLine = lines.pop() ?? "";
+    for (const line of lines) {
+      currentTest = line;
+      if (line.startsWith("{")) finishFile({ report: JSON.parse(line), problems: [], output: "" });
+    }
+  });
+
+  const exitStatus = await waitForExit(child, reports, options.stallTimeoutMs, () => currentTest);
+  // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler
+  // thread.
+  if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest.endsWith(END_OF_FILE)) {
+    return runTestFiles(remaining, options, true);
+  }
+
+  const report = parseReport(partialLine);
+  // In a shared process, uvu prints each file's path before its output.
+  const outputStart = files.length > 1 ? output().indexOf(join(options.root, remaining[0] ?? "")) : 0;
+  finishFile({ report, problems: findFailures(report, exitStatus), output: output().slice(Math.max(0, outputStart)) });
+
+  if (remaining.length > 0) await runTestFiles(remaining, options);
+}
+
+function spawnTests(files: readonly string[], { root, selectedTiers }: RunOptions): ChildProcess {
+  const [file = ""] = files;
+  const paths = files.map((name) => join(root, name));
+
+  return spawn(process.execPath, files.length > 1 ? [sharedProcessPath, ...paths] : paths, {
     detached: true,
     stdio: ["ignore", "pipe", "pipe", "pipe"],
     // `NODE_EXTRA_CA_CERTS` makes every child process load hundreds of certificates, which dominates its startup time.
@@ -63,19 +103,6 @@ export async function runTestFile(
       [REPORT_VARIABLE]: String(REPORT_FD),
     },
   });
-  const output = collect([child.stdout, child.stderr]);
-  const reports = child.stdio[REPORT_FD] as Readable;
-  const reported = collect([reports]);
-  const currentTest = (): string => reported().split("\n").at(-2) ?? "";
-  const exitStatus = await waitForExit(child, reports, stallTimeoutMs, currentTest);
-  // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler
-  // thread.
-  if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest().endsWith(END_OF_FILE)) {
-    return runTestFile(root, file, selectedTiers, stallTimeoutMs, true);
-  }
-  const report = parseReport(reported().split("\n").at(-1) ?? "");
-  const seconds = (performance.now() - startedMs) / 1000;
-  return { file, report, problems: findFailures(report, exitStatus), output: output(), seconds };
 }
 
 interface ExitStatus {
