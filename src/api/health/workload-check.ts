@@ -55,7 +55,10 @@ export class WorkloadCheck {
   readonly tally: Tally;
   readonly usualMs: number | undefined;
   readonly bad = new Map<IssueCause, BadJobs>();
+  /** Whether any job has started and not finished. */
   isUnderWay = false;
+  /** Whether any job is running an attempt that its `timeout` covers. */
+  isRunning = false;
   waitingCount = 0;
   oldestDueMs = Number.POSITIVE_INFINITY;
   /** Since when a pause or its own rate has held all of the waiting jobs, or Infinity if any is free to start. */

@@ -155,7 +155,10 @@ export class WorkloadScan {
       // A pause that a handler keeps renewing starts later each time, so it can't hide an outage.
       const untilMs = Math.min(this.#nowMs, this.#pausedSinceMs(owner, timerIndex));
       const sinceMs = Math.max(triedSinceMs, progressAtMs);
-      const limitMs = allowanceMsOf(definition, check);
+      const isCovered = isCoveredByTimeout(run, sinceMs + allowanceMsOf(definition, check, false));
+      check.isRunning ||= isCovered && run.state === "running";
+
+      const limitMs = allowanceMsOf(definition, check, isCovered);
       const isLate = untilMs - sinceMs > limitMs;
       tally.add(isLate ? "late" : "open", Math.min(triedSinceMs, this.#nowMs));
       if (!isLate) continue;
@@ -200,7 +203,7 @@ export class WorkloadScan {
     check.oldestDueMs = Math.min(check.oldestDueMs, isPaced ? this.#nowMs : dueMs);
 
     const sinceMs = Math.max(dueMs, releasedFromMs(hold, Math.min(heldSinceMs, this.#nowMs)));
-    const limitMs = allowanceMsOf(definition, check);
+    const limitMs = allowanceMsOf(definition, check, check.isRunning);
     if (isPaced || Math.min(heldSinceMs, this.#nowMs) - sinceMs <= limitMs) return;
 
     check.isBehind ||= heldSinceMs === never;
@@ -393,6 +396,17 @@ function nextDueMsOf(state: State, timerIndex: number, nowMs: number): number {
   // Each skip or request moves the due time, so those count from the unfinished job.
   const hasSkipped = outcomeOf(timers.lastOutcome.get(timerIndex)) === "SKIPPED_OVERLAP";
   return hasSkipped || (state.isJob(timerIndex) && dueMs <= nowMs) ? sinceMs : Math.max(dueMs, sinceMs);
+}
+
+/**
+ * A timeout says how long an attempt may run, so it doesn't cover a backoff or a snooze. Nor does it cover an attempt that
+ * follows one after `lateAtMs`, or quick retries would hide an outage. An interruption isn't the job's doing.
+ */
+function isCoveredByTimeout(run: Run, lateAtMs: number): boolean {
+  const isRunning = run.state === "running";
+  const failedCount = run.attempt - run.interruptions - (isRunning ? 1 : 0);
+  const hasBackedOff = failedCount > 0 || (run.metadata?.snoozeCount ?? 0) > 0;
+  return !hasBackedOff || (isRunning && run.startedAtMs <= lateAtMs);
 }
 
 /** An attempt that started before `lateFromMs` is late all by itself. */

@@ -35,14 +35,18 @@ interface Cohort extends Sample {
   readonly isUndecided: boolean;
 }
 
-/** Returns how long a job may wait, and how long it may then take to succeed, including its retries and snoozes. */
+/**
+ * Returns how long a job may wait, and how long it may then take to succeed, including its retries and snoozes.
+ * `isRunning` says whether the job, or one that it may be waiting behind, is in an attempt that `timeout` covers.
+ */
 export function allowanceMsOf(
   { expectMs, timeoutMs }: Pick<TimerDefinition, "expectMs" | "timeoutMs">,
   { usualMs, isUnderWay }: { readonly usualMs: number | undefined; readonly isUnderWay: boolean },
+  isRunning: boolean,
 ): number {
   const { minMs, usualFactor, firstMs } = thresholds.allowance;
-  const attemptMs = timeoutMs || (usualMs === undefined ? firstMs : 0);
-  return expectMs ?? Math.max(minMs, usualFactor * (usualMs ?? 0), isUnderWay ? attemptMs : 0);
+  const isUnknown = isUnderWay && timeoutMs === 0 && usualMs === undefined;
+  return expectMs ?? Math.max(minMs, usualFactor * (usualMs ?? 0), isRunning ? timeoutMs : 0, isUnknown ? firstMs : 0);
 }
 
 /** Returns what makes the symptoms critical, if anything does. */

@@ -1,5 +1,6 @@
 /** `kron.health()` on a virtual clock. `test/core/health` covers the thresholds. */
 
+import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
@@ -97,6 +98,40 @@ test("without expect or timeout, a job is late at three times its task's usual t
     await clock.advance("2m");
     await expect();
   }));
+
+for (const [name, attemptMs, delay, cause] of [
+  ["fail at once", 0, "4m", "retrying"],
+  ["are retried at once", 50_000, "1ms", "retrying"],
+  ["snooze", 0, "4m", "snoozing"],
+] as const) {
+  test(`a long timeout doesn't excuse jobs that ${name}`, () =>
+    withLab(async ({ kron, clock, expect }) => {
+      const retry = { maxAttempts: 100, base: delay, maxDelay: delay };
+      kron.task("sync", { timeout: "1h", retry }, async ({ signal }) => {
+        await Promise.race([once(signal, "abort"), new Promise<void>((done) => clock.wakeAfter(attemptMs, done))]);
+        throw cause === "snoozing" ? new SnoozeError(delay) : new Error("The key has expired");
+      });
+      await kron.enqueue("sync");
+      await clock.advance("7m");
+      assertHas(await expect("critical failing sync"), { cause });
+    }));
+}
+
+test.slow("a timeout covers a long attempt and the jobs behind it, across deploys", async () => {
+  const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
+  for (let deploy = 0; deploy < 3; deploy++) {
+    const lab = openLab({ dataDir }, clock);
+    lab.kron.task("encode", { timeout: "1h", concurrency: 1 }, async ({ signal }) => {
+      await once(signal, "abort");
+      signal.throwIfAborted();
+    });
+    await withLab(async ({ kron, expect }) => {
+      if (deploy !== 1) await kron.enqueue("encode");
+      await clock.advance("10m");
+      await expect();
+    }, lab);
+  }
+});
 
 test("a slow job that reports progress isn't hung until it stops reporting", () =>
   withLab(async ({ kron, clock, expect }) => {

@@ -60,7 +60,7 @@ test("a late backlog is stuck only while jobs keep arriving twice as fast as the
 
 test("a job's allowance follows expect.within, the usual time, and the timeout", () => {
   const minutesOf = (options: object, usualMs?: number, isUnderWay = true): number =>
-    allowanceMsOf({ timeoutMs: 0, ...options }, { usualMs, isUnderWay }) / minute;
+    allowanceMsOf({ timeoutMs: 0, ...options }, { usualMs, isUnderWay }, isUnderWay) / minute;
   assert.equal(
     [minutesOf({}), minutesOf({}, undefined, false), minutesOf({}, 1), minutesOf({}, 4 * minute)],
     [60, 5, 5, 12],
