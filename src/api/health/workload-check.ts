@@ -67,6 +67,8 @@ export class WorkloadCheck {
   isBehind = false;
   /** See `Symptoms`. */
   unresolvedCount = 0;
+  /** Dead jobs that aren't in `bad`, because the dependency that they died of is reported instead. */
+  downstreamCount = 0;
   crashLoop: Finding | undefined;
   readonly #nowMs: number;
   readonly #severities = new Set<HealthSeverity | undefined>();
@@ -92,7 +94,7 @@ export class WorkloadCheck {
 
   finish(circumstances: Circumstances): Workload {
     const { subject, waitingCount, crashLoop } = this;
-    const deadCount = this.bad.get("dying")?.count ?? 0;
+    const deadCount = this.bad.get("dying")?.count ?? this.downstreamCount;
     return { ...subject, waitingCount, deadCount, crashLoop, finding: this.#judge(circumstances) };
   }
 

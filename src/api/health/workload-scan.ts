@@ -3,11 +3,12 @@
  * judged on its own.
  */
 
+import { findDependency } from "../../core/apply/apply-dependencies.ts";
 import { matchesRule } from "../../core/apply/apply-notifications.ts";
 import { timerTallyOf } from "../../core/apply/apply-tally.ts";
 import { workloadKeyOf } from "../../core/health/assess.ts";
 import type { Finding, TenantFacts, Workload } from "../../core/health/facts.ts";
-import type { IssueCause } from "../../core/health/health.ts";
+import type { HealthSeverity, IssueCause } from "../../core/health/health.ts";
 import { allowanceMsOf } from "../../core/health/judge.ts";
 import { checkOf } from "../../core/health/rules.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
@@ -212,7 +213,13 @@ export class WorkloadScan {
   }
 
   #addLost({ check, definition: { severity } }: Owner, timerIndex: number): void {
-    const { timers } = this.#state;
+    const { timers, dependencies } = this.#state;
+    const failed = dependencies.hasFailed(timerIndex) ? dependencies.get(timerIndex) : undefined;
+    if (failed?.dependencies.some(({ status }) => isReportedUpstream(status, severity))) {
+      check.downstreamCount += 1;
+      return;
+    }
+
     const cause = lossOf(this.#state, timerIndex);
     const lastMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.lastScheduledAtMs.get(timerIndex));
     const sinceMs = timers.failingSinceMs.get(timerIndex) ?? Math.min(lastMs, this.#nowMs);
@@ -231,14 +238,18 @@ export class WorkloadScan {
     for (const failures of evicted) this.#addEvicted(failures);
     this.#engine.backPressure.taskQuota.setEvicted(evicted);
 
-    // Only a timer's latest job raises an issue, but its count should agree with the list of dead jobs.
+    // Downstream jobs and a timer's earlier ones raise no issue, but its count should agree with the list of dead jobs.
+    for (const { bad, downstreamCount } of this.#tasks.values()) {
+      const jobs = bad.get("dying");
+      if (jobs !== undefined) jobs.count += downstreamCount;
+    }
     for (const { tenant, task, dead, evictedDead, timersDead } of tasks) {
       const jobs = this.#tasks.get(queueKey(tenant, task))?.bad.get("dying");
       if (jobs !== undefined) jobs.count = Math.max(jobs.count, dead + evictedDead + timersDead);
     }
   }
 
-  #addEvicted({ tenant, task, reason, count, sinceMs, errors }: EvictedFailures): void {
+  #addEvicted({ tenant, task, reason, count, sinceMs, errors, countsByCause }: EvictedFailures): void {
     if (task === undefined) {
       const draft = this.#tenantOf(tenant);
       const name = reason === "dead" ? "dead-jobs" : "progress";
@@ -249,8 +260,15 @@ export class WorkloadScan {
 
     const check = this.#taskOf(tenant, task);
     const severity = this.#engine.taskDefaults.severityOf(task);
-    check.unresolvedCount += count;
-    check.addBad(reason === "dead" ? "dying" : "expiring", { count, sinceMs, severity }).errors.merge(errors);
+    let ownCount = count;
+    for (const [id, dependentCount] of countsByCause)
+      if (isReportedUpstream(findDependency(this.#state, id)?.status, severity)) ownCount -= dependentCount;
+
+    check.downstreamCount += count - ownCount;
+    if (ownCount === 0) return;
+
+    check.unresolvedCount += ownCount;
+    check.addBad(reason === "dead" ? "dying" : "expiring", { count: ownCount, sinceMs, severity }).errors.merge(errors);
   }
 
   /** Returns when the earliest pause that covers a job began, or Infinity. */
@@ -422,6 +440,14 @@ function isUnresolved(state: State, timerIndex: number): boolean {
 
   const status = timers.status.get(timerIndex);
   return status !== Status.CANCELLED && status !== Status.DISMISSED && timers.dismissedAtMs.get(timerIndex) === 0;
+}
+
+/**
+ * Whether a job that died of a dependency with this status is left to that one's issue. A dependency that was dismissed or
+ * cancelled has none, and a critical job can't rely on it to page anyone.
+ */
+function isReportedUpstream(status: number | undefined, severity: HealthSeverity | undefined): boolean {
+  return (status === Status.DEAD || status === Status.MISSED) && severity !== "critical";
 }
 
 /** Says how an unresolved job was lost. One that's `replaced` counts toward an outage, but is no issue on its own. */

@@ -226,6 +226,22 @@ test("jobs that wait or die behind a dependency count, and so do expired ones", 
     assertHas(await expect("critical failing code", "critical failing payout"), { cause: "expiring" });
   }));
 
+test("a dead step opens one issue, at the root, unless a job behind it is critical", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task("page", { retry: false }, brokenHandler("Bad page").handler);
+    const page = await kron.enqueue("page");
+    const embed = await kron.enqueue("embed", null, { dependsOn: [page] });
+    await kron.enqueue("finish", null, { dependsOn: [embed] });
+    await clock.advance("1m");
+    await expect("critical failing page");
+    assert.is((await kron.health()).checks.find(({ name }) => name === "dead-jobs")?.value, 3);
+
+    await kron.enqueue("payout", null, { dependsOn: [embed], severity: "critical" });
+    await kron.jobs.dismiss(page.id);
+    await clock.advance("1m");
+    await expect("critical failing embed", "critical failing payout");
+  }));
+
 test("a pause stops the clock, and doesn't restart it", () =>
   withLab(async ({ kron, clock, expect }) => {
     const queue = kron.queue("mail");

@@ -147,7 +147,7 @@ scenario("a handler can extend a pipeline, as in PeerTube's transcoding", async 
   }
 });
 
-scenario("health counts every dead dependent, but a `dead` alert only reports the root of a failure", async (kron) => {
+scenario("health and a `dead` alert only report the root of a failure", async (kron) => {
   const alerts: unknown[] = [];
   kron.task("alert", ({ payload }) => void alerts.push(payload));
   const root = await kron.enqueue("fail", null, { after: "1h" });
@@ -161,7 +161,7 @@ scenario("health counts every dead dependent, but a `dead` alert only reports th
   assert.equal(await kron.jobs.count({ state: "dead" }), 31);
   assert.deepEqual(
     (await kron.health()).issues.map(({ task }) => task),
-    ["echo", "fail"],
+    ["fail"],
   );
   assert.equal(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /echo/);
@@ -180,7 +180,7 @@ scenario("if a dependency is cancelled, a `dead` alert reports the first job tha
 
   assert.deepEqual(
     (await kron.health()).issues.map(({ task }) => task),
-    ["echo", "states"],
+    ["echo"],
   );
   assert.equal(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /states/);

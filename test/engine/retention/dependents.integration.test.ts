@@ -219,6 +219,25 @@ async function evictFinished({ kron, clock }: App): Promise<void> {
   await clock.advance("1s");
 }
 
+scenario(
+  "health reports the root of a failure whose jobs have been evicted, and the next step once that's dismissed",
+  async (app) => {
+    const { kron } = app;
+    const reportedTasks = async () => (await kron.health()).issues.map(({ task }) => task);
+    await kron.enqueueMany([
+      { task: "work", id: "root", payload: "bad" },
+      { task: "embed", id: "next", dependsOn: ["root"] },
+      { task: "finish", dependsOn: ["next"] },
+    ]);
+    await evictFinished(app);
+    equal(await reportedTasks(), ["work"]);
+
+    await kron.jobs.dismiss({ ids: ["root"] });
+    equal(await reportedTasks(), ["embed"]);
+  },
+  { maxEvictable: 0 },
+);
+
 const repairs: Record<string, (kron: Kron, id: string) => Promise<unknown>> = {
   "a retry": (kron, id) => kron.jobs.retry(id),
   "a trigger": (kron, id) => kron.timers.trigger(id),
