@@ -36,8 +36,10 @@ import { applyTimer } from "./apply-timer.ts";
 
 /** A task has recovered once no attempt has failed for this long after a success. */
 const recoveryMs = 60_000;
-/** Critical issues that begin within this time share an alert, and an issue has recovered once it's been over this long. */
+/** Critical issues that begin within this time are one outage, and an issue has recovered once it's been over this long. */
 const outageWindowMs = 15 * 60_000;
+/** In earlier formats, an issue that joins an outage after its alert sends nothing. */
+const followUpFormat = 4;
 /** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
 const maxDeliveryCheckMs = 300_000;
 /** Per group, which keeps a message readable. */
@@ -95,7 +97,10 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
   }
 }
 
-/** Like `report`, for a health issue that has opened or escalated. An outage is only reported once. */
+/**
+ * Like `report`, for a health issue that has opened or escalated. Each issue is reported once. Those that join an outage
+ * after its alert are gathered into a follow-up.
+ */
 export function reportIssue(context: ApplyContext, alert: AlertEvent, rules = context.state.alerts.rules): void {
   const { state, atMs } = context;
   const { alerts } = state;
@@ -120,8 +125,11 @@ export function reportIssue(context: ApplyContext, alert: AlertEvent, rules = co
     const hasReplaced = withdrawRecovery(context, ruleKey, subject, factsOf(context, rule, alert));
 
     let notifiedAtMs = joined?.notifiedAtMs ?? 0;
-    if (!hasReplaced && (joined === undefined || notifiedAtMs > atMs))
-      notifiedAtMs = addToNotification(context, entry, alert, { isAfterRecovery: true }).dueMs;
+    const canFollowUp = state.format >= followUpFormat;
+    if (!hasReplaced && (canFollowUp || joined === undefined || notifiedAtMs > atMs)) {
+      const notBeforeMs = canFollowUp && joined?.outage ? nextMessageAtMs(context, rule, joined.outage) : 0;
+      notifiedAtMs = addToNotification(context, entry, alert, { isAfterRecovery: true, notBeforeMs }).dueMs;
+    }
     // The outage's recovery is still to be reported.
     if (severity === "warning" && previous?.severity === "critical") continue;
 
@@ -136,6 +144,17 @@ function findIncidentNear({ alerts }: State, [scope, sinceMs]: Outage): Incident
     if (outage?.[0] === scope && Math.abs(outage[1] - sinceMs) <= outageWindowMs) return incident;
   }
   return undefined;
+}
+
+/** Returns when an outage's pending message is due or, if they've all been sent, when the next may follow. */
+function nextMessageAtMs({ state, atMs }: ApplyContext, { 3: repeatMs }: NotifyRule, [scope, sinceMs]: Outage): number {
+  let latestMs = 0;
+  for (const { outage, notifiedAtMs } of state.alerts.incidents.values())
+    if (outage?.[0] === scope && outage[1] === sinceMs) latestMs = Math.max(latestMs, notifiedAtMs);
+
+  const intervalMs = Math.min(repeatMs, outageWindowMs);
+  // The pending message may have been scheduled by a clock that was ahead.
+  return latestMs > atMs ? Math.min(latestMs, atMs + intervalMs) : latestMs + intervalMs;
 }
 
 interface SelectedRule {
@@ -359,19 +378,17 @@ function addToNotification(
   context: ApplyContext,
   [, rule, ruleKey]: ChannelRule,
   alert: AlertEvent,
-  { isAfterRecovery = false } = {},
+  { isAfterRecovery = false, notBeforeMs = 0 } = {},
 ) {
   const { state, atMs } = context;
   const { groups } = state.alerts;
   const [definition, , batchWindowMs, repeatMs] = rule;
+  const sendAtMs = Math.max(atMs + batchWindowMs, notBeforeMs);
   const cause = causeOf(context, ruleKey, alert);
-  const { key, isRelapse, isOverflow } = chooseGroup(
-    context,
-    `${ruleKey} ${alert.event} ${cause}`,
-    rule,
-    alert,
+  const { key, isRelapse, isOverflow } = chooseGroup(context, `${ruleKey} ${alert.event} ${cause}`, rule, alert, {
     isAfterRecovery,
-  );
+    sendAtMs,
+  });
 
   const last = activeGroup(context, key, rule);
   const knownSubjects = last?.subjects ?? [];
@@ -382,7 +399,7 @@ function addToNotification(
     ...(alert.error && cause === "" && { hasOtherErrors: true }),
   };
 
-  const dueMs = Math.max(atMs + batchWindowMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
+  const dueMs = Math.max(sendAtMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
   const timerIndex = last && liveTimerIndexOf(state, last);
   if (last === undefined || timerIndex === undefined) {
     // A recovery has already waited for the notification of its problem.
@@ -404,17 +421,16 @@ function addToNotification(
 }
 
 /**
- * Prefers the group that already has the subject, then one that's about to be sent, then a new one, then any with room.
+ * Prefers the group that already has the subject, then one that's due by `sendAtMs`, then a new one, then any with room.
  */
 function chooseGroup(
   context: ApplyContext,
   prefix: string,
   rule: NotifyRule,
   alert: AlertEvent,
-  isAfterRecovery: boolean,
+  { isAfterRecovery, sendAtMs }: { readonly isAfterRecovery: boolean; readonly sendAtMs: number },
 ) {
-  const { state, atMs } = context;
-  const { 2: batchWindowMs } = rule;
+  const { state } = context;
   const subject = subjectOf(alert.timer);
 
   const candidates: [key: string, group: NotificationGroup | undefined][] = [];
@@ -432,7 +448,7 @@ function chooseGroup(
 
   const isAboutToBeSent = (group: NotificationGroup): boolean => {
     const timerIndex = liveTimerIndexOf(state, group);
-    return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= atMs + batchWindowMs;
+    return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= sendAtMs;
   };
   const chosen =
     candidates.find(([, group]) => group !== undefined && isAboutToBeSent(group)) ??

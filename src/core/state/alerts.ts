@@ -43,7 +43,7 @@ export interface Incident {
   readonly holdMs: number;
   /** For a health issue, the highest severity that has been reported. */
   readonly severity?: HealthSeverity;
-  /** Critical issues that began together share this, and with it one alert and one recovery. */
+  /** Critical issues that began together share this, and with it an alert, its follow-up, and a recovery. */
   readonly outage?: Outage;
   /** Set after a success: the subject to report as recovered, and when. */
   readonly recovery?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };

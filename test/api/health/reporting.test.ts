@@ -218,20 +218,39 @@ async function startBroken(app: App, options?: KronOptions): Promise<Kron> {
   return kron;
 }
 
-test("issues that begin together share an alert, even across a restart, and the recovery names them all", async () => {
+test("issues that begin together are one outage, even across a restart, and the recovery names them all", async () => {
   await using app = new App();
   await failFor(app, await startBroken(app), "mail", "10m");
   const kron = await startBroken(app);
   await failFor(app, kron, "index", "10m");
   await failFor(app, kron, "sync", "1m");
-  assert.equal([app.alerts, (await kron.health()).issueCount], [["critical mail", "critical sync"], 3]);
+  assert.equal(
+    [app.alerts, (await kron.health()).issueCount],
+    [["critical mail", "critical index", "critical sync"], 3],
+  );
 
   for (const task of ["mail", "index"]) {
-    assert.is(app.alerts.length, 2);
+    assert.is(app.alerts.length, 3);
     await kron.jobs.dismiss({ task });
     await app.clock.advance("17m");
   }
-  assert.equal(app.alerts.slice(2), ["recovered mail,index"]);
+  assert.equal(app.alerts.slice(3), ["recovered mail,index"]);
+});
+
+test("issues that miss their outage's alert share a follow-up, which survives a restart and delays no other", async () => {
+  await using app = new App();
+  const options = { notify: [{ task: "page", repeat: "1d" }] };
+  let kron = await startBroken(app, options);
+  await failFor(app, kron, "mail", "3m");
+  await failFor(app, kron, "index", "3m");
+  await failFor(app, kron.tenant("acme"), "mail", "3m");
+  await kron.checkpoint();
+  kron = await startBroken(app, options);
+  await failFor(app, kron, "sync", "3m");
+  assert.equal(app.alerts, ["critical mail", "critical mail"]);
+
+  await app.clock.advance("5m");
+  assert.equal(app.alerts.slice(2), ["critical index,sync"]);
 });
 
 test("an open outage silences neither another tenant nor a task that has recovered from it", async () => {
@@ -244,7 +263,7 @@ test("an open outage silences neither another tenant nor a task that has recover
   await app.clock.advance("1h");
   await failFor(app, kron, "index", "1m");
 
-  assert.equal(app.alerts, ["critical sync", "critical mail", "critical index"]);
+  assert.equal(app.alerts, ["critical sync", "critical mail", "critical index", "critical index"]);
 });
 
 test("an old backlog that gets stuck later doesn't join an earlier alert", async () => {
