@@ -254,17 +254,18 @@ async function post(action: string, body: unknown, signal: AbortSignal): Promise
   throw new ApiError(needsLogin ? { login: "application" } : {}, response.status);
 }
 
-/** Yields pulses from the stream, or by polling if the stream stays empty for `streamTimeoutMs`. */
+/** Yields pulses from the stream, or by polling if there is none, or it stays empty for `streamTimeoutMs`. */
 async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | ErrorBody, void> {
   const stalled = new AbortController();
   const timeout = setTimeout(() => stalled.abort(), streamTimeoutMs);
 
   try {
-    for await (const line of readLines(await post("pulse", {}, AbortSignal.any([signal, stalled.signal])))) {
+    const response = await post("pulse", {}, AbortSignal.any([signal, stalled.signal]));
+    for await (const line of readLines(response)) {
       clearTimeout(timeout);
       yield JSON.parse(line);
     }
-    return;
+    if (!response.headers.get("content-type")?.startsWith("application/json")) return;
   } catch (error) {
     if (!stalled.signal.aborted) throw error;
   } finally {

@@ -44,8 +44,8 @@ export type DashboardAccess = boolean | null | undefined | DashboardRole | Dashb
 /** Options for `dashboard()`. */
 export interface DashboardOptions<FrameworkRequest> {
   /**
-   * Decides who gets access. Called with your framework's request object on every API call, and every 5 seconds while a
-   * page is open.
+   * Decides who gets access. Called with your framework's request object on every API call, and at least every 5
+   * seconds while a page is open.
    */
   readonly authorize: (request: FrameworkRequest) => DashboardAccess | Promise<DashboardAccess>;
   /** Host names that may serve the page over plain HTTP. IP addresses and localhost are always allowed. */

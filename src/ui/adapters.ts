@@ -81,10 +81,9 @@ export async function handleNodeRequest<Native>(
 /** Handles a Fetch API request. Never rejects. */
 export async function handleFetchRequest(handler: RequestHandler<Request>, request: Request): Promise<Response> {
   const url = new URL(request.url);
-  const disconnected = new AbortController();
   const { status, headers, body } = await handler.handle({
     native: request,
-    signal: AbortSignal.any([request.signal, disconnected.signal]),
+    signal: request.signal,
     method: request.method,
     query: url.searchParams,
     header(name) {
@@ -98,19 +97,11 @@ export async function handleFetchRequest(handler: RequestHandler<Request>, reque
     return new Response(body.length === 0 || request.method === "HEAD" ? null : body, { status, headers });
   }
 
-  const lines = new ReadableStream<Uint8Array>({
-    async pull(controller) {
-      const { done, value } = await body.next();
-      if (disconnected.signal.aborted) return;
-      if (done === true) controller.close();
-      else controller.enqueue(Buffer.from(value));
-    },
-    async cancel() {
-      disconnected.abort();
-      await body.return();
-    },
-  });
-  return new Response(lines, { status, headers });
+  // A server waits for open responses before it exits, and we can't see it closing from here. So we send only the
+  // stream's first line, as plain JSON, which tells the browser to poll.
+  const first = await body.next();
+  await body.return();
+  return new Response(first.value ?? null, { status, headers: { ...headers, "content-type": "application/json" } });
 }
 
 function parseConsumedBody(parsed: unknown, maxBytes: number): unknown {

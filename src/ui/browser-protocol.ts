@@ -13,8 +13,9 @@
  *
  * Every POST carries `x-kron: 1`, which cross-site pages can't send, and `x-kron-token` if the browser has a token.
  * That leaves `authorization` free for a proxy's basic authentication. Behind a proxy that buffers responses, the
- * browser polls `?call=pulse`. Kron sets no cookies. IDs are relative to `tenant`, which defaults to the viewer's own
- * tenant, if any.
+ * browser polls `?call=pulse`. It also does if `?pulse` responds with a single `Pulse` as `application/json`, as the
+ * Fetch API handler does. Kron sets no cookies. IDs are relative to `tenant`, which defaults to the viewer's own tenant,
+ * if any.
  */
 
 import type { OutputOf } from "../api/contract/operations.ts";

@@ -2,6 +2,7 @@
 
 import { createServer, request as forward, type IncomingMessage, type RequestListener } from "node:http";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import type { Browser, Page } from "playwright-core";
 import * as assert from "uvu/assert";
 import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
@@ -40,6 +41,24 @@ test("polls for updates behind a proxy that buffers responses", async () => {
     await page.getByText("Live", { exact: true }).waitFor();
     await kron.schedule("added-later", { every: "1h" }, noop);
     await page.getByRole("link", { name: "added-later" }).waitFor();
+  });
+});
+
+test("polls for updates through the fetch handler", async () => {
+  const { fetch } = dashboard(kron, { authorize: () => true });
+  const framework: RequestListener = async (request, response) => {
+    const { url, method = "GET" } = request;
+    const headers = request.headers as Record<string, string>;
+    const body = await text(request).catch(() => "");
+    const reply = await fetch(new Request(`http://${headers.host}${url}`, { method, headers, body: body || null }));
+    response.writeHead(reply.status, Object.fromEntries(reply.headers)).end(await reply.text());
+  };
+
+  await withProxy(framework, async (page, host) => {
+    await Promise.all([page.waitForResponse(/\?call=pulse/), page.goto(`http://${host}/#/timers`)]);
+    await page.getByText("Live", { exact: true }).waitFor();
+    await kron.schedule("polled", { every: "1h" }, noop);
+    await page.getByRole("link", { name: "polled" }).waitFor();
   });
 });
 

@@ -289,7 +289,7 @@ test("works under Fastify, which consumes the body first", async () => {
   await app.close();
 });
 
-test("the fetch handler serves the page, calls and the stream", async () => {
+test("the fetch handler serves the page and calls, and leaves no response open to hold up an exit", async () => {
   const { fetch } = dashboard(kron, { authorize: (request: Request) => request.headers.has("cookie") });
   const post = (query: string, body = "", headers: object = { cookie: "1" }): Promise<Response> =>
     fetch(
@@ -298,9 +298,7 @@ test("the fetch handler serves the page, calls and the stream", async () => {
   assert.match(await (await fetch(new Request("http://localhost/x/kron"))).text(), "<!doctype html>");
   assert.is(((await (await post("call=timer.get", '{"id":"report"}')).json()) as TimerRow).id, "report");
   assert.is((await post("call=overview", "", {})).status, 401);
-  const reader = (await post("pulse")).body?.getReader();
-  assert.is(JSON.parse(Buffer.from((await reader?.read())?.value).toString()).isLive, true);
-  await reader?.cancel();
+  assert.is(JSON.parse(await (await post("pulse")).text()).isLive, true);
 });
 
 test("works in an attached process, and an open page doesn't keep the server from closing", async () => {
