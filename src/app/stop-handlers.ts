@@ -3,7 +3,8 @@
 import type { Runtime } from "../attach/runtime.ts";
 import { isHandlerTarget } from "../core/model/timers/definition.ts";
 import { abortGraceMs, hasFinished, stopAttempts } from "../engine/execution/attempt.ts";
-import type { Clock } from "../ports.ts";
+import type { Clock, Logger } from "../ports.ts";
+import { warnOnExit } from "../system/process/exit-warning.ts";
 import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";
 
 interface StopRequest {
@@ -11,6 +12,7 @@ interface StopRequest {
   readonly task: string | undefined;
   readonly drainMs: number;
   readonly clock: Clock;
+  readonly logger: Logger;
 }
 
 /**
@@ -18,6 +20,11 @@ interface StopRequest {
  * rejection would skip the rest.
  */
 export async function stopHandlers(runtime: Runtime, request: StopRequest): Promise<void> {
+  const cancelWarning = warnOnExit(request.logger, request.task === undefined ? "kron.drain()" : "task.stop()");
+  await drainHandlers(runtime, request).finally(cancelWarning);
+}
+
+async function drainHandlers(runtime: Runtime, request: StopRequest): Promise<void> {
   const { task, drainMs } = request;
   const clock = withRealTime(request.clock);
   const deadlineMs = clock.monotonicMs() + drainMs;

@@ -42,6 +42,7 @@ import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } 
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
+import { warnOnExit } from "../system/process/exit-warning.ts";
 import { randomId } from "../system/system.ts";
 import { Conditions, resolvesWithin, sleep } from "../system/waiting.ts";
 import { Backoff } from "./http-errors.ts";
@@ -238,9 +239,11 @@ export class TaskWorker {
     const findRuns = (): TaskRun[] => [...this.#runs.values()].filter(({ claim }) => claim.task === task);
     const runs = findRuns();
     const done = this.#conditions.when(() => this.#stopped.signal.aborted || runs.every((run) => run.isReported));
+    const cancelWarning = warnOnExit(this.#deps.logger, "worker.stopTask()");
     await this.#drain(findRuns, done, drainMs).catch((err: unknown) =>
       this.#deps.logger.warn({ err, task }, "Stopped a task before all of its runs had finished"),
     );
+    cancelWarning();
   }
 
   /** Starts polling for work. */

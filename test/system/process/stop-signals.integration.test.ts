@@ -50,6 +50,24 @@ test("a SIGINT during the shutdown exits immediately", async () => {
   equal(await closed, [130, null]);
 });
 
+for (const method of ["kron.shutdown()", "kron.drain()", "task.stop()"]) {
+  test(`an exit logs a warning during ${method}, but not after it`, async () => {
+    const stderrOf = async (handler: string): Promise<string> => {
+      const running = spawnScript(
+        scratchDirectory(),
+        `const task = kron.task("slow", async () => { ${handler} });
+        await kron.start();
+        await task.enqueue();`,
+      );
+      equal(await once(running.child, "close"), [0, null]);
+      return running.stderr;
+    };
+
+    match(await stderrOf(`${method}; await new Promise(setImmediate); process.exit();`), `Await ${method}`);
+    equal(await stderrOf(`${method}.then(() => process.exit());`), "");
+  });
+}
+
 test("a repeated SIGTERM doesn't interrupt the drain", async () => {
   const running = spawnScript(
     scratchDirectory(),
