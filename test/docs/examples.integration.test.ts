@@ -7,7 +7,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { isListening, PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
@@ -102,11 +102,8 @@ test("web and workers: the guide's files run as separate processes, also with no
   const ask = async (method: string, to: string) => (await fetch(`http://127.0.0.1:${port}/${to}`, { method })).text();
   try {
     startScript(join(cwd, "web.js"), [], { KRON_STORE: server.url, KRON_ROLE: "producer", PORT: String(port) });
+    await until(() => isListening(port), "the web tier is listening");
     for (const to of ["ada", "grace"]) {
-      await until(
-        async () => (await ask("GET", to).catch(String)).includes("No worker is running"),
-        "the web tier is alone",
-      );
       assert.is(await ask("POST", to), "waiting\n");
 
       const worker = startScript(join(cwd, "worker.js"), [], { KRON_STORE: server.url });

@@ -2,6 +2,7 @@
 
 import { deepStrictEqual, rejects } from "node:assert";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { equal, is, match } from "uvu/assert";
@@ -130,8 +131,10 @@ test("a failed insert says whether the job may have been stored", async () => {
 
 test("with no worker, any producer finds a committed job, and other calls say why they can't work", async () => {
   stores.createFactory();
-  const [first, second] = [createProducer(), createProducer()];
+  const clock = new VirtualClock();
+  const [first, second] = [createProducer({ clock }), createProducer({ clock })];
   await Promise.all([first.start(), second.start()]);
+  await clock.advance("30s");
   const job = await first.tenant("acme").enqueue("note", sentValue, { id: "größe", group: "a" });
   await first.enqueue("note", "größe");
 
@@ -144,6 +147,27 @@ test("with no worker, any producer finds a committed job, and other calls say wh
   const calls = [job.result(), job.cancel(), first.queues(), second.jobs.get(job.id)];
   await Promise.all(calls.map((call) => rejects(call, { code: "KRON_UNREACHABLE", message: /No worker/ })));
   await Promise.all([first.shutdown(), second.shutdown()]);
+});
+
+test("a producer's calls wait for the next worker, unless it's shutting down", async () => {
+  const createWorker = stores.createFactory();
+  const [old, next, producer, leaving] = [createWorker(), createWorker(), createProducer(), createProducer()];
+  await startWithTask(old);
+  await producer.start();
+  const job = await producer.enqueue("note");
+  await job.result();
+  await Promise.all([once(producer, "warning"), old.shutdown()]);
+  const calls = Promise.all([producer.jobs.get(job.id), producer.schedule("daily", { task: "note", every: "1d" })]);
+
+  // This takes as long as finding out that there's no worker.
+  await leaving.start();
+  await Promise.all([rejects(leaving.queues(), { code: "KRON_UNREACHABLE" }), leaving.shutdown({ drain: "20s" })]);
+
+  await startWithTask(next);
+  const [found, timer] = await calls;
+  equal([found?.state, timer.action], ["completed", "created"]);
+  await producer.shutdown();
+  await next.shutdown();
 });
 
 test("a job that's held up by a full backlog, or was rejected, is never reported as missing", async () => {
@@ -254,7 +278,8 @@ test("get finds a row that SQL wrote, and doesn't fetch those that only mention 
 
 test("without a worker, an old rejected row doesn't make a job look dead", async () => {
   const worker = stores.createFactory()();
-  const producer = createProducer();
+  const clock = new VirtualClock();
+  const producer = createProducer({ clock });
   await startWithTask(worker);
   await producer.enqueue("note", null, { id: "twice", dependsOn: ["unknown"] });
   await producer.enqueue("note", null, { id: "twice" });
@@ -262,6 +287,7 @@ test("without a worker, an old rejected row doesn't make a job look dead", async
   await worker.shutdown();
 
   await producer.start();
+  await clock.advance("30s");
   is(await codeOf(() => producer.jobs.get("twice")), "KRON_UNREACHABLE");
   await producer.shutdown();
 });
