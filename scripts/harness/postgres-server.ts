@@ -111,7 +111,7 @@ export class PostgresServer {
   /** Adds a superuser that requires password authentication. */
   async addUserWithPassword(name: string, password: string): Promise<void> {
     const path = join(this.#directory, "data", "pg_hba.conf");
-    writeFileSync(path, `host all ${name} 127.0.0.1/32 password\n${readFileSync(path, "utf8")}`);
+    writeFileSync(path, `host all ${name} 127.0.0.1/32 scram-sha-256\n${readFileSync(path, "utf8")}`);
     await this.sql(`create role ${name} superuser login password '${password}'; select pg_reload_conf()`);
   }
 

@@ -600,12 +600,12 @@ export function isTransient(error: unknown): boolean {
 export function mayHaveExecuted(error: unknown): boolean {
   const wasRefused =
     isReadOnly(error) || /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|53300|55P03|57P03)$/.test(String(codeOf(error)));
-  return isTransient(error) && !wasRefused && !isTlsError(error);
+  return isTransient(error) && !wasRefused && !isMisconfigured(error);
 }
 
 /** Whether an error from `throwStoreError` means the server is temporarily unavailable, as opposed to misconfigured. */
 export function isServerUnavailable(error: unknown): boolean {
-  return isKronError(error, "KRON_STORE_FAILED") && isTransient(error.cause) && !isTlsError(error.cause);
+  return isKronError(error, "KRON_STORE_FAILED") && isTransient(error.cause) && !isMisconfigured(error.cause);
 }
 
 /** Whether an error from `throwStoreError` came from a server that's starting, or is out of connections. */
@@ -625,6 +625,7 @@ export function throwStoreError(cause: unknown): never {
 }
 
 function describeFailure(error: unknown): string {
+  if (isLoginError(error)) return "refused the connection";
   if (isResourceLimitError(error)) return "has reached a limit";
   return isTransient(error) && !isReadOnly(error) ? "is unreachable" : "rejected a statement";
 }
@@ -642,10 +643,9 @@ function hintFor(error: unknown): string {
   if (isStatementPoolingError(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
   if (isReadOnly(error)) return "Connect to the primary server, not a standby";
   if (isResourceLimitError(error)) return "Raise the limit in PostgreSQL, or reduce what other clients use";
-  if (isTransient(error))
-    return "Check that PostgreSQL is running and that the host, user and password in the URL are correct";
-  // Invalid credentials or an unknown database.
-  return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
+  if (isLoginError(error)) return "Check the user, password and database in the URL";
+  if (isTransient(error)) return "Check that PostgreSQL is running and that the host and port in the URL are correct";
+  return "Run `kron store check`";
 }
 
 /** Whether row-level security rejected a row. It shares its code with a missing privilege. */
@@ -662,6 +662,34 @@ function isResourceLimitError(error: unknown): boolean {
 function isStatementPoolingError(error: unknown): boolean {
   return messageOf(error).includes("statement pooling mode");
 }
+
+/** Whether the connection settings are wrong, so that waiting won't help. */
+function isMisconfigured(error: unknown): boolean {
+  return isLoginError(error) || isTlsError(error) || codeOf(error) === "ERR_INVALID_URL";
+}
+
+/**
+ * Whether the credentials are wrong or the database is unknown. PgBouncer uses the same code as for an outage, and the
+ * driver has none for a missing password.
+ */
+function isLoginError(error: unknown): boolean {
+  const code = String(codeOf(error));
+  const message = messageOf(error);
+  if (code !== "08P01") return /^(28|3D)/.test(code) || message.startsWith("SASL: ");
+  return poolerLoginMessages.some((text) => message.includes(text));
+}
+
+const poolerLoginMessages: readonly string[] = [
+  "authentication failed",
+  "bouncer config error",
+  "does not exist",
+  "login rejected",
+  "no such database",
+  "no such user",
+  "SSL required",
+  "unsupported startup parameter",
+  "wrong password type",
+];
 
 /** Whether the server lacks TLS, the driver rejected its certificate, or the driver can't open a certificate file. */
 function isTlsError(error: unknown): boolean {

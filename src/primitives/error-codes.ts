@@ -435,8 +435,8 @@ export const ERROR_CODES = {
    */
   KRON_STOPPED: "Kron has been shut down or has failed",
   /**
-   * - **When**: `start()` can't use the `store`. With `outbox`, this only happens if the settings are wrong, not if the
-   *   database is down.
+   * - **When**: A call or command can't use the database. `start()` only rejects with it if the settings are wrong, not
+   *   if the database is down.
    * - **What to do**: Check that PostgreSQL is running, and check the host, user, and password in its URL.
    */
   KRON_STORE_FAILED: "the store's database is unreachable, has reached a limit, or rejected a statement",

@@ -139,20 +139,6 @@ test("calls succeed with an exhausted custom pool, even after Kron's connection 
   await inner.end();
 });
 
-test("start() rejects with the address of an unreachable database, and succeeds once it's up", async () => {
-  const relay = await Relay.to(await freePort());
-  const { port } = new URL(stores.url);
-  const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
-  match(
-    await describeFailure(kron.start()),
-    `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} is unreachable`,
-  );
-  relay.target = Number(port);
-  await kron.start();
-  await kron.shutdown();
-  relay.close();
-});
-
 test("a leader on another machine is replaced before its lease expires, once its connection has closed", async () => {
   const relay = await Relay.to(stores.server.port);
   const leader = node("vanished", { url: stores.url.replace(`${stores.server.port}`, `${relay.port}`) });

@@ -1,0 +1,86 @@
+/** Which problems with the database a start waits out, and which it reports. */
+
+import { rejects } from "node:assert/strict";
+import { is, match } from "uvu/assert";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import type { KronError, KronOptions } from "../../src/index.ts";
+import { deferred } from "../../src/system/waiting.ts";
+import { spawnKron } from "../bin/live-process.ts";
+import { Relay } from "../support/link.ts";
+import { poolerMissing, startPooler } from "../support/pooler.ts";
+import { createKron } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { Stores } from "./stores.ts";
+
+const test = suite("starting on postgres");
+test.skipRest(postgresMissing);
+const stores = new Stores(test);
+
+const urlAt = (port: number): string => `postgres://postgres@127.0.0.1:${port}/postgres`;
+const loginError = { code: "KRON_STORE_FAILED", hint: /password and database/ };
+
+/** `warned` resolves to the first error that the app logs. */
+function createApp(options: KronOptions) {
+  const { promise: warned, resolve } = deferred<KronError>();
+  const warn = ({ err }: { readonly err?: unknown }) => void (err && resolve(err as KronError));
+  const kron = createKron({ dataDir: undefined, logger: { ...quiet, warn }, ...options });
+  return { kron, warned, echo: kron.task("echo", ({ payload }) => payload) };
+}
+
+test("start() logs the address of an unreachable database, and finishes once it's up", async () => {
+  const relay = await Relay.to(await freePort());
+  const { kron, warned, echo } = createApp({ store: { url: urlAt(relay.port), schema: "late" } });
+  const started = Promise.all([kron.start(), echo.enqueue("early")]);
+  match((await warned).message, `127.0.0.1:${relay.port}`);
+
+  relay.target = stores.server.port;
+  const [, job] = await started;
+  is(await job.result(), "early");
+  await kron.shutdown();
+  relay.close();
+});
+
+test("shutdown() ends the wait, for start() and the calls behind it", async () => {
+  const { kron, warned, echo } = createApp({ store: urlAt(await freePort()) });
+  const rejections = [kron.start(), echo.enqueue()].map((call) => rejects(call, { code: "KRON_STOPPED" }));
+  await warned;
+  await Promise.all([kron.shutdown(), ...rejections]);
+});
+
+test("an outbox in another database doesn't hold up the start, and is read once it's up", async () => {
+  const relay = await Relay.to(await freePort());
+  const store = { url: stores.url, schema: "on_time" };
+  const { kron, warned } = createApp({ store, outbox: { url: urlAt(relay.port), schema: "late_outbox" } });
+  const ran = new Promise((resolve) => kron.task("note", ({ payload }) => resolve(payload)));
+  await kron.start();
+  await warned;
+
+  relay.target = stores.server.port;
+  const producer = createKron({ role: "producer", outbox: { url: stores.url, schema: "late_outbox" } });
+  await producer.enqueue("note", "late");
+  is(await ran, "late");
+  await Promise.all([producer.shutdown(), kron.shutdown()]);
+  relay.close();
+});
+
+test("kron runtime start exits if the database is unreachable", async () => {
+  is(await spawnKron(["runtime", "start", "--store", urlAt(await freePort())]).exited(), 4);
+});
+
+test("start() rejects if the password is wrong or missing, or the database doesn't exist", async () => {
+  const { server } = stores;
+  await server.addUserWithPassword("ada", "secret");
+  const urls = ["ada:wrong@", "ada@"].map((user) => server.url.replace("postgres@", user));
+  for (const store of [...urls, `${server.url}-none`]) await rejects(createApp({ store }).kron.start(), loginError);
+});
+
+test.skipRest(poolerMissing);
+
+test("start() rejects if a pooler doesn't know the database", async () => {
+  const pooler = await startPooler(stores.server, "transaction");
+  await rejects(createApp({ store: `${pooler.url}-none` }).kron.start(), loginError).finally(() => pooler.stop());
+});
+
+test.run();
