@@ -79,7 +79,7 @@ test("opens from a link that contains a username and password", async () => {
     await page.getByText("Live", { exact: true }).waitFor();
     // Typing here rewrites the URL, which browsers restrict when it has credentials.
     await page.getByRole("main").getByRole("textbox").first().fill("5 4 * * *");
-    await page.waitForFunction("location.hash.includes('5')");
+    await page.waitForURL(({ hash }) => hash.includes("5"));
   });
 });
 
