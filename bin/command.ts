@@ -32,6 +32,7 @@ export class KronCommand extends Command {
   readonly #hiddenAliases: string[] = [];
   #detectsService = true;
   #acceptsStore = true;
+  #storeAlternative: string | undefined;
 
   override createCommand(name?: string): KronCommand {
     return new KronCommand(name);
@@ -78,8 +79,9 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Makes the command, or every command in the group, reject `--store`. */
-  withoutStore(): this {
+  /** Makes the command, or every command in the group, reject `--store`. `alternative` says what to use instead. */
+  withoutStore(alternative?: string): this {
+    this.#storeAlternative = alternative;
     this.#acceptsStore = false;
     return this;
   }
@@ -166,7 +168,8 @@ export class KronCommand extends Command {
       }
 
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
-        const hint = flags.store === undefined ? "Unset KRON_STORE, or override it with --data-dir" : undefined;
+        const override = flags.store === undefined && "To use a data directory, unset KRON_STORE or pass --data-dir";
+        const hint = [this.#storeAlternative, override].filter(Boolean).join(". ") || undefined;
         throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`, hint);
       }
 

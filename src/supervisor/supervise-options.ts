@@ -1,7 +1,7 @@
 /** Parses the `kron supervise` command-line options into settings. */
 
 import { availableParallelism } from "node:os";
-import { basename, resolve } from "node:path";
+import { basename, relative, resolve, sep } from "node:path";
 import {
   optionError,
   parseChoice,
@@ -14,11 +14,13 @@ import { parseDuration } from "../core/time/duration.ts";
 import { KronError } from "../primitives/errors.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child/child.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
+import { findProjectDirectory } from "./project-directory.ts";
 
 /** The raw command-line options. */
 export interface SuperviseOptions {
   readonly instances?: string | undefined;
-  readonly watch?: boolean | undefined;
+  /** `kron dev` passes "project", to watch more than the entry point's directory. */
+  readonly watch?: boolean | "project" | undefined;
   readonly watchPath?: readonly string[] | undefined;
   readonly watchIgnore?: readonly string[] | undefined;
   readonly maxMemory?: string | undefined;
@@ -71,7 +73,8 @@ export function parseSuperviseOptions(
   const path = isCommand ? script : resolveLinked(workingDirectory, script);
   const appDirectory = isCommand ? workingDirectory : resolve(path, "..");
   const watchPaths = options.watchPath ?? [];
-  const isWatched = options.watch === true || watchPaths.length > 0;
+  const isWatched = Boolean(options.watch) || watchPaths.length > 0;
+  const defaultPaths = options.watch === "project" ? projectPaths(appDirectory, workingDirectory) : [appDirectory];
 
   return {
     script: path,
@@ -80,7 +83,7 @@ export function parseSuperviseOptions(
     args,
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
     instances: options.instances === undefined ? 1 : parseInstances(options.instances),
-    watchPaths: isWatched ? parseWatchPaths(appDirectory, watchPaths) : undefined,
+    watchPaths: isWatched ? parseWatchPaths(defaultPaths, watchPaths) : undefined,
     isWatchingCodeOnly: watchPaths.length === 0,
     watchIgnore: parseWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes:
@@ -112,8 +115,15 @@ function parsePolicy(options: SuperviseOptions): ChildPolicy {
   };
 }
 
-function parseWatchPaths(directory: string, paths: readonly string[]): readonly string[] {
-  if (paths.length === 0) return [directory];
+function projectPaths(appDirectory: string, workingDirectory: string): readonly string[] {
+  const project = findProjectDirectory(appDirectory, workingDirectory);
+  // The watcher skips a directory such as `.output`, unless it's listed.
+  const names = relative(project, appDirectory).split(sep);
+  return names.some((name) => name.startsWith(".")) ? [project, appDirectory] : [project];
+}
+
+function parseWatchPaths(defaultPaths: readonly string[], paths: readonly string[]): readonly string[] {
+  if (paths.length === 0) return defaultPaths;
   return paths.map((path) => resolve(parseNonEmptyString(path, "--watch-path")));
 }
 

@@ -1,4 +1,4 @@
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -35,6 +35,35 @@ test("reloads the app, and serves a writable dashboard to whoever has the link",
 
   dev.child.kill("SIGINT");
   assert.is((await dev.exited()).exitCode, 0, dev.stderr);
+});
+
+for (const { name, app, cwd, manifest, helper } of [
+  { name: "above the working directory", app: "jobs", cwd: "jobs", manifest: ".", helper: "lib" },
+  { name: "in another package of a monorepo", app: "apps/worker", cwd: ".", manifest: "apps/worker", helper: "lib" },
+  { name: "next to an app in a hidden directory", app: ".output", cwd: ".", manifest: ".", helper: ".output" },
+]) {
+  test(`reloads when a file changes ${name}`, async () => {
+    const project = scratchDirectory();
+    for (const directory of [app, helper]) mkdirSync(join(project, directory), { recursive: true });
+    const [appFile, helperFile] = [join(project, app, "app.cjs"), join(project, helper, "helper.cjs")];
+    writeFileSync(join(project, manifest, "package.json"), "{}");
+    writeFileSync(appFile, `require(${JSON.stringify(helperFile)}); setInterval(() => {}, 1e6);`);
+    writeFileSync(helperFile, 'console.log("first");');
+
+    const dev = new KronProcess(["dev", appFile], { cwd: join(project, cwd) });
+    await dev.waitForStdout(/first\n/);
+    writeFileSync(helperFile, 'console.log("second");');
+    await dev.waitForStdout(/second\n/);
+
+    dev.child.kill("SIGINT");
+    await dev.exited();
+  });
+}
+
+test("with KRON_STORE, names the commands to use instead", async () => {
+  const dev = new KronProcess(["dev", "app.mjs"], { env: { KRON_STORE: "postgres://localhost/app" } });
+  assert.is((await dev.exited()).exitCode, 2);
+  assert.match(dev.stderr, /node --watch.*kron ui/s);
 });
 
 test.run();

@@ -1,4 +1,4 @@
-/** `kron dev`: `kron supervise --watch`, with text logs and the dashboard of `kron ui --allow-changes`. */
+/** `kron dev`: a supervisor that watches the project, with text logs and the dashboard of `kron ui --allow-changes`. */
 
 import { KronError } from "../../../src/primitives/errors.ts";
 import type { SuperviseOptions } from "../../../src/supervisor/supervise-options.ts";
@@ -23,7 +23,7 @@ export async function dev(
   let source: DashboardSource | undefined;
   let server: LoopbackDashboard | undefined;
   try {
-    return await supervise(context, script, args, { ...options, watch: true }, async (dataDir) => {
+    return await supervise(context, script, args, { ...options, watch: "project" }, async (dataDir) => {
       const running = { ...context, dataDir };
       // Never fall back to the files, which this process has open for writing.
       source = createDashboardSource(running, () =>

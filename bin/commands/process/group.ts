@@ -161,10 +161,10 @@ const nodeArgOption = ["--node-arg <arg>", "Option to pass to Node.js when start
 function addSuperviseCommands(program: KronCommand): void {
   program
     .command("dev <app> [args...]")
-    .withoutStore()
+    .withoutStore("On PostgreSQL, run `node --watch <app>`, and `kron ui --allow-changes` in another terminal")
     .description("Run an app with a dashboard, and reload it on changes")
     .option("--port <port>", "Port for the dashboard, at 127.0.0.1 (default: any free port)")
-    .repeatableOption("--watch-path <path>", "Watch this file or directory instead of the app's (repeatable)")
+    .repeatableOption("--watch-path <path>", "Watch this file or directory instead of the project (repeatable)")
     .repeatableOption(...watchIgnoreOption)
     .option(...configFileOption)
     .repeatableOption(...nodeArgOption)
