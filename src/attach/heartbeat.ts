@@ -17,7 +17,7 @@ import type { CancelWait, Logger } from "../ports.ts";
 import type { ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
-import { leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
+import { bundledHint, leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
 import { warnAboutMissingHeartbeat } from "./directory-heartbeat.ts";
 import { startTicking } from "./event-loop-ticks.ts";
@@ -128,7 +128,7 @@ function stopThread(): void {
 function startThread(): Worker {
   const entry = packageFile("./heartbeat-thread.js", () => import.meta.url);
   if (entry === undefined) {
-    throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
+    throw new Error(`Cannot find heartbeat-thread.js. ${bundledHint}`);
   }
 
   leaveDeletedDirectory();

@@ -20,8 +20,10 @@ import type { OutboxSettings } from "../config/store-options.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
+import { bundledHint, packageFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
+import { loadBundledPool } from "./bundled-driver.cts";
 import { cancelStatement } from "./cancel-statement.ts";
 import { type ListeningClient, Notifications } from "./notifications.ts";
 import { ReservingPool } from "./reserving-pool.ts";
@@ -539,8 +541,13 @@ const preparedStatementErrorCodes: ReadonlySet<unknown> = new Set(["26000", "42P
  */
 const ignore = (): void => undefined;
 
-/** Loads `pg` from next to Kron, or from the working directory if Kron is installed globally. */
+/** Loads `pg` from the app's bundle, from next to Kron, or from the working directory if Kron is installed globally. */
 function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
+  const isBundled = packageFile("./bundled-driver.cjs", () => import.meta.url) === undefined;
+  const BundledPool = isBundled ? (loadBundledPool() as PoolClass | undefined) : undefined;
+  // No thread will use this path. A bundle can't start any, and the attempt logs why.
+  if (BundledPool !== undefined) return { Pool: BundledPool, path: "pg" };
+
   let failure: unknown;
   for (const base of [import.meta.url, join(process.cwd(), "from-here.js")]) {
     try {
@@ -551,9 +558,10 @@ function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
     }
   }
 
-  throw new KronError("KRON_STORE_UNUSABLE", "A PostgreSQL store requires the `pg` package, which isn't installed", {
+  const problem = isBundled ? "this bundle can't load" : "isn't installed";
+  throw new KronError("KRON_STORE_UNUSABLE", `A PostgreSQL store requires the \`pg\` package, which ${problem}`, {
     cause: failure,
-    hint: "Run `npm install pg`",
+    hint: isBundled ? `${bundledHint}, and run \`npm install pg\`` : "Run `npm install pg`",
   });
 }
 

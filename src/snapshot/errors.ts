@@ -89,6 +89,9 @@ const mapFull = -30792;
  */
 const minFreeBytes = 1024 * 1024;
 
+/** Why LMDB is unavailable when the entry points of our threads and processes are missing. */
+export const bundledReason = "Kron is bundled into this application";
+
 /** Converts a failed LMDB write to `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
 export function lmdbWriteError(path: string, result: Exclude<LmdbResult, { kind: "done" }>): KronError {
   if (result.kind === "unavailable") {

@@ -1,16 +1,20 @@
 /** Kron as CommonJS, both bundled into an app by esbuild and loaded the way Jest loads it. */
 
-import { execFileSync } from "node:child_process";
-import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { execFileSync, spawnSync } from "node:child_process";
+import { cpSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { buildSync } from "esbuild";
 import * as assert from "uvu/assert";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
+import { Stores } from "../postgres/stores.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("bundled application", 60_000);
+const stores = new Stores(test);
 
 const application = `
 import { Kron } from "kron-scheduler";
@@ -61,6 +65,56 @@ test("the CommonJS build runs callbacks and modules, and has the same exports", 
     assert.equal(Object.keys(required).sort(), Object.keys(imported).sort(), name);
   }
 });
+
+test("an app without pg bundles, and the errors that bundling causes say to mark Kron external", async () => {
+  const dataDir = scratchDirectory();
+  const kron = createKron({ dataDir, snapshot: "lmdb" });
+  await kron.start();
+  await kron.enqueue("mail", null);
+  await kron.checkpoint();
+  await kron.shutdown();
+
+  const run = bundleWorker({ hasPg: false });
+  assert.is(run({}).stdout, "sent\n");
+  assert.match(run({ KRON_STORE: "postgres://localhost/app" }).stdout, /^KRON_STORE_UNUSABLE .*external.*install pg/);
+  assert.match(run({ KRON_HOME: dataDir }).stdout, /^KRON_SNAPSHOT_FAILED .*external/);
+  assert.match(run({ SNAPSHOT: "lmdb" }).stdout, /^KRON_.*external/);
+});
+
+test.skipRest(postgresMissing);
+
+test("KRON_STORE works from the bundle alone, with a warning about its threads", () => {
+  const { stdout, stderr } = bundleWorker({ hasPg: true })({ KRON_STORE: stores.url });
+  assert.is(stdout, "sent\n");
+  assert.match(stderr, "external");
+});
+
+/** Bundles an app that runs one job. Returns a function that runs the bundle, away from any node_modules. */
+function bundleWorker({ hasPg }: { readonly hasPg: boolean }) {
+  const project = scratchDirectory();
+  for (const path of ["package.json", "dist/lib"])
+    cpSync(repositoryPath(path), join(project, "node_modules/kron-scheduler", path), { recursive: true });
+  for (const name of readdirSync(repositoryPath("node_modules")).filter((name) => hasPg || name !== "pg"))
+    symlinkSync(repositoryPath(`node_modules/${name}`), join(project, "node_modules", name));
+
+  const contents = `
+    import { Kron } from "kron-scheduler";
+    const kron = new Kron({ snapshot: process.env.SNAPSHOT });
+    const task = kron.task("mail", () => "sent");
+    kron.start()
+      .then(async () => {
+        const result = await (await task.enqueue()).result();
+        await kron.checkpoint();
+        console.log(result);
+      })
+      .catch(({ code, hint }) => console.log(code, hint))
+      .finally(() => kron.shutdown());`;
+  const outfile = join(scratchDirectory(), "app.cjs");
+  buildSync({ stdin: { contents, resolveDir: project }, outfile, logLevel: "error", bundle: true, platform: "node" });
+
+  return (env: Readonly<Record<string, string>>) =>
+    spawnSync(process.execPath, [outfile], { cwd: scratchDirectory(), env, encoding: "utf8", timeout: 50_000 });
+}
 
 /** Returns the app's source with its import rewritten to `require()`. */
 function required(library: string): string {

@@ -16,7 +16,7 @@ import {
 import { parseErrorFrame } from "../../ipc/protocol.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
-import { leaveDeletedDirectory } from "../../system/process/package-files.ts";
+import { bundledHint, leaveDeletedDirectory } from "../../system/process/package-files.ts";
 import { maxWaitMs, systemClock } from "../../system/system.ts";
 import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
 
@@ -47,7 +47,7 @@ export class NodeThread<Node> {
     const entry = nodeThreadEntry();
     if (entry === undefined) {
       const message = `Cannot start the ${spec.kind} node, because Kron is bundled into this application`;
-      throw optionError(spec.kind, message, "Mark kron-scheduler as external in your bundler");
+      throw optionError(spec.kind, message, bundledHint);
     }
 
     this.#deps = deps;

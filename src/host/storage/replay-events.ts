@@ -15,7 +15,7 @@ import type { EventType } from "../../engine/events/event-types.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inheritableEnvironment } from "../../runners/environment.ts";
-import { packageFile } from "../../system/process/package-files.ts";
+import { bundledHint, packageFile } from "../../system/process/package-files.ts";
 import type { DirectoryReadResult, OnApplied, ReadDirectoryOptions } from "./read-directory.ts";
 
 /** Selects the events to replay. An undefined filter matches everything. */
@@ -131,7 +131,9 @@ function programPath(): string {
   const here = (): string => import.meta.url;
   const path = packageFile("./kron.js", here) ?? packageFile("../../../bin/kron.js", here);
   if (path !== undefined) return path;
-  throw new KronError("KRON_STOPPED", "Cannot replay past events, because Kron is bundled into this application");
+  throw new KronError("KRON_STOPPED", "Cannot replay past events, because Kron is bundled into this application", {
+    hint: bundledHint,
+  });
 }
 
 function parseLine(line: string): JournalEvent {

@@ -12,7 +12,7 @@ import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { ContextSpec, OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
-import { packageFile } from "../../system/process/package-files.ts";
+import { bundledHint, packageFile } from "../../system/process/package-files.ts";
 import type { LogLevel } from "../callback-context.ts";
 
 /** The most threads that a pool can have. */
@@ -154,6 +154,6 @@ export function entryPath(name: string, fallback?: string): string {
   const path = packageFile(name, () => import.meta.url) ?? fallback;
   if (path !== undefined) return path;
   throw new KronError("KRON_MODULE_UNUSABLE", "Cannot run modules because Kron was bundled into this app", {
-    hint: "Exclude kron-scheduler from the bundle, for example with esbuild --external:kron-scheduler",
+    hint: bundledHint,
   });
 }

@@ -8,11 +8,11 @@
 
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { packageFile } from "../../system/process/package-files.ts";
-import { corruptError, readError } from "../errors.ts";
+import { bundledHint, packageFile } from "../../system/process/package-files.ts";
+import { bundledReason, corruptError, readError } from "../errors.ts";
 import { type Database, loadLmdb, openDatabase } from "./lmdb-database.ts";
 import { readHeader, validateHeader } from "./lmdb-header.ts";
-import { bundledReason, createLockFile, runChild, withLockFile } from "./lmdb-write.ts";
+import { createLockFile, runChild, withLockFile } from "./lmdb-write.ts";
 
 /** The verifier's progress. If `opened` is its last report, it died while reading. */
 export type VerifierReport =
@@ -69,8 +69,12 @@ function verifierPath(snapshotPath: string): string {
 }
 
 function unavailableError(path: string, reason: string): KronError {
+  const remedy =
+    reason === bundledReason
+      ? bundledHint
+      : "If LMDB can't run here, run `kron backup` on a machine where it can, and restore that backup";
   return new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${path} with LMDB: ${reason}`, {
-    hint: "The file is unchanged. If LMDB can't run here, run `kron backup` on a machine where it can, and restore that backup",
+    hint: `The file is unchanged. ${remedy}`,
     details: { path },
   });
 }

@@ -6,7 +6,7 @@ import { createFile, removeIfExists } from "../../journal/fs/files.ts";
 import type { Disk } from "../../ports.ts";
 import { ignoreErrors, messageOf } from "../../primitives/errors.ts";
 import { leaveDeletedDirectory, packageFile } from "../../system/process/package-files.ts";
-import { isDiskError, lmdbWriteError, writeError } from "../errors.ts";
+import { bundledReason, isDiskError, lmdbWriteError, writeError } from "../errors.ts";
 import { emptyLmdbFile } from "./lmdb-header.ts";
 import {
   appendPut,
@@ -93,8 +93,6 @@ async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
   }
 }
 
-/** Why LMDB is unavailable when the entry points of our threads and processes are missing. */
-export const bundledReason = "Kron is bundled into this application";
 const bundledResult: LmdbResult = { kind: "unavailable", reason: bundledReason };
 
 async function runInWorker(job: LmdbJob): Promise<LmdbResult> {

@@ -13,10 +13,10 @@
 import { removeIfExists } from "../../journal/fs/files.ts";
 import type { Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
-import { lazily } from "../../system/process/package-files.ts";
+import { bundledHint, lazily } from "../../system/process/package-files.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { maxKeyBytes } from "../codec/keys.ts";
-import { writeError } from "../errors.ts";
+import { bundledReason, writeError } from "../errors.ts";
 import type { FileBackendOptions } from "./file-backend.ts";
 import type { LmdbBackendOptions } from "./lmdb-backend.ts";
 import {
@@ -200,7 +200,10 @@ class SwitchingBackend implements SnapshotBackend {
     const unavailableReason = await probe(this.#directory, disk);
     if (unavailableReason !== undefined && preference === "lmdb") {
       throw new KronError("KRON_SNAPSHOT_FAILED", `LMDB was requested but doesn't work here: ${unavailableReason}`, {
-        hint: 'Use `snapshot: "auto"` or `snapshot: "file"`, or install lmdb for this platform',
+        hint:
+          unavailableReason === bundledReason
+            ? bundledHint
+            : 'Use `snapshot: "auto"` or `snapshot: "file"`, or install lmdb for this platform',
       });
     }
 
