@@ -115,10 +115,10 @@ test("options from list() round-trip through schedule(), unless they contain red
   await first.schedule("every", { every: "1h", overlap: "allow", concurrency: 3, history: { count: 7 } }, noop);
   await first.schedule("request", { every: "1h", http: { url: "http://localhost/", headers: { token: "s3cret" } } });
   await first.start();
+  const timers = await first.list();
   await first.shutdown();
 
   const second = createKron({ dataDir });
-  const timers = await second.list();
   await second.start();
   assert.equal(await second.list(), timers);
   const actions: string[] = [];

@@ -51,19 +51,17 @@ test("a timer runs and survives a restart", async () => {
   await second.shutdown();
 });
 
-test("before start(), timers can be changed but not run, and after shutdown(), timer calls reject", async () => {
+test("before start(), timers can only be defined, and after shutdown(), timer calls reject", async () => {
   const kron = createKron();
   for (const call of [() => kron.timers.trigger("t"), () => kron.jobs.retry("t")]) {
     assert.is(await codeOf(call), "KRON_NOT_STARTED");
   }
-  assert.is(await codeOf(() => kron.timers.cancel("t")), "KRON_TIMER_NOT_FOUND");
   await kron.schedule("t", { after: "1h" }, noop);
-  assert.equal(await kron.timers.cancel("t"), { id: "t", changed: true });
   assert.equal([kron.state, (await kron.runtime()).timers], ["new", 1]);
   await kron.shutdown();
   await kron.start();
   await kron.start();
-  assert.is((await kron.status("t"))?.state, "cancelled");
+  assert.is((await kron.status("t"))?.state, "scheduled");
   await kron.shutdown();
   await kron.shutdown();
   for (const call of [

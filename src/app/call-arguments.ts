@@ -20,7 +20,7 @@ import type { Supervision } from "../supervisor/supervision.ts";
 
 /** Options for `start`. */
 export interface StartOptions {
-  /** The data directory. Defaults to the one passed to the constructor. */
+  /** The data directory. Defaults to the one passed to `configure` or the constructor. */
   readonly dataDir?: string | undefined;
   /**
    * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process.
@@ -34,6 +34,13 @@ export interface StartOptions {
    * exiting. Pass `{ drain: "5m" }` instead of `true` to change the 10-second drain timeout. Defaults to false.
    */
   readonly signals?: boolean | DrainOptions | undefined;
+  /**
+   * Runs once the storage is open and your timers are stored, before this process runs anything. Use it to pause or
+   * cancel something before it can fire. Other processes may still run it. Its calls are ordinary, durable
+   * ones, but it can't wait for a job to finish. If it throws, so does `start()`. Like the other options, it's ignored
+   * if Kron is already starting or running.
+   */
+  readonly setup?: (() => unknown) | undefined;
 }
 
 /** Options for `kron.drain`, `task.stop`, and the `signals` option of `start`. */
@@ -53,9 +60,10 @@ export interface StartSettings {
   readonly dataDir: string;
   readonly shouldAttach: boolean;
   readonly signals: { readonly drainMs: number } | false;
+  readonly setup: StartOptions["setup"];
 }
 
-const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals"]);
+const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals", "setup"]);
 const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
 
 /**
@@ -71,15 +79,21 @@ export function parseStartOptions(
   const requestedDir = dataDir === undefined ? defaultDir : parseDataDir(dataDir, "dataDir");
   const signals = parseSignals(rawSignals);
   const shouldAttach = parseBoolean(attach, "attach");
+  const setup = parseSetup(raw.setup);
 
   // Attach to the supervisor even if its directory was named explicitly.
   if (
     supervision !== undefined &&
     (requestedDir === undefined || dataDirectory(requestedDir) === supervision.dataDir)
   ) {
-    return { dataDir: supervision.dataDir, shouldAttach: true, signals };
+    return { dataDir: supervision.dataDir, shouldAttach: true, signals, setup };
   }
-  return { dataDir: dataDirectory(requestedDir), shouldAttach, signals };
+  return { dataDir: dataDirectory(requestedDir), shouldAttach, signals, setup };
+}
+
+function parseSetup(value: unknown): StartSettings["setup"] {
+  if (value === undefined || typeof value === "function") return value as StartSettings["setup"];
+  throw optionError("setup", `Expected setup to be a function, got ${describe(value)}`);
 }
 
 function parseSignals(value: unknown): StartSettings["signals"] {
@@ -120,7 +134,11 @@ export function notStartedError(): KronError {
     const hint = "To use another job's result, enqueue a follow-up with dependsOn";
     return new KronError("KRON_NOT_STARTED", "A module's copy of Kron isn't started, so it can only enqueue", { hint });
   }
-  return new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
+
+  const hint =
+    "Call await kron.start() first. In a script next to your running app, call " +
+    'await kron.configure({ role: "producer" }).start() so that it runs no jobs, and end with await kron.shutdown()';
+  return new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint });
 }
 
 /** The error for a start that was interrupted by a shutdown. */

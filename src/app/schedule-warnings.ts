@@ -57,7 +57,7 @@ export class ScheduleWarnings {
     if (local === "UTC") return;
     this.#settings.logger.warn(
       { timerId },
-      `Cron expressions default to UTC, but this machine's time zone is ${local}. Set timezone: "${local}" (or "UTC") on the timer or in new Kron()`,
+      `Cron expressions default to UTC, but this machine's time zone is ${local}. Set timezone: "${local}" (or "UTC") on the timer or in kron.configure()`,
     );
   }
 

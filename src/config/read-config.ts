@@ -212,7 +212,7 @@ function findUnknownOptions(fileOptions: Readonly<Record<string, unknown>>): Con
     .filter((name) => !names.has(name))
     .map((name) => {
       const hint = kronOptionNames.has(name)
-        ? "This option can only be passed to new Kron(), not set in a config file"
+        ? "This option can only be passed to kron.configure(), not set in a config file"
         : optionHint(name, names);
       return { path: name, message: `Unknown config option: ${quote(name)}`, hint };
     });

@@ -66,8 +66,8 @@ export interface EngineHostDeps {
   readonly lockJournal?: LockRuntimeJournal | undefined;
   /** Whether the directory is temporary, because the log is in a database. */
   readonly isTemporary?: boolean;
-  /** Whether to hold back runs until `markStarted`, so that the app's queued changes are applied first. */
-  readonly startsPaused?: boolean;
+  /** Whether a new leader holds back runs until `markStarted`, so that the app's timers and `setup` come first. */
+  readonly startsPaused?: (() => boolean) | undefined;
   /** Logs the startup and shutdown messages. Defaults to `logger.info`. */
   readonly logLifecycle?: Logger["info"];
   /** Whether apps on other machines can attach. */
@@ -203,7 +203,7 @@ export class EngineHost {
     if (journal.members !== undefined) for (const id of findExitedApps(engine.state)) awaitedApps.add(id);
 
     // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
-    const lead = (): void => engine.step(deps.startsPaused === true ? "leadPaused" : "lead");
+    const lead = (): void => engine.step(deps.startsPaused?.() ? "leadPaused" : "lead");
     try {
       await journal.startEngine({
         engine,

@@ -308,10 +308,11 @@ export const ERROR_CODES = {
    */
   KRON_NOT_LEADER: "only the cluster's leader accepts this request",
   /**
-   * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`,
-   *   `finished()`, `retry()`, `checkpoint()`, or `metrics()`.
-   * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that,
-   *   except in a producer. See the [API](docs/reference/conventions.md#lifecycle).
+   * - **When**: Before `start()`, you read or change something, rather than define it. You also get it if a call has
+   *   waited 30 seconds for a start in progress, or if `setup` waits for a job.
+   * - **What to do**: Call `await kron.start()` first. In a script next to your running app, set `role: "producer"` so
+   *   that it runs no jobs. To make a change before anything runs, use `start({ setup })`. See the
+   *   [API](docs/reference/conventions.md#lifecycle).
    */
   KRON_NOT_STARTED: "Kron hasn't been started",
   /**

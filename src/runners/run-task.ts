@@ -20,10 +20,18 @@ export interface StandaloneTask {
   readonly maxAttempts: number;
 }
 
-/** The task behind each handle that `kron.task` has returned. */
-export const standaloneTasks = new WeakMap<object, StandaloneTask>();
+type Run = (payload: unknown, overrides: Partial<RunContext>) => Promise<unknown>;
+
+/** A global symbol, because a handle may come from another copy of this package. */
+const runKey = Symbol.for("kron.runTask");
 
 const discardedOutput: OutputSink = { toDate, line: () => undefined, progress: () => undefined };
+
+/** Makes `runTask` work for a task's handle. `current` returns the task's latest definition. */
+export function makeRunnable(handle: object, current: () => StandaloneTask): void {
+  const run: Run = (payload, overrides) => runOnce(current(), payload, overrides);
+  Object.defineProperty(handle, runKey, { value: run, configurable: true });
+}
 
 /**
  * Implements `runTask`. The payload and result are encoded and decoded, so that a test sees the same types as
@@ -34,14 +42,15 @@ export async function runStandalone(
   payload: unknown,
   overrides: Partial<RunContext>,
 ): Promise<unknown> {
-  const standalone: StandaloneTask | undefined =
-    typeof target === "function"
-      ? { handler: target as Callback, maxAttempts: defaultRetry.maxAttempts }
-      : standaloneTasks.get(target);
-  if (standalone === undefined) {
-    throw optionError("task", `Expected a task returned by kron.task(), or a handler, got ${describe(target)}`);
-  }
+  if (typeof target === "function")
+    return runOnce({ handler: target as Callback, maxAttempts: defaultRetry.maxAttempts }, payload, overrides);
 
+  const run: Run | undefined = Object(target)[runKey];
+  if (run !== undefined) return run(payload, overrides);
+  throw optionError("task", `Expected a task returned by kron.task(), or a handler, got ${describe(target)}`);
+}
+
+async function runOnce(standalone: StandaloneTask, payload: unknown, overrides: Partial<RunContext>): Promise<unknown> {
   const context = createContext(standalone, payload, overrides?.jobId);
   const names = new Set(Object.keys(context).filter((name) => name !== "payload"));
   Object.assign(context, omitUndefined(validateOptions(overrides, "the context", "", names)));

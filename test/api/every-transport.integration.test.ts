@@ -129,7 +129,6 @@ test("every transport returns the same timers, runs and history", async () => {
   await attached.checkpoint();
   cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock|service)$/.test(path) });
   const kron = createKron({ dataDir: copy });
-  equal([await queryAll(kron), await queryAll(kron.tenant("acme"))], expected, "offline");
   await kron.start();
   equal([await queryAll(kron), await queryAll(kron.tenant("acme"))], expected, "in-process");
   await kron.shutdown();

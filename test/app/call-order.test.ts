@@ -27,7 +27,7 @@ test("calls keep their order through validation, the start, and the shutdown", a
   const kron = createKron();
   const mail = kron.task("mail", { schema: slowSchema }, noop);
 
-  const early = [mail.schedule("a", { after: 0 }), kron.timers.pause("a"), kron.start()];
+  const early = [mail.schedule("a", { after: 0 }), kron.start({ setup: () => kron.timers.pause("a") })];
   await Promise.all([...early, mail.enqueue(1, { id: "b", after: "1h" }), kron.jobs.cancel("b")]);
   assert.deepEqual([(await kron.status("a"))?.state, (await kron.status("b"))?.state], ["paused", "cancelled"]);
 

@@ -16,7 +16,7 @@ import type { Disk } from "../../src/ports.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { listAll } from "../support/list-all.ts";
-import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop, readStored } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { startHeldJob } from "./held-job.ts";
 
@@ -150,7 +150,7 @@ test("an aborted job can still enqueue its remaining work", async () => {
   await kron.start();
   await kron.timers.trigger("import");
   await kron.shutdown({ drain: 0 });
-  is((await createKron({ dataDir }).status("rest"))?.id, "rest");
+  is((await readStored(dataDir, (next) => next.status("rest")))?.id, "rest");
 });
 
 test("an attached app's unawaited calls complete before it shuts down", async () => {

@@ -38,14 +38,13 @@ test("each test gets the app's tasks and timers with fresh data, whatever the en
   assert.equal(await (await fresh.task("one", () => 1).enqueue()).result(), 1);
 });
 
-test("a producer refuses a timer that only it may know about, rather than leave it to the workers", async () => {
+test("a producer refuses a job that only it may know about, rather than leave it to the workers", async () => {
   Object.assign(process.env, { KRON_STORE: unreachableStore, KRON_ROLE: "producer" });
   const { kron, email } = await importApp();
 
   for (const schedule of [
     () => email.schedule("remind:bob", { after: "2d" }),
-    () => email.schedule("report:bob", { every: "1d", payload: "bob" }),
-    () => kron.tenant("acme").schedule("report", { task: "email", every: "1d" }),
+    () => kron.tenant("acme").schedule("report", { task: "email", after: "1d" }),
   ])
     await assert.rejects(schedule, { code: "KRON_NOT_STARTED" });
 });

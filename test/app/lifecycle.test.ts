@@ -10,7 +10,7 @@ function reachableFrom(first: LifecycleState) {
   const states = new Set([first]);
   const actions = new Set<LifecycleAction | undefined>();
   for (const state of states) {
-    for (const [next, action] of Object.values(lifecycleTable[state])) {
+    for (const [next, action] of Object.values(lifecycleTable[state].on)) {
       states.add(next);
       actions.add(action);
     }

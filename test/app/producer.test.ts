@@ -11,7 +11,7 @@ test("a producer that shares its workers' code leaves the directory, timers, and
   const start = async (role: "producer" | "worker", options: object = {}) => {
     const kron = createKron({ role, ipc: true, ...options });
     const whoRan = kron.task("who", () => role);
-    if (role === "worker") await kron.schedule("tick", { every: "1h" }, () => role);
+    await kron.schedule("tick", { every: "1h" }, () => role);
     await kron.start();
     return { kron, whoRan };
   };
@@ -41,8 +41,7 @@ test("a producer rejects every change that it can't store yet, and start() doesn
 
   for (const kron of [producer, producer.tenant("acme")]) {
     const changes = [
-      () => kron.schedule("nightly", { task: "report", cron: "0 2 * * *" }),
-      () => kron.schedule("once", { command: ["true"], after: "1h", declare: true }),
+      () => kron.schedule("once", { command: ["true"], after: "1h" }),
       () => kron.enqueue("report"),
       () => kron.timers.update("nightly", { cron: "0 3 * * *" }),
       () => kron.timers.cancel("nightly"),
@@ -53,7 +52,6 @@ test("a producer rejects every change that it can't store yet, and start() doesn
       () => report.enqueue(),
     ];
     for (const change of changes) is(await codeOf(change), "KRON_NOT_STARTED", String(change));
-    is(await codeOf(() => kron.schedule("tick", { every: "1h" }, () => undefined)), "KRON_OPTION_INVALID");
   }
 
   // A call waits for a start that's in progress.
@@ -95,6 +93,22 @@ test("jobs start in call order, even if a later one took longer to send", async 
 test("an unknown role is rejected, and so is a producer in a cluster", async () => {
   is(await codeOf(() => createKron({ role: "web" as never })), "KRON_OPTION_INVALID");
   is(await codeOf(() => createKron({ role: "producer", cluster: {} as never })), "KRON_OPTION_INVALID");
+});
+
+test("a producer's start stores its task timers, and leaves the rest to the workers", async () => {
+  await using worker = createKron({ ipc: true });
+  await worker.start();
+  await using producer = createKron({ dataDir: (await worker.runtime()).dataDir });
+
+  for (const _ of ["boot", "reload"]) {
+    await producer.schedule("report", { task: "report", every: "1h" });
+    await producer.schedule("tick", { every: "1h" }, () => undefined);
+    await producer.configure({ role: "producer" }).start();
+    equal(
+      (await worker.list()).map(({ id }) => id),
+      ["report"],
+    );
+  }
 });
 
 test.run();

@@ -102,12 +102,11 @@ test("overlapping changes apply in call order while another write is in flight",
   equal([isPaused, limits.concurrency], [true, 2]);
 });
 
-test("a timed pause expires automatically, and a pause before start() is applied", async () => {
+test("a timed pause expires automatically, and a pause in setup is applied", async () => {
   const clock = new VirtualClock();
   const kron = createKron({ clock });
   const media = kron.queue("media", {});
-  await media.pause({ for: "1h" });
-  await kron.start();
+  await kron.start({ setup: () => media.pause({ for: "1h" }) });
   await clock.advance("59m");
   is((await media.counts()).isPaused, true);
   await clock.advance("1m");
@@ -194,7 +193,7 @@ test("bad input gets a typed error and changes nothing", async () => {
   await kron.start();
   const before = await kron.queues();
   for (const call of [
-    () => kron.queue("media", { concurrency: 2 }),
+    () => kron.queue("media", { concurrency: -1 }),
     () => kron.queue("other", { concurrency: 0 }),
     () => kron.queue("other", { retry: { maxAttempts: 0 } }),
     () => kron.task("a", { queue: "meida" }, noop),

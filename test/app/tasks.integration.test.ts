@@ -399,7 +399,6 @@ test("rejects invalid tasks and jobs up front", async () => {
   const kron = createKron();
   kron.task("mail", noop);
   for (const [call, message] of [
-    [() => kron.task("mail", noop), /Task "mail" already has a handler/],
     [
       () => kron.task("other", undefined as never),
       /Expected the handler for task "other" to be a function, got undefined/,

@@ -103,13 +103,12 @@ test("events include the tenant along with the timer ID", async () => {
   assert.equal([timerId, tenant], ["once", "acme"]);
 });
 
-test("a tenant's changes before start() are queued like any others", async () => {
+test("a tenant's timers before start() are queued like any others", async () => {
   const kron = createKron();
   const acme = kron.tenant("acme");
   assert.equal(await acme.schedule("a", { every: "1h" }, noop), { id: "a", action: "queued" });
+  await kron.start({ setup: () => acme.timers.pause("a") });
   assert.equal([await idsOf(acme), await idsOf(kron)], [["a"], []]);
-  assert.is((await acme.timers.pause("a")).changed, true);
-  await kron.start();
   assert.is((await acme.status("a"))?.state, "paused");
   await kron.shutdown();
   assert.is(await codeOf(() => kron.tenant("a\u241fb")), "KRON_ID_INVALID");

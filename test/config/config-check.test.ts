@@ -133,7 +133,7 @@ test("reports all problems at once, each with its path", () => {
   assert.not([...reported].some((path) => path.startsWith("timers.fine")));
   assert.not(reported.has("timers.shell.command"), "a string command is valid when shell is set");
   assert.match(reportedProblems[0]?.hint ?? "", /concurrency/);
-  assert.match(reportedProblems[1]?.hint ?? "", /new Kron/);
+  assert.match(reportedProblems[1]?.hint ?? "", /kron\.configure/);
 });
 
 test("rejects callback timers and malformed timer definitions", () => {

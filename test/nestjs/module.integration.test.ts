@@ -315,7 +315,7 @@ test("a worker and a producer attach to a shared directory", async () => {
   await leader.shutdown();
 });
 
-test("a second app in the process attaches, instead of replacing the first as in a hot reload", async () => {
+test("a second app in the process attaches to the first", async () => {
   const options = { dataDir: freshDirectory(), attach: true };
   const first = await bootWith(options);
   const second = await bootWith(options);

@@ -141,7 +141,7 @@ test("an idle leader detects a restore, reports the lost entries, and continues 
   checkKeysAndTokens(shop.runs);
 });
 
-test("start(), calls before start(), and CLI commands all report missing entries", async () => {
+test("start() and CLI commands both report missing entries", async () => {
   const store = `${server.url}?kron_schema=damaged`;
   const shop = await new Shop("damaged").start();
   await shop.charge();
@@ -149,7 +149,6 @@ test("start(), calls before start(), and CLI commands all report missing entries
   const dump = await server.dump("damaged");
   for (const rows of ["position = 3", "position > 3", "true"]) {
     await server.restore("damaged", `${dump}; delete from damaged.log where ${rows};`);
-    is(await codeOf(() => createKron({ dataDir: undefined, store }).list()), "KRON_JOURNAL_CORRUPT", rows);
     is(await codeOf(() => createKron({ dataDir: undefined, store }).start()), "KRON_JOURNAL_CORRUPT", rows);
   }
   const { exitCode, stderr } = command(["timer", "list", "--store", store]);

@@ -144,9 +144,9 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
     is(exitCode, 0, stderr);
   }
   const next = createKron({ dataDir: undefined, store });
+  await next.start();
   is((await next.tenant("acme").status("tick"))?.state, "paused");
   equal(await next.tenant("nobody").list(), []);
-  await next.start();
   for (const tenant of ["acme", "globex"]) await next.tenant(tenant).enqueue("mail", undefined, { id: "mail" });
   await next.shutdown();
   const last = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);

@@ -35,7 +35,11 @@ const dayMs = 86_400_000;
 /** Creates a Kron instance on `schema` that has an `echo` task and records the warnings it logs. */
 function node(schema: string, store: StoreOptions = {}, options: KronOptions = {}): Kron & { warnings: string[] } {
   const warnings: string[] = [];
-  const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
+  const warn = (_fields: object, message: string): void => {
+    // These workers share a process on purpose.
+    if (!message.includes("new Kron()")) warnings.push(message);
+  };
+  const logger = { ...quiet, warn };
   const connection = store.pool === undefined && { url: stores.url };
   const kron = createKron({
     dataDir: undefined,
@@ -301,19 +305,16 @@ test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if
   relay.close();
 });
 
-test("start() retries when the response to a change queued before start() is lost", async () => {
+test("start() retries when the response to a change in setup is lost", async () => {
   const leader = node("restarted");
   await leader.start();
   await leader.schedule("digest", { task: "echo", every: "1h" });
   const joining = node("restarted");
   const acme = joining.tenant("acme");
   await acme.schedule("answered", { every: "1h" }, () => "ran");
-  // A change to all timers waits for the responses to earlier changes.
-  await joining.resumeAll();
-  await joining.timers.pause("digest");
   const disconnect = () => stores.server.sqlSync("delete from restarted.relay_connection");
   leader.on("timer", ({ type }) => type === "TIMER_PAUSED" && disconnect());
-  await joining.start();
+  await joining.start({ setup: () => joining.timers.pause("digest") });
   is((await (await acme.timers.trigger("answered")).finished()).result, "ran");
   is((await joining.status("digest"))?.state, "paused");
   for (const kron of [joining, leader]) await kron.shutdown();

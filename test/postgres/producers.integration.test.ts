@@ -49,7 +49,8 @@ test("a script enqueues into an empty database without start(), and the jobs run
   is((await script.tenant("acme").enqueue("note", 0, { id: "later", after: "1h" })).id, "later");
   is(await codeOf(() => note.enqueue(0, { after: "soon" as never })), "KRON_DURATION_INVALID");
   is(await codeOf(() => script.queues()), "KRON_NOT_STARTED");
-  is(await codeOf(() => script.schedule("nightly", { task: "note", cron: "0 2 * * *" })), "KRON_NOT_STARTED");
+  is(await codeOf(() => script.schedule("once", { task: "note", after: "1h" })), "KRON_NOT_STARTED");
+  is(await codeOf(() => script.configure({ role: "worker" })), "KRON_OPTION_INVALID");
   for (const number of numbers) void note.enqueue(number);
   await script.shutdown();
 
@@ -59,6 +60,27 @@ test("a script enqueues into an empty database without start(), and the jobs run
   deepStrictEqual(payloads[0], receivedValue);
   is((await worker.tenant("acme").jobs.get("later"))?.state, "scheduled");
   await worker.shutdown();
+});
+
+test("setup can cancel a job that's still in the outbox", async () => {
+  await using worker = stores.createFactory()();
+  await using script = createProducer();
+  await script.enqueue("note", 1, { id: "stale" });
+
+  worker.task("note", () => undefined);
+  await worker.start({ setup: () => worker.jobs.cancel("stale") });
+  is((await worker.jobs.get("stale"))?.state, "cancelled");
+});
+
+test("a producer stores its timers once a worker appears, even after its calls have given up", async () => {
+  await using worker = stores.createFactory()();
+  await using producer = createProducer();
+  await producer.schedule("nightly", { task: "note", every: "1d" });
+  await producer.start();
+  is(await codeOf(() => producer.pauseAll()), "KRON_UNREACHABLE");
+
+  await worker.start();
+  await until(() => worker.status("nightly"), "the timer is stored");
 });
 
 test("a producer outlives its workers without leading or running a job, and its calls stay in order", async () => {

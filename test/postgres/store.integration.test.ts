@@ -328,18 +328,21 @@ test("finished() keeps waiting across a failover", async () => {
   await second.shutdown();
 });
 
-test("reads before start() come from the store and include queued changes", async () => {
-  const make = stores.createFactory();
-  const first = make();
+test("warns about a second worker for the store in this process, unless the first has stopped", async () => {
+  let warningCount = 0;
+  const warn = (_fields: unknown, message: string) => {
+    if (message.includes("new Kron()")) warningCount += 1;
+  };
+  const make = stores.createFactory({ logger: { ...quiet, warn } });
+  const [stopped, first, second] = [make(), make(), make()];
+  await stopped.start();
+  await stopped.shutdown();
+
   await first.start();
-  await first.schedule("later", { after: "1h" }, () => undefined);
-  await first.shutdown();
-  const second = make();
-  await second.schedule("sooner", { after: "1m" }, () => undefined);
-  equal(
-    (await second.list()).map(({ id }) => id),
-    ["later", "sooner"],
-  );
+  is(warningCount, 0);
+  await second.start();
+  is(warningCount, 1);
+  for (const kron of [second, first]) await kron.shutdown();
 });
 
 test("rejects a database with synchronous_commit off, unless the durability option allows it", async () => {

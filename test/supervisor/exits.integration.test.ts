@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { isAlive } from "../../scripts/harness/processes.ts";
 import { markAsCopy } from "../../src/host/storage/origin-file.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
-import { createKron } from "../support/runtimes.ts";
+import { createKron, readStored } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";
 
@@ -63,7 +63,7 @@ test("a job can enqueue follow-up work while the supervisor is draining", async 
   await supervised.line(/for 1 running attempt to finish/);
   process.kill(supervised.appPid, "SIGUSR2");
   assert.equal(await supervised.exited, { code: 0, signal: null });
-  assert.is((await createKron({ dataDir: supervised.dataDir }).status("next"))?.succeededCount, 0);
+  assert.is((await readStored(supervised.dataDir, (kron) => kron.status("next")))?.succeededCount, 0);
 });
 
 test("a second SIGINT kills everything, interrupts running attempts, and exits with code 130", async () => {

@@ -33,6 +33,12 @@ export interface Deployment {
   close(): Promise<void>;
 }
 
+/** What the instance under test does before and during its start. */
+export interface Boot {
+  define(kron: Kron): void;
+  setup(kron: Kron): Promise<void>;
+}
+
 /** Returns why `mode` can't run on this machine, or undefined if it can. */
 export function skipReasonOf(mode: Mode): string | undefined {
   return mode.startsWith("postgres") ? postgresMissing : undefined;
@@ -42,15 +48,19 @@ export function skipReasonOf(mode: Mode): string | undefined {
  * Starts an instance in `mode`, on a real clock. `options` also apply to the other instances, but not to a supervisor
  * or server.
  */
-export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Deployment> {
+export async function deploy(mode: Mode, options: KronOptions = {}, boot?: Boot): Promise<Deployment> {
   const dataDir = freshDirectory();
   const cliFlags = ["--data-dir", dataDir];
   const stop = (kron: Kron): Promise<void> => kron.shutdown({ drain: 0 });
+  const start = (kron: Kron, attach = false): Promise<void> => {
+    boot?.define(kron);
+    return kron.start({ attach, setup: boot && (() => boot.setup(kron)) });
+  };
   if (mode === "cluster leader" || mode === "cluster follower") {
     const peers = await allocatePeers("n1", "n2", "n3");
     const kron = createNode("n1", peers, { ...options, dataDir });
     const nodes = [kron, createNode("n2", peers, options), createNode("n3", peers, options)];
-    await Promise.all(nodes.map((node) => node.start()));
+    await Promise.all(nodes.map((node) => (node === kron ? start(node) : node.start())));
     await until(async () => {
       if ((await isLeader(kron)) === (mode === "cluster leader")) return true;
       await kronAsync(["cluster", "transfer", mode === "cluster leader" ? "n1" : "n2", ...cliFlags]);
@@ -66,7 +76,7 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
       new Kron({ store: url, allow: ["command", "module"], logger: quiet, snapshot: "file", ...options });
     const kron = open();
     const instances = mode === "postgres leader" ? [kron] : [open(), kron];
-    for (const instance of instances) await instance.start();
+    for (const instance of instances) await (instance === kron ? start(kron) : instance.start());
     const close = async (): Promise<void> => {
       await stopAll(instances.toReversed());
       await pooler?.stop();
@@ -76,13 +86,13 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
   }
   const kron = createKron({ ...options, dataDir });
   if (mode === "embedded") {
-    await kron.start();
+    await start(kron);
     return { kron, cliFlags, close: () => stop(kron) };
   }
   if (mode === "attached") {
     const leader = createKron({ ...options, dataDir });
     await leader.start();
-    await kron.start({ attach: true });
+    await start(kron, true);
     return { kron, cliFlags, close: () => stopAll([kron, leader]) };
   }
   // The supervisor's own app only idles, so that the scenario's handlers can stay in this process.
@@ -93,7 +103,7 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
   const service = new KronProcess(command);
   await until(
     () =>
-      kron.start({ attach: true }).then(
+      start(kron, true).then(
         () => true,
         () => false,
       ),

@@ -33,6 +33,13 @@ export function createKron(options: InternalOptions = {}): Kron {
   return new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 }
 
+/** Opens a data directory that nobody is using, pauses everything in it, and reads from it. */
+export async function readStored<Result>(dataDir: string, read: (kron: Kron) => Promise<Result>): Promise<Result> {
+  const kron = createKron({ dataDir });
+  await kron.start({ setup: () => kron.pauseAll() });
+  return read(kron).finally(() => kron.shutdown());
+}
+
 /**
  * Returns the code of the `KronError` that `call` throws, or `none` if it succeeds. Matches by name, so it works for
  * both the bundle and `src`.

@@ -183,7 +183,7 @@ async function nodeWorkload(
   );
   if (flag !== undefined) {
     const message = `${printable(flag)} can't be combined with --node`;
-    throw new CommandError(ExitCode.USAGE, message, "Pass the option to new Kron() instead");
+    throw new CommandError(ExitCode.USAGE, message, "Pass the option to kron.configure() instead");
   }
 
   const { drainMs, dataDir, hasCrontab } = await runtimeWorkload(context, options);

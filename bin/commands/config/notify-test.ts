@@ -40,7 +40,7 @@ export async function notifyTest(context: CommandContext, options: Options<"conf
   const channels = runtimeResult ?? (await sendTestNotifications(config, readState));
 
   if (channels.length === 0) {
-    const hint = "Set the `notify` option in new Kron() or kron.config.*, then restart Kron";
+    const hint = "Set the `notify` option in kron.configure() or kron.config.*, then restart Kron";
     throw new CommandError(ExitCode.NOT_FOUND, "No notification rules are configured", hint);
   }
 

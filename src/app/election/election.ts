@@ -45,6 +45,8 @@ export interface Election {
   toLeaderTime?(registration: Registration): Registration;
   /** The app has scheduled a timer with a callback. */
   onCallbackScheduled?(registration: Registration, result: ScheduleResult): void;
+  /** The app has registered its tasks, and is about to run `setup`. */
+  onPrepared?(): Promise<void>;
   /** The app has made its initial changes, and accepts runs. */
   onReady?(): Promise<void>;
   /**

@@ -123,6 +123,7 @@ export class OnDemandEngine {
       declare: thread.method("declare"),
       setHeartbeat: thread.method("setHeartbeat"),
       lead: thread.method("lead"),
+      startOutbox: thread.method("startOutbox"),
       resume: thread.method("resume"),
       standBy: thread.method("standBy"),
       standDown: thread.method("standDown"),

@@ -86,7 +86,7 @@ class RaftElection implements Election {
     this.#dataDir = dataDir;
     this.#cluster = cluster;
     this.#deps = deps;
-    this.thread = new NodeThread({ kind: "cluster", dataDir, cluster }, deps, {
+    this.thread = new NodeThread({ kind: "cluster", dataDir, cluster, startsPaused: deps.hasSetup }, deps, {
       onLeader: (leader) => this.#setLeader(leader),
       onFailed: (error) => this.#fail(error),
     });
@@ -177,6 +177,10 @@ class RaftElection implements Election {
         await sleep(systemClock(), maxRedialMs, this.#tenure.signal);
       }
     }
+  }
+
+  async onReady(): Promise<void> {
+    if (this.#deps.hasSetup) await this.thread.method("resume")();
   }
 
   onFailed(listener: () => void): void {

@@ -30,6 +30,8 @@ export interface LocalRuntimeDeps {
   readonly events: EventHub;
   /** Whether this is `kron runtime start`, which logs every event itself. */
   readonly isService: boolean;
+  /** Whether the start has a `setup` function. */
+  readonly hasSetup?: boolean;
   phase(): RuntimePhase;
   drainMs(): number;
   /** Shuts down at a client's request. */
@@ -71,7 +73,7 @@ export class LocalRuntime implements Runtime {
       recurrences,
       events,
       output,
-      startsPaused: true,
+      startsPaused: () => true,
     });
     if (deps.isOwn !== undefined) host.engine.apps.expectReconnects();
 

@@ -310,7 +310,7 @@ export const history: CustomOption = {
 function parseHistory(value: unknown, labelFor = identityLabel): HistoryPolicy {
   const { count, age, size } = validateOptions(value, "history", "history.", historyNames);
   if (size !== undefined) {
-    const hint = "All timers share the space, so use new Kron({ history: { size } })";
+    const hint = "All timers share the space, so use kron.configure({ history: { size } })";
     throw optionError("history.size", "history.size can't be set on a timer", hint);
   }
   return {

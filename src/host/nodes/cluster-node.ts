@@ -35,6 +35,7 @@ export class ClusterNode {
   readonly #running: Promise<void>;
   #drainMs = 0;
   #hasMetrics: boolean;
+  #isPaused: boolean;
   #node: EngineNode | undefined;
   #heartbeat: AbortController | undefined;
 
@@ -44,7 +45,14 @@ export class ClusterNode {
     this.#listener = listener;
     this.#key = deriveClusterKey(spec.cluster.secret);
     this.#hasMetrics = context.settings.metrics !== undefined;
+    this.#isPaused = spec.startsPaused === true;
     this.#running = this.#run();
+  }
+
+  /** Lets runs start, now that the app has. */
+  async resume(): Promise<void> {
+    this.#isPaused = false;
+    this.#node?.host.markStarted();
   }
 
   /** Renews the app's lease whenever `ticks` stalls. Omit `app` to stop the heartbeat. */
@@ -105,11 +113,13 @@ export class ClusterNode {
       mode: "embedded",
       events: this.#createEvents(onError),
       signal: this.#closing.signal,
+      startsPaused: () => this.#isPaused,
       phase: () => phase,
       drainMs: () => drainMs,
       shutdown,
     });
     this.#node = node;
+    if (!this.#isPaused) node.host.markStarted();
 
     // Counters start with the first query, and must not miss what this node applies before the next scrape.
     if (this.#hasMetrics) (await import("../../api/telemetry/server-stats.ts")).statsOf(node.service);

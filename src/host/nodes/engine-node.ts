@@ -27,6 +27,8 @@ export interface EngineNodeDeps extends Omit<LocalServiceOptions, "disk"> {
   readonly cluster: ClusterSettings | undefined;
   /** Aborts a start that's waiting for other nodes. */
   readonly signal: AbortSignal | undefined;
+  /** Whether the node holds back runs if it becomes the leader now. */
+  readonly startsPaused?: () => boolean;
 }
 
 /** An open node. Closing `host` closes all of it. */
@@ -56,6 +58,7 @@ export class EngineNode {
         recurrences: new Recurrences(systemZones()),
         events,
         output: createOutputEmitter(events, settings.logger),
+        startsPaused: deps.startsPaused,
         waitsForApps: true,
         allowsRemoteApps: cluster !== undefined,
         lockJournal,

@@ -13,6 +13,8 @@ export interface ClusterNodeSpec {
   readonly kind: "cluster";
   readonly dataDir: string;
   readonly cluster: EmbeddedNodeSettings;
+  /** Whether the node starts no runs until `resume`. */
+  readonly startsPaused?: boolean | undefined;
 }
 
 export interface StoreEngineSpec {

@@ -31,10 +31,7 @@ class LongRun {
   };
 }
 
-/**
- * Attaches to the leader as a standby. Each instance's `start` must be called from a different call site, or Kron
- * treats it as a hot reload.
- */
+/** Attaches to the leader as a standby. */
 async function attachAsStandby(start: (options?: { attach: boolean }) => Promise<void>): Promise<void> {
   is(await codeOf(() => start()), "KRON_DIR_LOCKED");
   await start({ attach: true });

@@ -338,12 +338,11 @@ test("a retried start() doesn't run a job twice after cancelling and reschedulin
   const proxy = await proxySocket(dataDir);
   const attached = createKron(dataDir);
   await attached.schedule("first", { every: "1h" }, () => "ran");
-  await attached.timers.cancel("t");
-  await attached.schedule("t", { task: "mail", after: 0 });
+  const setup = () => Promise.all([attached.timers.cancel("t"), attached.schedule("t", { task: "mail", after: 0 })]);
   leader.on("timer", ({ type, timerId }) => {
     if (type === "TIMER_CREATED" && timerId === "t" && proxy.cuts === 0) proxy.cutOnce();
   });
-  await attached.start({ attach: true });
+  await attached.start({ attach: true, setup });
   assert.is(proxy.cuts, 1);
   await leader.jobs.finished("t");
   assert.is((await search(leader, { outcome: ["SUCCEEDED"] })).items.length, 1);

@@ -12,7 +12,6 @@ const calls: Record<string, (dataDir: string) => Promise<unknown>> = {
   starting: (dataDir) => createKron({ dataDir }).start(),
   attaching: (dataDir) => createKron({ dataDir }).start({ attach: true }),
   "starting a node": async (dataDir) => createNode("n1", await allocatePeers("n1", "n2", "n3"), { dataDir }).start(),
-  "reading before the start": (dataDir) => createKron({ dataDir }).list(),
 };
 
 for (const [name, call] of Object.entries(calls)) {

@@ -1,0 +1,107 @@
+import assert from "node:assert/strict";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import * as otherCopy from "../../src/index.ts";
+import { deferred } from "../../src/system/waiting.ts";
+import { createTestKron, runTask } from "../../src/testing.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { Kron, KronError, kron as shared } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("code that's evaluated again");
+
+const tooLate = (option: string) => ({ code: "KRON_OPTION_INVALID", details: { option } });
+
+test("a running attempt finishes with the old code, and an old handle reaches the new code", async () => {
+  await using kron = createKron();
+  const [started, reloaded] = [deferred(), deferred()];
+  const evaluate = async (version: number) => {
+    kron.queue("media", { concurrency: version });
+    const task = kron.task("resize", { queue: "media" }, () => {
+      started.resolve();
+      return reloaded.promise.then(() => version);
+    });
+    await kron.schedule("tick", { every: "1h" }, () => version);
+    await kron.start();
+    return task;
+  };
+
+  const old = await evaluate(1);
+  const running = await old.enqueue();
+  await started.promise;
+  await evaluate(2);
+  reloaded.resolve();
+
+  const jobs = [running, await old.enqueue(), await kron.timers.trigger("tick")];
+  assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [1, 2, 2]);
+  assert.equal(await runTask(old), 2);
+});
+
+test("a task stays in its queue after a rejected definition, and keeps the tasks that joined it", async () => {
+  await using kron = createKron();
+  kron.task("mail", { concurrency: 1 }, noop);
+  kron.task("digest", { queue: "mail" }, noop);
+  assert.throws(() => kron.task("digest", { queue: "typo" }, noop), { code: "KRON_OPTION_INVALID" });
+  kron.task("mail", { concurrency: 2 }, noop);
+
+  await kron.start();
+  assert.deepEqual(
+    (await kron.queues()).map(({ name, tasks }) => [name, tasks.toSorted()]),
+    [["mail", ["digest", "mail"]]],
+  );
+});
+
+test("a batch that's still filling runs when its task is replaced", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const define = (version: string) =>
+    kron.task(
+      "index",
+      otherCopy.batch({ size: 10, wait: "1m" }, (jobs) => jobs.map(() => version)),
+    );
+  const job = await define("old").enqueue();
+  await kron.clock.advance(0);
+  define("new");
+  assert.equal(await job.result(), "old");
+});
+
+test("configure() keeps the first logger, replaces middleware, and refuses to change what's in use", async () => {
+  await using kron = new Kron({ snapshot: "file" });
+  const warnings: unknown[] = [];
+  const dataDir = freshDirectory();
+  const configure = (version: number) =>
+    kron.configure({
+      dataDir,
+      logger: { ...quiet, warn: (fields) => warnings.push([version, fields]) },
+      middleware: [async (_context, next) => `${await next()} ${version}`],
+    });
+
+  for (const _ of [1, 2]) kron.task("mail", () => "sent");
+  await kron.schedule("tick", { every: "1h" }, () => "ticked");
+  configure(1);
+  configure(2).configure({ concurrency: 3 });
+  assert.throws(() => kron.configure({ timezone: "Asia/Tokyo" }), tooLate("timezone"));
+
+  await kron.start();
+  assert.deepEqual(warnings, [[1, { tasks: ["mail"] }]]);
+  assert.equal(await (await kron.enqueue("mail")).result(), "sent 2");
+
+  configure(3);
+  assert.throws(() => kron.configure({ dataDir: freshDirectory(), middleware: [] }), tooLate("dataDir"));
+  assert.equal(await (await kron.timers.trigger("tick")).result(), "ticked 3");
+});
+
+test("configure() can't point a test at the app's storage, and doesn't ignore other options", async () => {
+  await using kron = await createTestKron(new Kron({ logger: false }));
+  kron.configure({ store: "postgres://nobody@127.0.0.1:1/none", role: "producer" });
+  assert.throws(() => kron.configure({ timezone: "Asia/Tokyo" }), tooLate("timezone"));
+  assert.equal(await (await kron.task("one", () => 1).enqueue()).result(), 1);
+});
+
+test("two copies of the package share an instance, and recognize each other's objects", () => {
+  assert.notEqual(otherCopy.Kron, Kron);
+  assert.equal(otherCopy.kron, shared);
+  assert.ok(new Kron() instanceof otherCopy.Kron);
+  assert.ok(new KronError("KRON_STOPPED", "Stopped") instanceof otherCopy.KronError);
+  assert.ok(!(shared instanceof class extends Kron {}));
+});
+
+test.run();

@@ -1,0 +1,70 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { z } from "zod";
+import { deferred } from "../../src/system/waiting.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("start({ setup })");
+
+test("changes in setup come before any run, even unawaited, and behind a call that was waiting", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock });
+  const ran: string[] = [];
+  const mail = kron.task("mail", ({ jobId }) => void ran.push(jobId));
+  for (const id of ["cancelled", "kept"]) await mail.schedule(id, { after: 0 });
+
+  const setup = async () => {
+    await kron.timers.pause("paused");
+    void kron.jobs.cancel({ ids: ["cancelled"] });
+  };
+  await Promise.all([kron.start({ setup }), mail.enqueue(null, { id: "paused" })]);
+  await clock.advance(0);
+  assert.deepEqual(ran, ["kept"]);
+});
+
+test("start() rejects with setup's own error, keeps its changes, and can be called again", async () => {
+  await using kron = createKron();
+  await kron.schedule("tick", { every: "1h" }, () => "ran");
+  const setup = () => kron.pauseAll().then(() => readFileSync(freshDirectory()));
+  await assert.rejects(kron.start({ setup }), { code: "ENOENT" });
+  assert.equal(kron.state, "new");
+
+  await kron.start();
+  assert.equal((await kron.pauses()).length, 1);
+  await kron.resumeAll();
+  assert.equal(await (await kron.timers.trigger("tick")).result(), "ran");
+});
+
+test("setup can't end up waiting for itself", async () => {
+  const kron = createKron();
+  let runCount = 0;
+  const mail = kron.task("mail", () => ++runCount);
+  let waitError: { code?: string } | undefined;
+  const setup = async () => {
+    await kron.start();
+    waitError = await (await mail.enqueue()).result().catch((error) => error);
+    await kron.shutdown();
+  };
+  await assert.rejects(kron.start({ setup }), { code: "KRON_STOPPED" });
+  assert.deepEqual([waitError?.code, runCount, kron.state], ["KRON_NOT_STARTED", 0, "stopped"]);
+});
+
+test("a call gives up on a start that's stuck, and has no effect later", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock });
+  const isValid = deferred<boolean>();
+  const slow = kron.task("slow", { schema: z.unknown().refine(() => isValid.promise) }, noop);
+  const starting = [slow.schedule("tick", { every: "1h" }), kron.start()];
+
+  const calls = [kron.enqueue("mail"), kron.list()].map((call) => assert.rejects(call, { code: "KRON_NOT_STARTED" }));
+  await clock.advance("30s");
+  await Promise.all(calls);
+
+  isValid.resolve(true);
+  await Promise.all(starting);
+  assert.equal(await kron.jobs.count(), 0);
+});
+
+test.run();
