@@ -74,9 +74,11 @@ test("setup can cancel a job that's still in the outbox", async () => {
 
 test("a producer stores its timers once a worker appears, even after its calls have given up", async () => {
   await using worker = stores.createFactory()();
-  await using producer = createProducer();
+  const clock = new VirtualClock();
+  await using producer = createProducer({ clock });
   await producer.schedule("nightly", { task: "note", every: "1d" });
   await producer.start();
+  await clock.advance("30s");
   is(await codeOf(() => producer.pauseAll()), "KRON_UNREACHABLE");
 
   await worker.start();
