@@ -215,7 +215,7 @@ export class WorkloadScan {
   #addLost({ check, definition: { severity } }: Owner, timerIndex: number): void {
     const { timers, dependencies } = this.#state;
     const failed = dependencies.hasFailed(timerIndex) ? dependencies.get(timerIndex) : undefined;
-    if (failed?.dependencies.some(({ status }) => isReportedUpstream(status, severity))) {
+    if (failed?.dependencies.some(({ id }) => isReportedUpstream(this.#state, id, severity))) {
       check.downstreamCount += 1;
       return;
     }
@@ -262,7 +262,7 @@ export class WorkloadScan {
     const severity = this.#engine.taskDefaults.severityOf(task);
     let ownCount = count;
     for (const [id, dependentCount] of countsByCause)
-      if (isReportedUpstream(findDependency(this.#state, id)?.status, severity)) ownCount -= dependentCount;
+      if (isReportedUpstream(this.#state, id, severity)) ownCount -= dependentCount;
 
     check.downstreamCount += count - ownCount;
     if (ownCount === 0) return;
@@ -443,10 +443,11 @@ function isUnresolved(state: State, timerIndex: number): boolean {
 }
 
 /**
- * Whether a job that died of a dependency with this status is left to that one's issue. A dependency that was dismissed or
- * cancelled has none, and a critical job can't rely on it to page anyone.
+ * Whether a job that died of this dependency is left to that one's issue. A dependency that was dismissed, cancelled, or
+ * removed has none, and a critical job can't rely on it to page anyone.
  */
-function isReportedUpstream(status: number | undefined, severity: HealthSeverity | undefined): boolean {
+function isReportedUpstream(state: State, id: string, severity: HealthSeverity | undefined): boolean {
+  const status = findDependency(state, id)?.status;
   return (status === Status.DEAD || status === Status.MISSED) && severity !== "critical";
 }
 

@@ -242,6 +242,18 @@ test("a dead step opens one issue, at the root, unless a job behind it is critic
     await expect("critical failing embed", "critical failing payout");
   }));
 
+test("removing a dead step doesn't hide the jobs that died behind it", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task("page", { retry: false }, brokenHandler("Bad page").handler);
+    const page = await kron.enqueue("page");
+    await kron.enqueue("embed", null, { dependsOn: [page] });
+    await clock.advance("1m");
+
+    await kron.jobs.remove(page.id);
+    await clock.advance("1m");
+    await expect("critical failing embed");
+  }));
+
 test("a pause stops the clock, and doesn't restart it", () =>
   withLab(async ({ kron, clock, expect }) => {
     const queue = kron.queue("mail");
