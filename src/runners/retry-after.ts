@@ -8,7 +8,8 @@ import { systemClock } from "../system/system.ts";
  * one, since the server's clock may differ.
  */
 export function parseRetryAfter({ "retry-after": value = "", date = "" }: IncomingHttpHeaders): string | undefined {
-  if (/^\d+$/.test(value)) return String(Math.min(Number(value), Number.MAX_SAFE_INTEGER));
+  // The standard only allows whole seconds, but some servers send fractions.
+  if (/^\d+(\.\d+)?$/.test(value)) return String(Math.min(Math.ceil(Number(value)), Number.MAX_SAFE_INTEGER));
 
   const untilMs = parseHttpDate(value);
   if (untilMs === undefined) return undefined;

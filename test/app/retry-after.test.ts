@@ -48,8 +48,13 @@ for (const [header, now] of rfcExamples) {
   });
 }
 
-test("zero or a past date means no wait", async () => {
-  for (const header of ["0", "Sunday, 06-Nov-94 08:49:37 GMT"])
+test("seconds may be fractional, as some servers send them", async () => {
+  assert.deepEqual(await waitsOf("119.25"), { pause: 119.25, snooze: 119.25, retry: 119.25, when: 119.25 });
+  assert.equal(parseRetryAfter({ "retry-after": "119.25" }), "120");
+});
+
+test("zero, a negative number, or a past date means no wait", async () => {
+  for (const header of ["0", "-3", "Sunday, 06-Nov-94 08:49:37 GMT"])
     assert.deepEqual(await waitsOf(header), { pause: 0, snooze: 0, retry: 0, when: 0 });
 });
 

@@ -229,7 +229,8 @@ export function parseRetryDelay(delay: unknown, label: string): Partial<Record<"
 function parseHandlerDelay(delay: unknown, label: string): number {
   if (typeof delay === "number") return parseDuration(Math.max(0, delay), label);
 
-  const isSeconds = typeof delay === "string" && /^\d+(\.\d+)?$/.test(delay.trim());
+  const isSeconds = typeof delay === "string" && /^-?\d+(\.\d+)?$/.test(delay.trim());
+  if (isSeconds && Number(delay) <= 0) return 0;
   return parseDuration(isSeconds ? `${delay}s` : delay, label);
 }
 
