@@ -59,6 +59,7 @@ const errorWithDetails = [
 const bounded = [[1, 1_000], [0], ...policies, ...unset, [null, null, null, null, null, 9_000, 3]];
 const oneShot = [[3], [0], ...policies, ...unset];
 const scheduledJob = [[3], [4, "mail"], ...policies, ...unset, [null, null, null, null, null, null, null, 1]];
+const expiring = [[3], [0], ...policies, ...unset, [null, null, "tell", null, null, null, null, null, null, 100]];
 
 const dependent = ["released", "finished", 0, [["job", 3, 1]]] as const;
 
@@ -377,6 +378,20 @@ const entries: Entry[] = [
   ],
   [11_700, [Kind.RUN_DUE, 25, 11_700, 0, 0, 0], [Kind.RUN_EXPIRED, 1_152]],
   [12_000, [Kind.FORMAT_RAISED, 4]],
+  // A merged request inherits a snooze, and a debounce doesn't shorten it.
+  [12_001, [Kind.TIMER_CREATED, "sync", oneShot, 12_001, 12_001, null], [Kind.RUN_DUE, -1, 12_001, 0, 0, 1]],
+  [12_002, [Kind.RUN_SNOOZED, 1_155, 1_155, 90_000], [Kind.TIMER_UPDATED, 26, oneShot, 12_002, 12_002, null, 2]],
+  [12_003, [Kind.TIMER_UPDATED, 26, oneShot, 12_500, 12_500, null, 2, [], "", "", 700, 0]],
+  // Jobs that expire before they start get an `onDead` job, with or without a run.
+  [13_000, [Kind.TIMER_CREATED, "code", expiring, 13_000, 13_000, stored(7)], [Kind.RUN_DUE, -1, 13_000, 0, 0, 0]],
+  [13_001, [Kind.TIMER_CREATED, "link", expiring, 13_001, 13_001, stored(8)]],
+  [13_200, [Kind.RUN_EXPIRED, 1_160]],
+  [13_201, [Kind.RUN_MISSED, 28, 13_001, 13_001, 1, 0, "late"]],
+  // A critical issue that joins an outage after its alert gets a follow-up.
+  [14_000, [Kind.RULES_DECLARED, "pager", [[notification, ["critical", "recovered"], 10, 60_000, [], "shop"]]]],
+  [14_001, [Kind.ISSUE_OPENED, "a", "hung-runs", "hung", 1, 14_000, "", "q", "a", "a", "running", "Hung", "Fix"]],
+  [14_011, [Kind.RUN_DUE, 31, 14_011, 0, 0, 1]],
+  [15_000, [Kind.ISSUE_OPENED, "b", "hung-runs", "hung", 1, 14_500, "", "q", "b", "b", "running", "Hung", "Fix"]],
 ];
 
 async function write(): Promise<SimDisk> {
