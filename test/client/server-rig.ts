@@ -18,10 +18,14 @@ export const adminToken = "token-of-an-admin";
 
 /** A server with its own temporary directory. */
 export class ServerRig {
-  readonly directory = mkdtempSync(join(tmpdir(), "kron-server-"));
+  readonly directory: string;
   #node: ServerNode | undefined;
   /** `127.0.0.1:port`. The port is assigned on the first start. */
   address = "127.0.0.1:0";
+
+  constructor(parentDirectory = tmpdir()) {
+    this.directory = mkdtempSync(join(parentDirectory, "kron-server-"));
+  }
 
   async start(): Promise<void> {
     this.#node = await ServerNode.start({

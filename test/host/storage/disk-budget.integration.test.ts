@@ -5,9 +5,11 @@ import { cpSync, readdirSync, rmSync, statfsSync, writeFileSync } from "node:fs"
 import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { Client, Worker } from "../../../src/client.ts";
 import { parseKronOptions } from "../../../src/config/kron-options.ts";
 import { DiskBudget } from "../../../src/host/storage/disk-budget.ts";
 import type { RunContext } from "../../../src/index.ts";
+import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { Kron } from "../../support/shipped.ts";
 import { emptyDisk, fillDisk, mountDisk } from "../../support/small-disk.ts";
 import { suite } from "../../support/suite.ts";
@@ -180,7 +182,12 @@ for (const ending of ["drained", "cleared"]) {
     const first = await startSmallApp(100, failWithPage);
     const last = (await first.enqueue(4_000)).at(-1)?.id ?? "";
     const isHeld = async (kron: Kron) => /disk space/.test((await kron.jobs.get(last))?.delayedBy ?? "");
-    await until(() => isHeld(first.kron), "jobs are held back").finally(() => first.kron.shutdown());
+    try {
+      await until(() => isHeld(first.kron), "jobs are held back");
+      assert.ok((await first.kron.health()).issues.some((issue) => "resource" in issue && issue.resource === "disk"));
+    } finally {
+      await first.kron.shutdown();
+    }
     assert.deepEqual(first.notices, []);
 
     fillDisk(disk);
@@ -231,5 +238,50 @@ test("cursors can't be saved faster than checkpoints free the journal", async ()
     await kron.shutdown();
   }
 });
+
+for (const mode of ["an attached app", "an HTTP worker"]) {
+  test(`a cursor that doesn't fit snoozes its job in ${mode}, without using an attempt`, async () => {
+    resize("16m");
+    const server = new ServerRig(disk);
+    await server.start();
+    using client = new Client(server.address, { token: adminToken });
+
+    const jobs = Array.from({ length: 40 }, () => ({ task: "upload" }));
+    const options = { concurrency: jobs.length, logger: quiet };
+    const app =
+      mode === "an attached app"
+        ? new Kron({ ...options, dataDir: join(server.directory, "data") })
+        : new Worker(server.address, { ...options, token: adminToken });
+
+    let running: Promise<void> | undefined;
+    let canFinish = false;
+    const upload = async ({ attempt, saveCursor }: RunContext) => {
+      if (!canFinish) await saveCursor(randomBytes(60_000));
+      await until(() => canFinish, "the job can finish");
+      return attempt;
+    };
+
+    try {
+      if (app instanceof Kron) {
+        app.task("upload", upload);
+        await app.start({ attach: true });
+      } else running = app.task("upload", upload).run();
+      await client.enqueueMany(jobs);
+      const findSnoozed = async () => (await client.jobs.list({ state: "scheduled" })).items[0];
+      await until(async () => (await findSnoozed()) !== undefined, "a job is snoozed");
+
+      const id = (await findSnoozed())?.id ?? "";
+      canFinish = true;
+      await client.jobs.promote(id);
+      await client.jobs.finished(id);
+      assert.equal((await client.jobs.get(id))?.result, 1);
+    } finally {
+      canFinish = true;
+      await app.shutdown();
+      await running;
+      await server.dispose();
+    }
+  });
+}
 
 test.run();
