@@ -65,12 +65,13 @@ export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta,
   if (state.definitions.size !== meta.definitionCount) throw incompleteSnapshotError("a definition");
 
   await loadPayloads(backend, state, largePayloadIndexes, slice);
-  for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
-    state.evictable.add(timerIndex, evictableSince);
-
   loadAuxiliaryState(backend, meta, state);
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreReferenceCounts(state);
+
+  for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
+    state.evictable.add(timerIndex, evictableSince);
+
   loadTombstones(backend, state.tombstones);
   applyMeta(state, meta);
 }

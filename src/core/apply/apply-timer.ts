@@ -97,6 +97,7 @@ export function applyTimer(
     case Kind.TIMER_DECLARED: {
       const { time } = fieldsOf(record);
       state.timers.declaredTime.set(timerIndex, time);
+      state.evictable.recount(timerIndex);
       return { kind: "timer", timerIndex };
     }
     case Kind.TIMER_RUNS_IMPORTED: {

@@ -13,6 +13,7 @@ export function setDefinition(state: State, timerIndex: number, definition: Time
   timers.definition.set(timerIndex, definitions.retain(definition));
   if (before !== 0) definitions.release(before);
   timers.revision.set(timerIndex, state.recordCount);
+  if (state.evictable.has(timerIndex)) state.evictable.recount(timerIndex);
   if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
 }
 
@@ -36,7 +37,7 @@ export function setPayload(state: State, timerIndex: number, payload: EncodedVal
   const { payloads, revision } = state.timers;
   const hadLarge = payloads.hasLarge(timerIndex);
   payloads.set(timerIndex, payload);
-  state.evictable.recount(timerIndex);
   revision.set(timerIndex, state.recordCount);
+  state.evictable.recount(timerIndex);
   if (hadLarge || payloads.hasLarge(timerIndex)) state.changes.touchLargePayload(timerIndex);
 }

@@ -90,6 +90,7 @@ export class State {
   readonly evictable = new EvictableTimers(
     (timerIndex) => this.timers.payloads.bytesOf(timerIndex),
     (timerIndex) => this.timers.lastErrorBytesOf(timerIndex),
+    (timerIndex) => this.mustRetain(timerIndex),
   );
   readonly tombstones = new Tombstones();
   readonly tenantTasks = new TenantTasks();
@@ -176,6 +177,17 @@ export class State {
     return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
   }
 
+  /** A declared job is never evicted and never expires, or the next startup would run it again. */
+  isDeclaredJob(timerIndex: number): boolean {
+    return this.timers.declaredTime.get(timerIndex) !== 0 && this.isJob(timerIndex);
+  }
+
+  /** Whether a finished timer has to stay in the state: it's a declared job, or has an edit that the history lacks. */
+  mustRetain(timerIndex: number): boolean {
+    const finishedBy = this.evictable.get(timerIndex) ?? 0;
+    return this.timers.revision.get(timerIndex) > finishedBy || this.isDeclaredJob(timerIndex);
+  }
+
   /** Returns the ID of the job that a run belongs to. */
   jobIdOf(run: Run): string {
     const timerId = this.timers.idOf(run.timerIndex) ?? "";
@@ -257,13 +269,29 @@ export class EvictableTimers {
   readonly #errorBytesOf: (timerIndex: number) => number;
   readonly #countedErrorBytes = wordColumn();
   #errorBytes = 0;
+  readonly #mustRetain: (timerIndex: number) => boolean;
+  readonly #retained = new Set<number>();
 
-  constructor(payloadBytesOf: (timerIndex: number) => number, errorBytesOf: (timerIndex: number) => number) {
+  constructor(
+    payloadBytesOf: (timerIndex: number) => number,
+    errorBytesOf: (timerIndex: number) => number,
+    mustRetain: (timerIndex: number) => boolean,
+  ) {
+    this.#mustRetain = mustRetain;
     this.#errorBytesOf = errorBytesOf;
     this.#payloadBytesOf = payloadBytesOf;
   }
 
-  /** The total size of these timers' payloads. */
+  /** Whether a timer has finished, and nothing keeps it from being evicted. See `State.mustRetain`. */
+  isDisposable(timerIndex: number): boolean {
+    return this.has(timerIndex) && !this.#retained.has(timerIndex);
+  }
+
+  get disposableCount(): number {
+    return this.#size - this.#retained.size;
+  }
+
+  /** The total size of the disposable timers' payloads. */
   get payloadBytes(): number {
     return this.#payloadBytes;
   }
@@ -273,13 +301,17 @@ export class EvictableTimers {
     return this.#errorBytes;
   }
 
-  /** Call after changing a timer's payload or last error. */
+  /** Call after changing a timer's definition, payload, declared time, or last error. */
   recount(timerIndex: number): void {
-    const bytes = this.has(timerIndex) ? this.#payloadBytesOf(timerIndex) : 0;
+    if (this.has(timerIndex) && this.#mustRetain(timerIndex)) this.#retained.add(timerIndex);
+    else this.#retained.delete(timerIndex);
+
+    const isDisposable = this.isDisposable(timerIndex);
+    const bytes = isDisposable ? this.#payloadBytesOf(timerIndex) : 0;
     this.#payloadBytes += bytes - this.#countedBytes.get(timerIndex);
     this.#countedBytes.set(timerIndex, bytes);
 
-    const errorBytes = this.has(timerIndex) ? this.#errorBytesOf(timerIndex) : 0;
+    const errorBytes = isDisposable ? this.#errorBytesOf(timerIndex) : 0;
     this.#errorBytes += errorBytes - this.#countedErrorBytes.get(timerIndex);
     this.#countedErrorBytes.set(timerIndex, errorBytes);
   }

@@ -228,7 +228,7 @@ export class FinishedTimers {
     const state = this.#state;
     const ageMs = state.evictable.has(timerIndex) ? this.earlyExpiryAgeMsOf(state.definitionOf(timerIndex)) : undefined;
     if (ageMs === undefined || !this.#hasSucceeded(timerIndex)) return Number.POSITIVE_INFINITY;
-    if (!state.isJob(timerIndex) || this.#isDeclaredJob(timerIndex)) return Number.POSITIVE_INFINITY;
+    if (!state.isJob(timerIndex) || state.isDeclaredJob(timerIndex)) return Number.POSITIVE_INFINITY;
 
     return this.#finishedAtMs(timerIndex) + ageMs + 1;
   }
@@ -266,28 +266,11 @@ export class FinishedTimers {
       const keptMs = retentionMsOf(this.#hasSucceeded(timerIndex), definition.history?.ageMs, schedulerAgeMs);
       if (this.#finishedAtMs(timerIndex) >= nowMs - keptMs) continue;
 
-      if (!isOneShot(definition) || this.#isDeclaredJob(timerIndex) || this.#isPinned(timerIndex)) continue;
-      if (this.#mustRetain(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
+      if (!isOneShot(definition) || this.#state.isDeclaredJob(timerIndex) || this.#isPinned(timerIndex)) continue;
+      if (this.#state.mustRetain(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
       if (expired.push(timerIndex) === maxExpiredPerEntry) break;
     }
     return expired;
-  }
-
-  /**
-   * Whether a finished timer has to stay in the state: it's a declared job, or it has an edit that the history doesn't
-   * have.
-   */
-  #mustRetain(timerIndex: number): boolean {
-    const { timers, evictable } = this.#state;
-    return timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0) || this.#isDeclaredJob(timerIndex);
-  }
-
-  /**
-   * A declared job is never evicted and never expires, because the next startup would run it again once its ID was
-   * free.
-   */
-  #isDeclaredJob(timerIndex: number): boolean {
-    return this.#state.timers.declaredTime.get(timerIndex) !== 0 && this.#state.isJob(timerIndex);
   }
 
   #isPinned(timerIndex: number): boolean {
@@ -403,7 +386,7 @@ export class FinishedTimers {
       .splice(-count)
       .filter(
         (timerIndex) =>
-          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#mustRetain(timerIndex),
+          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#state.mustRetain(timerIndex),
       );
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
 
@@ -428,7 +411,7 @@ export class FinishedTimers {
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
-      if (this.#isPinned(timerIndex) || this.#mustRetain(timerIndex)) continue;
+      if (this.#isPinned(timerIndex) || this.#state.mustRetain(timerIndex)) continue;
 
       const finalState = finishedStateOf(timers.status.get(timerIndex));
       const stateBudget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];

@@ -12,6 +12,7 @@ test("keeps timers in the order they finished", () => {
       const timers = new EvictableTimers(
         () => 0,
         () => 0,
+        () => false,
       );
       const model = new Map<number, number>();
       for (const [at, [operation, timerIndex]] of steps.entries()) {
