@@ -198,8 +198,11 @@ for (const ending of ["drained", "cleared"]) {
       emptyDisk(disk);
       isDown = false;
 
-      if (ending === "cleared") await upload.queue.clear();
-      else await upload.jobs.promote({ state: "retrying" });
+      if (ending === "cleared") {
+        // Clearing makes room as it goes, which would let the held jobs start.
+        await upload.queue.pause();
+        await upload.queue.clear();
+      } else await upload.jobs.promote({ state: "retrying" });
       const state = ending === "cleared" ? "cancelled" : "completed";
       await until(async () => (await kron.jobs.get(last))?.state === state, "the last job has finished");
       await kron.checkpoint();
