@@ -70,7 +70,10 @@ export class NodeThread<Node> {
     // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
     this.#worker = new Worker(entry, { name: "kron-node", workerData, execArgv: [], env: SHARE_ENV, resourceLimits });
 
-    this.#worker.on("message", (message: FromNode) => this.#onMessage(message));
+    this.#worker.on("message", (message: FromNode | object) => {
+      // Under `node --watch`, Node.js also reports the thread's imports here.
+      if ("kind" in message) this.#onMessage(message);
+    });
     this.#worker.on("error", (cause) =>
       this.#onFailed(new KronError("KRON_INTERNAL", `The ${spec.kind} node crashed: ${messageOf(cause)}`, { cause })),
     );

@@ -110,8 +110,9 @@ async function runInWorker(job: LmdbJob): Promise<LmdbResult> {
       execArgv: [],
     });
 
-    worker.on("message", (message: LmdbResult) => {
-      result = message;
+    worker.on("message", (message: LmdbResult | object) => {
+      // Under `node --watch`, Node.js also reports the thread's imports here.
+      if ("kind" in message) result = message;
     });
     worker.on("error", (error) => {
       result = { kind: "failed", message: error.message, code: undefined };
