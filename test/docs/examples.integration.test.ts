@@ -1,4 +1,4 @@
-/** Runs the example in each subdirectory of `examples/`, except for `deploy`, which has a test in `registry/`. */
+/** Runs each subdirectory of `examples/`, except for `deploy` and `nextjs`, which have tests in `registry/`. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 
-const ignoredDirectories = new Set(["node_modules", "dist", "coverage", ".git", ".kron", ".bench"]);
+const ignoredDirectories = new Set(["node_modules", "dist", "coverage", ".git", ".kron", ".bench", ".next"]);
 
 /** A text file in the repository. `path` is relative to the root and uses forward slashes. */
 export interface SourceFile {
