@@ -1,11 +1,12 @@
-/** Installs the packed tarball with each package manager, with no extra configuration, and runs an app against it. */
+/** Installs the packed tarball with each package manager, and runs an app against it. */
 
 import { spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
+import { blocksOf } from "../docs/shell-session.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("package managers", 600_000);
@@ -39,6 +40,14 @@ for (const [manager, add, start] of [
     assert.is(run(`${start} app.mjs`, directory), "hello\n");
   });
 }
+
+test("pnpm 12 installs a working package, LMDB included, with the build scripts denied as in the guide", () => {
+  const directory = createProject("pnpm-12");
+  const guide = readFileSync(repositoryPath("docs/guide/frameworks.md"), "utf8");
+  writeFileSync(join(directory, "pnpm-workspace.yaml"), blocksOf(guide, "yaml file=pnpm-workspace.yaml").join(""));
+  run(`npx -y pnpm@12 add ${tarballPath()}`, directory);
+  assert.is(run("SNAPSHOT=lmdb node app.mjs", directory), "hello\n");
+});
 
 test("timers run without optional dependencies, and requesting LMDB reports that it's missing", () => {
   const directory = createProject("npm-omit");

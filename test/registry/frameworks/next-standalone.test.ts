@@ -3,20 +3,20 @@
  * project, as a Dockerfile does. From there, the server can only load what file tracing copied.
  */
 
-import { execFileSync, spawn } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { spawn } from "node:child_process";
+import { cpSync, existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { freePort } from "../../scripts/harness/free-port.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { LiveProcess } from "../bin/live-process.ts";
-import { suite } from "../support/suite.ts";
+import { freePort } from "../../../scripts/harness/free-port.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { scratchDirectory } from "../../bin/command-line.ts";
+import { LiveProcess } from "../../bin/live-process.ts";
+import { suite } from "../../support/suite.ts";
+import { Project } from "./project.ts";
 
 const test = suite("Next.js standalone", 600_000);
 
-const project = scratchDirectory();
+const project = new Project();
 const image = scratchDirectory();
 
 /** Routes that use the parts of Kron that are loaded by path or on first use. */
@@ -51,24 +51,24 @@ const routes = {
 };
 
 test.before(() => {
-  const page = readFileSync(repositoryPath("docs/guide/frameworks.md"), "utf8");
-  for (const [, name = "", code = ""] of page.matchAll(/^```js file=(\S+)\n([\s\S]*?)^```$/gm)) write(name, code);
-  write("package.json", '{ "type": "module" }');
-  const config = readFileSync(join(project, "next.config.js"), "utf8");
-  write("next.config.js", config.replace("{", '{ output: "standalone",'));
+  project.install("next@16 react@19 react-dom@19 pg@8");
+  project.copyFromGuide("Next.js");
+  project.write("mail.js", "export const sendEmail = () => {};");
+  const timer = 'await kron.schedule("cleanup", { cron: "0 3 * * *" }, () => {});';
+  project.write("start-kron.js", project.read("start-kron.js").replace("await kron.start", `${timer}\n$&`));
+  const config = project.read("next.config.js");
+  project.write("next.config.js", config.replace("{", '{ output: "standalone",'));
   for (const [name, body] of Object.entries(routes)) {
     const handler = `export const POST = () => (async () => {${body}})().catch(String).then(Response.json);`;
-    write(`app/${name}/route.js`, `import { Kron, kron } from "kron-scheduler";\n${handler}`);
+    project.write(`app/${name}/route.js`, `import { Kron, kron } from "kron-scheduler";\n${handler}`);
   }
-  run("npm", "pack", "--ignore-scripts", repositoryPath(""));
-  run("sh", "-c", "npm install next@16 react@19 react-dom@19 pg@8 ./kron-scheduler-*.tgz");
-  assert.not.match(run("npx", "next", "build"), /warning/i);
-  cpSync(join(project, ".next/standalone"), image, { recursive: true, verbatimSymlinks: true });
+  assert.not.match(project.run("next build 2>&1"), /warning/i);
+  cpSync(join(project.directory, ".next/standalone"), image, { recursive: true, verbatimSymlinks: true });
   writeFileSync(join(image, "job.mjs"), "export default () => {};");
 });
 
 test("the default data directory is rejected, because the next build would delete it", async () => {
-  const standalone = join(project, ".next/standalone");
+  const standalone = join(project.directory, ".next/standalone");
   const { server } = await serve(standalone, { KRON_HOME: "" });
   await server.waitForStderr(/KRON_DIR_UNUSABLE/);
   await server.kill();
@@ -81,7 +81,7 @@ test("cron, modules, LMDB, the dashboard and the CLI work from the traced files"
   assert.equal(await post("modules"), ["SUCCEEDED", "SUCCEEDED"]);
   assert.match(await (await fetch(`${url}/kron`)).text(), "?file=kron.js");
   const cli = join(image, "node_modules/kron-scheduler/dist/lib/kron.js");
-  assert.match(run(process.execPath, cli, "timer", "list", "--data-dir", KRON_HOME), "cleanup");
+  assert.match(project.run(`node ${cli} timer list --data-dir ${KRON_HOME}`), "cleanup");
   await server.kill();
 });
 
@@ -115,17 +115,6 @@ test("SIGTERM lets a run finish before the server exits", async () => {
 });
 
 test.run();
-
-function write(name: string, text: string): void {
-  mkdirSync(dirname(join(project, name)), { recursive: true });
-  writeFileSync(join(project, name), text);
-}
-
-/** Runs a command in the project, and returns its stdout and stderr. */
-function run(...command: string[]): string {
-  const env = { ...process.env, NEXT_TELEMETRY_DISABLED: "1" };
-  return execFileSync("sh", ["-c", '"$@" 2>&1', "sh", ...command], { cwd: project, env, encoding: "utf8" });
-}
 
 async function serve(directory: string, extraEnv: Readonly<Record<string, string>>) {
   const port = await freePort();
