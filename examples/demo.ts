@@ -11,7 +11,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { styleText } from "node:util";
-import { Kron } from "kron-scheduler";
+import { kron } from "kron-scheduler";
 import { dashboard } from "kron-scheduler/ui";
 import { simulateHistory } from "./history.ts";
 import { defineShop, placeOrders, publishCatalog, times, uploadPhotos } from "./shop.ts";
@@ -22,7 +22,7 @@ if (!existsSync(process.env.KRON_HOME || ".kron")) {
   if (process.stdout.isTTY) process.stdout.write("\r\x1b[K"); // Erase the bar.
 }
 
-const kron = new Kron({ logger: false }); // The demo prints its own output.
+kron.configure({ logger: false }); // The demo prints its own output.
 await defineShop(kron, (ms, signal) => sleep(Math.min(ms, 4_000), undefined, { signal }));
 
 await kron.schedule("customers", { every: "5s" }, async ({ scheduledAtMs }) => {

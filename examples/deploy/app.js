@@ -7,7 +7,7 @@
 
 import { hostname } from "node:os";
 import express from "express";
-import { Kron } from "kron-scheduler";
+import { kron } from "kron-scheduler";
 
 const { HOST = "0.0.0.0", PORT = "3000", DATABASE_URL, PEERS = "", CLUSTER_SECRET } = process.env;
 
@@ -23,7 +23,7 @@ function optionsFor(mode = "single") {
 }
 
 const options = optionsFor(process.argv[2]);
-const kron = new Kron(options);
+kron.configure(options);
 
 const sendReceipt = kron.task("send-receipt", ({ payload }) => {
   console.log(`Sent the receipt for order ${payload.order} from ${hostname()}`);

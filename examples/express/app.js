@@ -6,10 +6,8 @@
 // Follow the Location header to check on the job, or watch it at http://localhost:3000/kron.
 
 import express from "express";
-import { Kron, NonRetriableError } from "kron-scheduler";
+import { kron, NonRetriableError } from "kron-scheduler";
 import { dashboard } from "kron-scheduler/ui";
-
-const kron = new Kron();
 
 // Stay within the email provider's limits.
 kron.queue("mail", { concurrency: 5, rate: "100/1m", retry: { maxAttempts: 5 } });

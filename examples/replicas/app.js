@@ -5,10 +5,10 @@
 // One replica starts each billing round, and all of them send the invoices. Kill any one, and the others carry on.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { Kron } from "kron-scheduler";
+import { kron } from "kron-scheduler";
 
 if (!process.env.DATABASE_URL) throw new Error("Set DATABASE_URL to a PostgreSQL connection string");
-const kron = new Kron({ store: process.env.DATABASE_URL });
+kron.configure({ store: process.env.DATABASE_URL });
 
 // Send at most two invoices concurrently per replica, and five across all replicas.
 kron.queue("invoices", { concurrency: 2, globalConcurrency: 5 });

@@ -5,12 +5,12 @@
 //
 // On real boards, set PEERS to their three addresses, and see docs/guide/three-boards.md.
 
-import { Kron } from "kron-scheduler";
+import { kron } from "kron-scheduler";
 
 const id = process.argv[2];
 const [n1, n2, n3] = (process.env.PEERS ?? "127.0.0.1:7381,127.0.0.1:7382,127.0.0.1:7383").split(",");
 
-const kron = new Kron({
+kron.configure({
   dataDir: `.kron-${id}`,
   profile: "edge",
   cluster: { id, peers: { n1, n2, n3 }, secret: process.env.CLUSTER_SECRET },

@@ -55,7 +55,7 @@ export const excluded: readonly Exclusion[] = [
   },
   ...[
     {
-      what: "const kron = new Kron({ store",
+      what: "kron.configure({ store",
       reason: "requires a database; covered by test/postgres/store.integration.test.ts",
     },
     { what: "docker run", reason: "requires Docker" },
@@ -73,7 +73,7 @@ export const excluded: readonly Exclusion[] = [
   })),
   {
     page: "docs/operations/hosting.md",
-    what: "const kron = new Kron({ store",
+    what: "kron.configure({ store",
     reason: "requires a database; examples/deploy/app.js does the same",
   },
   {
