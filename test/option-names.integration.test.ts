@@ -58,6 +58,13 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   KronConfig: (exported) => validateConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
   ClientOptions: (options) => new Client(server, options),
   PauseAllOptions: (options) => parsePauseOptions("all.pause", options),
+  QueuePauseOptions: (options) =>
+    new Kron()
+      .queue("q")
+      .pause(options)
+      .catch((error: KronError) => {
+        if (error.code !== "KRON_NOT_STARTED") throw error;
+      }),
   TimersFilter: (filter) => new Client(server).list(filter),
   JobFilter: (filter) => new Client(server).jobs.count(filter),
   JobListQuery: (query) => new Client(server).jobs.list(query),
