@@ -25,7 +25,7 @@ export const excluded: readonly Exclusion[] = [
   ].map((exclusion) => ({ ...exclusion, reason: "run in the block's scenario by scenarios.integration.test.ts" })),
   {
     page: "docs/guide/three-boards.md",
-    what: 'import { Kron } from "kron-scheduler";',
+    what: 'import { kron } from "kron-scheduler";',
     reason: "needs three machines; test/cluster/embedded-app.ts does the same on one",
   },
   {

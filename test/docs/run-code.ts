@@ -5,6 +5,7 @@
  * module timer, waits for the run to succeed, and shuts down.
  */
 
+import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Kron as Runtime } from "../../src/index.ts";
@@ -30,6 +31,11 @@ for (const name of ["enqueue", "enqueueMany"] as const) {
     return Reflect.apply(enqueue, this, rest);
   };
 }
+
+// A fragment that only works with existing jobs or queues continues from a sample that started Kron.
+const code = readFileSync(file, "utf8");
+const hasOwnSetup = /"kron-scheduler"|kron\.(configure|task|schedule|start)\b/.test(code);
+if (!hasOwnSetup && /kron\.(jobs|queue)\b/.test(code)) await shared.start();
 
 await import(pathToFileURL(resolve(file)).href);
 for (const [kron, timers] of timersByInstance) {
