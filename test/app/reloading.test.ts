@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
+import { z } from "zod";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import * as otherCopy from "../../src/index.ts";
 import { deferred } from "../../src/system/waiting.ts";
-import { createTestKron, runTask } from "../../src/testing.ts";
+import { createTestKron, runTask, VirtualClock } from "../../src/testing.ts";
+import { dashboard } from "../../src/ui.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { Kron, KronError, kron as shared } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -48,6 +50,43 @@ test("a task stays in its queue after a rejected definition, and keeps the tasks
     (await kron.queues()).map(({ name, tasks }) => [name, tasks.toSorted()]),
     [["mail", ["digest", "mail"]]],
   );
+});
+
+test("an old handle has the task's new queue, schema, and group", async () => {
+  await using kron = createKron();
+  const old = kron.task("mail", { schema: z.string().min(5), group: () => "old" }, noop);
+  await kron.start();
+  const outgoing = kron.queue("outgoing", { concurrency: 1 });
+  kron.task("mail", { queue: "outgoing" }, noop);
+
+  await old.queue.pause();
+  assert.equal((await outgoing.counts()).isPaused, true);
+  const job = await (await kron.enqueue(old, "hi")).get();
+  assert.deepEqual([job?.queue, job?.group], ["outgoing", undefined]);
+});
+
+test("a task whose queue others have joined can drop its limits, and get new ones", async () => {
+  await using kron = createKron();
+  await kron.start();
+  for (const concurrency of [1, undefined, 2]) {
+    const mail = kron.task("mail", concurrency ? { concurrency } : {}, noop);
+    kron.task("digest", { queue: "mail" }, noop);
+    assert.equal((await mail.queue.status()).limits.concurrency ?? undefined, concurrency);
+  }
+});
+
+test("a timer that's replaced before start() keeps its due time across a restart", async () => {
+  const options = { dataDir: freshDirectory(), clock: new VirtualClock() };
+  const boot = async () => {
+    await using kron = createKron(options);
+    for (const every of ["2h", "24h"] as const) await kron.schedule("tick", { every }, noop);
+    await kron.start();
+    return await kron.timers.get("tick");
+  };
+
+  const first = await boot();
+  await options.clock.advance("1h");
+  assert.deepEqual(await boot(), first);
 });
 
 test("a batch that's still filling runs when its task is replaced", async () => {
