@@ -79,17 +79,17 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
 ): Dashboard {
   try {
     validateDashboardOptions(options);
+    internalsOf(kron); // Throws unless it's a Kron.
   } catch (error) {
     throw withCallerStack(error, dashboard);
   }
-  const { logger } = internalsOf(kron);
   const { authorize, hostNames = [], title = "" } = options;
 
   const handler = new Handler<unknown>({
     login: "application",
     hostNames: new Set(hostNames.map((name) => name.toLowerCase())),
     clock: systemClock(),
-    logger,
+    logger: { error: (...args) => internalsOf(kron).logger.error(...args) },
     about: () => ({ title, source: internalsOf(kron).source ?? null }),
     authenticate: async ({ native }) => toViewer(await authorize(native as FrameworkRequest)),
     async execute(name, input, callerTenant) {

@@ -128,6 +128,26 @@ test("configure() keeps the first logger, replaces middleware, and refuses to ch
   assert.equal(await (await kron.timers.trigger("tick")).result(), "ticked 3");
 });
 
+test("configure() keeps an option that a later call leaves undefined", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir, middleware: [() => "wrapped"] });
+  await kron.start();
+  kron.configure({ dataDir: undefined, middleware: undefined });
+  assert.equal(await (await kron.task("mail", noop).enqueue()).result(), "wrapped");
+});
+
+test("a dashboard uses a logger that's configured after it", async () => {
+  const kron = new Kron({ logger: false });
+  const err = new Error("The session store is down");
+  const { fetch } = dashboard(kron, { authorize: () => Promise.reject(err) });
+  const errors: unknown[] = [];
+  kron.configure({ logger: { ...quiet, error: (fields) => errors.push(fields) } });
+
+  const headers = { "x-kron": "1", "content-type": "application/json" };
+  await fetch(new Request("http://localhost/?call=pulse", { method: "POST", headers, body: "{}" }));
+  assert.deepEqual(errors, [{ err }]);
+});
+
 test("configure() can't point a test at the app's storage, and doesn't ignore other options", async () => {
   await using kron = await createTestKron(new Kron({ logger: false }));
   kron.configure({ store: "postgres://nobody@127.0.0.1:1/none", role: "producer" });
