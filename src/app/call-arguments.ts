@@ -37,8 +37,8 @@ export interface StartOptions {
   /**
    * Runs once the storage is open and your timers are stored, before this process runs anything. Use it to pause or
    * cancel something before it can fire. Other processes may still run it. Its calls are ordinary, durable
-   * ones, but it can't wait for a job to finish. If it throws, so does `start()`. Like the other options, it's ignored
-   * if Kron is already starting or running.
+   * ones, but it can't wait for a job to finish. If it throws, so does `start()`. Only the first `start()` runs its
+   * `setup`. A later one logs a warning if the first had none.
    */
   readonly setup?: (() => unknown) | undefined;
 }

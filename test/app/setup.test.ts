@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { z } from "zod";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { deferred } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
@@ -49,6 +50,33 @@ test("setup can't end up waiting for itself", async () => {
   };
   await assert.rejects(kron.start({ setup }), { code: "KRON_STOPPED" });
   assert.deepEqual([waitError?.code, runCount, kron.state], ["KRON_NOT_STARTED", 0, "stopped"]);
+});
+
+test("work that setup leaves running can wait for a job after the start", async () => {
+  await using kron = createKron();
+  const mail = kron.task("mail", () => "sent");
+  const started = deferred();
+  let result: Promise<string> | undefined;
+  const setup = () => {
+    result = started.promise.then(async () => (await mail.enqueue()).result());
+  };
+
+  await kron.start({ setup });
+  started.resolve();
+  assert.equal(await result, "sent");
+});
+
+test("a second start() warns about options that the first didn't have, but not about a repeat", async () => {
+  const warnings: unknown[] = [];
+  const logger = { ...quiet, warn: (fields: unknown) => warnings.push(fields) };
+  await using reloaded = createKron({ logger });
+  const dataDir = freshDirectory();
+  for (const _ of [1, 2]) await reloaded.start({ dataDir, setup: () => undefined });
+  await reloaded.start();
+
+  await using kron = createKron({ logger });
+  await Promise.all([kron.start(), kron.start({ dataDir, signals: true, setup: noop })]);
+  assert.deepEqual(warnings, [{ options: ["dataDir", "signals", "setup"] }]);
 });
 
 test("a call gives up on a start that's stuck, and has no effect later", async () => {
