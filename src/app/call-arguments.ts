@@ -137,7 +137,8 @@ export function notStartedError(): KronError {
 
   const hint =
     "Call await kron.start() first. In a script next to your running app, call " +
-    'await kron.configure({ role: "producer" }).start() so that it runs no jobs, and end with await kron.shutdown()';
+    'await kron.configure({ role: "producer" }).start() so that it runs no jobs, and end with await kron.shutdown(). ' +
+    "If your app isn't running, use a command instead, such as `kron jobs cancel`";
   return new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint });
 }
 

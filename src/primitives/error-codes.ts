@@ -311,7 +311,8 @@ export const ERROR_CODES = {
    * - **When**: Before `start()`, you read or change something, rather than define it. You also get it if a call has
    *   waited 30 seconds for a start in progress, or if `setup` waits for a job.
    * - **What to do**: Call `await kron.start()` first. In a script next to your running app, set `role: "producer"` so
-   *   that it runs no jobs. To make a change before anything runs, use `start({ setup })`. See the
+   *   that it runs no jobs. If your app isn't running, use a command instead, such as `kron jobs cancel`.
+   *   To make a change before anything runs, use `start({ setup })`. See the
    *   [API](docs/reference/conventions.md#lifecycle).
    */
   KRON_NOT_STARTED: "Kron hasn't been started",
