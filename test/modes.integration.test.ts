@@ -464,7 +464,6 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await until(() => finish !== undefined, "the first job is running");
 
     const stopped = old.stop();
-    assert.equal(await codeOf(async () => kron.task("relay", () => "early")), "KRON_OPTION_INVALID");
     const third = await old.enqueue(null);
     finish?.("old");
     await stopped;
@@ -477,8 +476,28 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       await until(() => startedCount === 2, "the old limit is gone");
       return "new";
     });
-    await old.stop();
     assert.deepEqual([await second.result(), await third.result()], ["new", "new"]);
+  },
+
+  async "a task that's defined again while it's stopping keeps running"({ kron }) {
+    let finish: ((result: string) => void) | undefined;
+    const old = kron.task(
+      "baton",
+      () =>
+        new Promise((resolve) => {
+          finish = resolve;
+        }),
+    );
+    const first = await old.enqueue(null);
+    await until(() => finish !== undefined, "the first job is running");
+
+    const stopped = old.stop();
+    kron.task("baton", () => "new");
+    finish?.("old");
+    await stopped;
+
+    const second = await old.enqueue(null);
+    assert.deepEqual([await first.result(), await second.result()], ["old", "new"]);
   },
 
   async "no handler starts once a busy task has stopped"({ kron }) {
