@@ -84,6 +84,7 @@ export function testRecipe({ heading, packages, files = {}, tasksFile, commands,
       await server.printed("Waiting for 1 run");
       writeFileSync(releasePath, "");
       assert.is(await server.exited(), exitCode, server.output);
+      assertSetUpOnce(server, id);
 
       await using restarted = await project.serve(commands.start, env);
       const { state, attempts } = await getJob(restarted, id);
