@@ -6,6 +6,7 @@ import { createRequire } from "node:module";
 import { is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Kron, KronError, StoreOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
@@ -68,12 +69,23 @@ test("works with minimal work_mem and no temp files", async () => {
   await application.close();
 });
 
-test("start() reports a connection limit rather than a bad address", async () => {
+test("start() waits out a connection limit, and reports that rather than a bad address", async () => {
   await stores.pool.query("create role limited login connection limit 0");
-  const started = node({ url: stores.url.replace("postgres@", "limited@") }).start();
-  const { message, hint } = (await started.catch((error) => error)) as KronError;
+  await stores.pool.query("create database limited owner limited");
+  const url = stores.url.replace("postgres@", "limited@").replace(/postgres$/, "limited");
+  const warnings: { readonly err?: KronError }[] = [];
+  const logger = { ...quiet, warn: (fields: object) => void warnings.push(fields) };
+  const kron = createKron({ dataDir: undefined, store: url, logger });
+
+  const started = kron.start();
+  const { message, hint } = await until(() => warnings[0]?.err, "a warning");
   match(message, /has reached a limit: too many connections for role/);
   match(String(hint), /^Raise the limit/);
+
+  await stores.pool.query("alter role limited connection limit -1");
+  await started;
+  is(kron.state, "running");
+  await kron.shutdown();
 });
 
 test("drains the outbox during concurrent inserts when the default isolation level is serializable", async () => {
