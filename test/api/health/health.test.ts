@@ -3,10 +3,12 @@
 import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { openOffline } from "../../../src/admin/offline.ts";
+import { createOfflineClient } from "../../../src/admin/offline-client.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { Kron, type KronOptions, SnoozeError } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { freshDirectory } from "../../support/runtimes.ts";
+import { freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { assertHas, brokenHandler, jobs, type Lab, scenarios, summarize } from "./scenarios.ts";
 
@@ -382,9 +384,16 @@ test("issues survive a restart, and no job is late while Kron is stopped", async
   }, open());
   const stoppedAtMs = clock.nowMs();
   await clock.advance("20m");
-  const lab = open();
-  assertHas(await lab.expect("critical stopped", "critical failing backup"), { sinceMs: stoppedAtMs });
-  await withLab(async ({ expect }) => void (await expect(...issues)), lab);
+
+  const nowMs = () => clock.nowMs();
+  const stored = await openOffline({ dataDir, nowMs, progress: { begin: noop, add: noop } });
+  const client = createOfflineClient(stored, dataDir, nowMs);
+  const health = await client.call("health", {}).finally(() => client.close());
+  assert.equal(summarize(health), ["critical stopped", "critical failing backup"]);
+  assert.is(health.status, "critical");
+  assertHas(health.issues[0] as HealthIssue, { sinceMs: stoppedAtMs });
+
+  await withLab(async ({ expect }) => void (await expect(...issues)), open());
 });
 
 test.run();
