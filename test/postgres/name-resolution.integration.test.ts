@@ -12,7 +12,7 @@ import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-
 import { Database } from "../../src/postgres/database.ts";
 import { HistoryTable } from "../../src/postgres/tables/history-table.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
-import { readWaitingRange, searchOutbox } from "../../src/postgres/tables/outbox-table.ts";
+import { hasWaitingRows } from "../../src/postgres/tables/outbox-table.ts";
 import { hasRow } from "../../src/postgres/tables/read-log.ts";
 import { RelayTables } from "../../src/postgres/tables/relay-tables.ts";
 import { kron as command } from "../bin/command-line.ts";
@@ -107,8 +107,7 @@ async function runWorkload(server: PostgresServer, url: string): Promise<void> {
     await table.renew(epoch, 0);
     await table.findTermEnd(epoch);
     await hasRow(table, { position: 0, epoch: 0, seq: 0 });
-    await readWaitingRange(database, "kron");
-    await searchOutbox(database, "kron", "job", 1).next();
+    await hasWaitingRows(database, "kron");
 
     const relay = new RelayTables(database, "kron", epoch);
     await relay.remove([]);
