@@ -9,6 +9,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import { createPreflightCheck } from "../../runners/preflight.ts";
 import { BurstLimiter } from "../../system/time-slice.ts";
+import { type Barrier, noBarrier } from "../contract/barrier.ts";
 import {
   type InputOf,
   isList,
@@ -85,17 +86,27 @@ const maxReadsPerIteration = 4;
 const catchUpTimeoutMs = 5_000;
 
 /** Returns the runtime's socket methods by name. The caller may add more to the map. */
-export function createServiceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
+export function createServiceMethods(runtime: ServedRuntime, barrier = noBarrier): Map<string, IpcMethod> {
   const leader = createLeaderGuard(runtime);
   const reads = new BurstLimiter(maxReadsPerIteration);
-  return new Map(methodNames.map((name) => [name, createMethod(runtime, leader, reads, name)]));
+  return new Map(methodNames.map((name) => [name, createMethod(runtime, { leader, reads, barrier }, name)]));
+}
+
+/** What a call passes through on its way to its handler. */
+interface Guards {
+  readonly leader: LeaderGuard;
+  readonly reads: BurstLimiter;
+  readonly barrier: Barrier;
 }
 
 // The compiler can't resolve an operation's types while its name is generic.
-function createMethod(runtime: ServedRuntime, leader: LeaderGuard, reads: BurstLimiter, name: MethodName): IpcMethod {
-  const { kind, requiresLeader, isLocal }: Operation = operations[name];
+function createMethod(runtime: ServedRuntime, { leader, reads, barrier }: Guards, name: MethodName): IpcMethod {
+  const { kind, requiresLeader, isLocal, outboxWait }: Operation = operations[name];
   if (isList(name))
-    return { kind: "stream", open: (params, stream) => reads.run(() => sendList(runtime, name, params, stream)) };
+    return {
+      kind: "stream",
+      open: (params, stream) => barrier.run(outboxWait, () => reads.run(() => sendList(runtime, name, params, stream))),
+    };
   if (kind === "stream") {
     const send = streams[name as keyof Streams] as Streams["stats"];
     return { kind, open: (params, stream) => send(runtime, parseInput(name, params), stream) };
@@ -104,13 +115,21 @@ function createMethod(runtime: ServedRuntime, leader: LeaderGuard, reads: BurstL
   const handler = handlerOf(name);
   return {
     kind: "unary",
-    async call(params, { signal }) {
+    async call(params, call) {
+      const { signal } = call;
       const { input, callerTenant } = parseCall(name, params);
       const execute = async () =>
         executeOnce(runtime, name, input, callerTenant, (context) => handler(context, input, signal));
-      if (requiresLeader) return leader.run(execute);
-      if (kind === "change" || isLocal) return execute();
-      return reads.run(() => readFromLeader(runtime, name, input, signal, execute));
+
+      return barrier.run(
+        outboxWait,
+        () => {
+          if (requiresLeader) return leader.run(execute);
+          if (kind === "change" || isLocal) return execute();
+          return reads.run(() => readFromLeader(runtime, name, input, signal, execute));
+        },
+        call,
+      );
     },
   };
 }
