@@ -36,14 +36,14 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   }
   const retried = await kron.jobs.retry({ queue: "upload", state: "cancelled" });
   assert.deepEqual([retried.matchedCount, retried.changedCount], [1, 0]);
-  assert.equal((await enqueue(0)).action, "unchanged");
+  assert.equal((await enqueue(0)).isDuplicate, true);
 
   const findIssue = async () => (await kron.health()).issues.find(({ kind }) => kind === "backlog-limit");
   assert.equal((await until(findIssue, "health reports the backlog")).severity, "critical");
 
   await queue.resume();
   for (let n = 0; n < 10; n++) assert.equal((await kron.jobs.finished(`job-${n}`)).outcome, "SUCCEEDED");
-  assert.equal((await enqueue(10)).action, "created");
+  assert.equal((await enqueue(10)).isDuplicate, false);
 }
 
 // `deploy` can't pass options to a supervisor or server, which host the same engine.

@@ -27,7 +27,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   for (const [at, id] of ids.entries()) {
     if (codes[at] === "none") continue;
     assert.equal(codes[at], "KRON_BACKLOG_FULL");
-    assert.equal((await enqueue(id)).action, "created");
+    assert.equal((await enqueue(id)).isDuplicate, false);
   }
 
   assert.equal(await kron.jobs.count(), ids.length);

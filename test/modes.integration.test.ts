@@ -23,7 +23,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     kron.task("echo", ({ payload }) => payload);
     const job = await kron.enqueue("echo", { bed: 7 }, { id: "echo-1", tags: ["bed:north"] });
     assert.deepEqual(await job.result(), { bed: 7 });
-    assert.equal((await kron.enqueue("echo", 1, { id: "echo-1" })).action, "unchanged");
+    assert.equal((await kron.enqueue("echo", 1, { id: "echo-1" })).isDuplicate, true);
     assert.deepEqual(
       (await search(kron, "tag:bed:north")).items.map(({ timerId }) => timerId),
       ["echo-1"],
@@ -219,7 +219,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     kron.task("next-step", ({ payload }) => payload);
     assert.equal(
       await (await kron.task("split", { module, export: "enqueueNext" }).enqueue("next-step")).result(),
-      "created",
+      false,
     );
     assert.deepEqual((await kron.jobs.finished("next-step")).result, new Date(5));
 

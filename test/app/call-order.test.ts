@@ -118,11 +118,11 @@ test("calls keep their order while their process takes over as the leader", asyn
   let hasSettled = false;
   while (!hasSettled) {
     const call = kron.enqueue("mail", calls.length, { id: "b", unique: "waiting" });
-    calls.push(call.then(({ action }) => action).finally(() => (hasSettled = true)));
+    calls.push(call.then(({ isDuplicate }) => isDuplicate).finally(() => (hasSettled = true)));
     await setImmediate();
   }
 
-  assert.equal((await Promise.all(calls)).lastIndexOf("created"), 0);
+  assert.equal((await Promise.all(calls)).lastIndexOf(false), 0);
   assert.equal((await kron.status("b"))?.payload, calls.length - 1);
   await kron.shutdown();
 });

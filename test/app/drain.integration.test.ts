@@ -158,12 +158,10 @@ test("an attached app's unawaited calls complete before it shuts down", async ()
   const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   await attached.start({ attach: true });
-  const calls = [attached.enqueue("mail"), attached.schedule("t", { every: "1h" }, noop)];
+  const calls = [attached.enqueue("mail"), attached.schedule("t", { every: "1h" }, noop)] as const;
   await attached.shutdown();
-  equal(
-    (await Promise.all(calls)).map(({ action }) => action),
-    ["created", "created"],
-  );
+  const [job, timer] = await Promise.all(calls);
+  equal([job.isDuplicate, timer.action], [false, "created"]);
   await leader.shutdown();
 });
 
@@ -171,18 +169,18 @@ test("an attached app's listener can make several calls in response to the last 
   const dataDir = freshDirectory();
   const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
-  const alert = async (timerId: string): Promise<string> => {
+  const alert = async (timerId: string): Promise<unknown> => {
     for (let count = 0; count < 3; count += 1) await attached.status(timerId);
-    return (await attached.enqueue("alert")).action;
+    return (await attached.enqueue("alert")).isDuplicate;
   };
-  const alerts: Promise<string>[] = [];
+  const alerts: Promise<unknown>[] = [];
   attached.on("run", ({ type, timerId }) => type === "RUN_DEAD" && alerts.push(alert(timerId).catch(String)));
   await attached.start({ attach: true });
   const proceed = await startHeldJob(attached, () => Promise.reject(new Error("Declined")));
   const closed = attached.shutdown();
   proceed();
   await closed;
-  equal(await Promise.all(alerts), ["created"]);
+  equal(await Promise.all(alerts), [false]);
   await leader.shutdown();
 });
 
@@ -197,7 +195,7 @@ test("a draining server accepts jobs over HTTP until its runs have finished", as
   await kron.start({ attach: true });
   const proceed = await startHeldJob(kron, () => kron.enqueue("mail", null, { id: "from-job" }));
   const stopped = rig.stop(60_000);
-  is((await client.enqueue("mail", null, { id: "from-client" })).action, "created");
+  is((await client.enqueue("mail", null, { id: "from-client" })).isDuplicate, false);
   is((await fetch(`${server}/readyz`)).status, 503);
   proceed();
   await stopped;
@@ -231,7 +229,7 @@ test("shutdown() waits for open HTTP requests, but not for event streams or late
   stream.writeHead(200, { "Content-Type": "text/event-stream" });
   const closed = kron.shutdown({ drain: "24d" });
   const later = await openRequest(server);
-  is((await kron.enqueue("mail")).action, "created");
+  is((await kron.enqueue("mail")).isDuplicate, false);
   is(kron.state, "draining");
   open.end();
   await closed;
@@ -267,7 +265,7 @@ test("shutdown() waits for an HTTPS request whose server is already closed", asy
   server.close();
   const closed = kron.shutdown({ drain: "24d" });
   await yieldToEventLoop();
-  is((await kron.enqueue("mail")).action, "created");
+  is((await kron.enqueue("mail")).isDuplicate, false);
   response.end();
   await closed;
 });

@@ -28,7 +28,7 @@ test("each test gets the app's tasks and timers with fresh data, whatever the en
 
   for (const _ of ["first", "second"]) {
     await using testKron = await createTestKron(kron);
-    assert.equal((await email.enqueue("hello", { id: "once" })).action, "created");
+    assert.equal((await email.enqueue("hello", { id: "once" })).isDuplicate, false);
     await testKron.clock.advance("1d");
     assert.deepEqual([sent.splice(0), await email.jobs.count()], [["hello", "welcome", "digest"], 3]);
     await assert.rejects(createTestKron(kron), { code: "KRON_ALREADY_STARTED" });

@@ -34,7 +34,7 @@ for (const mode of ["embedded", "attached"] as const) {
       if (context.snoozeCount === 0) throw new SnoozeError("1h");
     });
     await index.enqueue(1, { id: "page", unique: "waiting", after: "1h" });
-    is((await index.enqueue(2, { id: "page", unique: "waiting" })).action, "updated");
+    is((await index.enqueue(2, { id: "page", unique: "waiting" })).isDuplicate, true);
     is((await kron.jobs.promote("page")).changed, true);
     await until(async () => calls.length === 1 && (await kron.status("page"))?.state === "scheduled", "a snooze");
     equal((await kron.metrics()).match(/^kron_\w+\{.*state="retrying".*\} [1-9]/gm), null);

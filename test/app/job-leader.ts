@@ -23,5 +23,5 @@ if (process.argv[3] === "once") {
   ]);
   await kron.enqueue("remind", { to: "eve" }, { id: "eve" });
   await kron.schedule("kim", { task: "remind", after: "10ms", payload: { to: "kim" } });
-  if (first?.action === "created") console.log("enqueued");
+  if (first?.isDuplicate === false) console.log("enqueued");
 }

@@ -11,7 +11,7 @@ const test = suite("task handles");
 const invalidOption = { code: "KRON_OPTION_INVALID" };
 const invalidPayload = { code: "KRON_PAYLOAD_INVALID" };
 
-test("a job is its ID and action, and its methods find it within its tenant", async () => {
+test("a job is its ID and isDuplicate, and its methods find it within its tenant", async () => {
   const kron = createKron();
   const double = kron.task("double", ({ payload }: RunContext<number>) => payload * 2);
   await kron.start();
@@ -19,7 +19,7 @@ test("a job is its ID and action, and its methods find it within its tenant", as
 
   const job = await kron.tenant("acme").enqueue(double, 21, { id: "a" });
   const { result, finished } = job;
-  assert.deepEqual({ ...job }, { id: "a", action: "created" });
+  assert.deepEqual({ ...job }, { id: "a", isDuplicate: false });
   assert.deepEqual([await result(), (await finished()).state], [42, "completed"]);
   await assert.rejects(result({ timeout: 5 } as never), invalidOption);
 

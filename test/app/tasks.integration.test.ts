@@ -33,11 +33,11 @@ test("an explicit ID still deduplicates after its job is evicted, even in a batc
     const jobs = await kron.enqueueMany(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
     await jobs.at(-1)?.finished();
   }
-  assert.is((await kron.enqueue("mail", 1, { id: "ada" })).action, "unchanged");
+  assert.is((await kron.enqueue("mail", 1, { id: "ada" })).isDuplicate, true);
   const list = await kron.enqueueMany([{ task: "mail" }, { task: "mail", id: "ada" }]);
   assert.equal(
-    list.map(({ action }) => action),
-    ["created", "unchanged"],
+    list.map(({ isDuplicate }) => isDuplicate),
+    [false, true],
   );
   assert.equal(await kron.enqueueMany([]), []);
   await kron.shutdown();
@@ -59,7 +59,7 @@ test("enqueue() delays a job with after or at, on the leader and in an attached 
     ]);
     assert.is((await expired?.finished())?.outcome, "MISSED");
     assert.ok(((await kron.status(delayed?.id ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);
-    assert.is((await kron.enqueue("mail", 1, { id: fixed?.id, after: 0 })).action, "unchanged");
+    assert.is((await kron.enqueue("mail", 1, { id: fixed?.id, after: 0 })).isDuplicate, true);
     assert.is((await kron.status(fixed?.id ?? ""))?.nextRunAtMs, at.getTime());
     assert.is(await codeOf(() => kron.enqueue("mail", 1, { after: "1h", at })), "KRON_OPTION_INVALID");
   }
@@ -81,7 +81,7 @@ test("a killed process's jobs run with the next process's handler", async () => 
   kron.task<{ to: string }>("remind", ({ payload, timerId }) => void received.push(`${timerId} ${payload.to}`));
   await kron.start();
   await until(() => received.length === 4, "all jobs have run");
-  assert.equal((await kron.enqueue("remind", { to: "bob" }, { id: "bob" })).action, "unchanged");
+  assert.equal((await kron.enqueue("remind", { to: "bob" }, { id: "bob" })).isDuplicate, true);
   await kron.shutdown();
   assert.equal(received.sort(), ["ada ada", "bob bob", "eve eve", "kim kim"]);
 });
@@ -100,10 +100,10 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
   const [generated, explicit, repeated] = await kron.enqueueMany(jobs);
   assert.match(generated?.id ?? "", /^mail:[\w-]{12}$/);
   assert.equal(
-    [generated?.action, explicit, repeated?.action],
-    ["created", { id: "x", action: "created" }, "unchanged"],
+    [generated?.isDuplicate, explicit, repeated?.isDuplicate],
+    [false, { id: "x", isDuplicate: false }, true],
   );
-  assert.is((await kron.enqueue("mail", 3)).action, "created");
+  assert.is((await kron.enqueue("mail", 3)).isDuplicate, false);
   await until(() => received.length === 3, "all jobs have run");
   await kron.shutdown();
   assert.equal(received, [1, 2, 3]);
@@ -462,7 +462,7 @@ test("an attached app can define tasks, which are removed when it shuts down", a
   attached.task("mail", ({ payload }) => void received.push(`mail ${payload}`));
   await attached.start({ attach: true });
   attached.task("print", ({ payload }) => void received.push(`print ${payload}`));
-  assert.is((await attached.enqueue("print", 1)).action, "created");
+  assert.is((await attached.enqueue("print", 1)).isDuplicate, false);
   await leader.enqueue("mail", 2);
   await until(() => received.length === 2, "both jobs have run");
   await attached.shutdown();

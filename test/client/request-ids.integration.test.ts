@@ -75,7 +75,7 @@ test("unawaited calls take effect once and in order through a proxy that drops e
   flaky.close();
   proxy.close();
 
-  assert.deepEqual([first.action, second.action, paused.changed], ["created", "updated", true]);
+  assert.deepEqual([first.isDuplicate, second.isDuplicate, paused.changed], [false, true, true]);
   assert.deepEqual([updated.state, updated.payload], ["paused", payload]);
 });
 

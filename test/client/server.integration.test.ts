@@ -150,7 +150,7 @@ test("a client coalesces, promotes and removes a job, and workers snooze it", as
     return (await (await fetch(`http://${rig.address}${path}`, request)).json()) as Record<string, unknown>;
   };
   await client.enqueue("nap", 1, { id: "nap", after: "1h" });
-  assert.is((await client.enqueue("nap", 2, { id: "nap", unique: "waiting" })).action, "updated");
+  assert.is((await client.enqueue("nap", 2, { id: "nap", unique: "waiting" })).isDuplicate, true);
   assert.is((await client.jobs.promote("nap")).changed, true);
   const { run_id: runId, fencing_token: token } = await post("/v1/workers/poll", { tasks: ["nap"] });
   await post(`/v1/runs/${runId}/snooze`, { fencing_token: token, snooze_ms: 3_600_000 });
@@ -334,11 +334,11 @@ test("a worker executes the jobs of its registered tasks", async () => {
     { task: "double", payload: 2, id: "two" },
   ];
   assert.equal(await client.enqueueMany(jobs), [
-    { id: "one", action: "created" },
-    { id: "two", action: "created" },
+    { id: "one", isDuplicate: false },
+    { id: "two", isDuplicate: false },
   ]);
   assert.equal([(await waitForResult("one")).result, (await waitForResult("two")).result], [2, 4]);
-  assert.is((await client.enqueue("double", 1, { id: "one" })).action, "unchanged");
+  assert.is((await client.enqueue("double", 1, { id: "one" })).isDuplicate, true);
 });
 
 test("a client and a worker share a task's definition", async () => {

@@ -85,9 +85,9 @@ test("with keepAlive: false, the process exits once its calls have returned", as
     const { Kron } = await import(${JSON.stringify(new URL("../support/shipped.js", import.meta.url))});
     const kron = new Kron(${JSON.stringify({ cluster, dataDir: freshDirectory(), keepAlive: false })});
     await kron.start();
-    console.log((await kron.enqueue("later")).action);`;
+    console.log((await kron.enqueue("later")).isDuplicate);`;
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script]);
-  assert.equal(stdout, "created\n");
+  assert.equal(stdout, "false\n");
 });
 
 test("start() resolves only once the node can vote, so it's safe to stop another", async () => {

@@ -73,7 +73,7 @@ test("a node that catches up from a snapshot has the full history when it become
   const { log, progress, process: executor } = found ?? {};
   equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["contacted the bank"]]);
   equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
-  is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
+  is((await client.enqueue("mail", undefined, { id: "mail:7" })).isDuplicate, true);
   // A follower forwards the change to the leader.
   is(((await second.command("job", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
   is((await lagging.status())?.pauses[0]?.reason, "migration");

@@ -17,7 +17,7 @@ for (const start of ["1970-01-01T00:01:00Z", "2020-01-01T00:00:00Z"]) {
         return kron;
       };
       let kron = await boot();
-      const enqueue = async () => (await kron.enqueue("provision", null, { id: "once", history })).action;
+      const enqueue = async () => (await kron.enqueue("provision", null, { id: "once", history })).isDuplicate;
       const prune = async () => {
         await clock.advance("2m");
         await kron.enqueue("provision");
@@ -31,13 +31,13 @@ for (const start of ["1970-01-01T00:01:00Z", "2020-01-01T00:00:00Z"]) {
       await kron.shutdown();
       kron = await boot();
       await prune();
-      assert.is(await enqueue(), "unchanged");
+      assert.is(await enqueue(), true);
       assert.is((await kron.timers.history("once")).length, 1);
 
       clock.suspend("31d");
       await prune();
       await prune();
-      assert.is(await enqueue(), "created");
+      assert.is(await enqueue(), false);
       await kron.shutdown();
     });
   }

@@ -145,7 +145,13 @@ export class Model {
       default: {
         const act = (): Result =>
           call.op === "cancel" ? timer.cancel(call.abort === true) : (timer as JobModel)[call.op](call.payload);
-        if (call.bulk !== "filter") return timer.settings === undefined ? "KRON_TIMER_NOT_FOUND" : act();
+        if (call.bulk !== "filter") {
+          if (timer.settings === undefined) return "KRON_TIMER_NOT_FOUND";
+          // A trigger's handle says whether it created a job, but not whether it promoted one.
+          const isDuplicate = call.op === "trigger" && !call.bulk && !isRecurring(call.id) && !timer.isFinished;
+          const result = act();
+          return isDuplicate && !result.startsWith("KRON_") ? "unchanged" : result;
+        }
         // A filter skips finished jobs, except dead ones for `retry`, and doesn't report the timers that the action
         // doesn't apply to.
         const isSkipped =

@@ -45,7 +45,7 @@ test("a script enqueues into an empty database without start(), and the jobs run
   const note = script.task("note", { module: "./only-deployed-with-workers.js" });
   const numbers = Array.from({ length: 300 }, (_, index) => index);
 
-  is((await note.enqueue(sentValue)).action, "queued");
+  is((await note.enqueue(sentValue)).isDuplicate, undefined);
   is((await script.tenant("acme").enqueue("note", 0, { id: "later", after: "1h" })).id, "later");
   is(await codeOf(() => note.enqueue(0, { after: "soon" as never })), "KRON_DURATION_INVALID");
   is(await codeOf(() => script.queues()), "KRON_NOT_STARTED");
@@ -91,7 +91,7 @@ test("a producer outlives its workers without leading or running a job, and its 
   const taken = await startWithTask(producer);
 
   for (const id of ["before any worker", "between workers"]) {
-    is((await producer.enqueue("note", "old", { id, after: "1h", unique: "waiting" })).action, "queued");
+    is((await producer.enqueue("note", "old", { id, after: "1h", unique: "waiting" })).isDuplicate, undefined);
     const worker = createWorker();
     const payloads = await startWithTask(worker);
 
@@ -99,7 +99,7 @@ test("a producer outlives its workers without leading or running a job, and its 
     const cleared = producer.queue("note").clear();
     const job = producer.enqueue("note", "new", { id });
     is((await cleared).changedCount, 2);
-    is((await job).action, "queued");
+    is((await job).isDuplicate, undefined);
     await (await job).result();
     equal([payloads, taken], [["new"], []]);
 
@@ -325,7 +325,7 @@ test("a script's first enqueue waits for a server that's starting or out of conn
       return { query, release: () => undefined };
     };
     const script = createProducer({ store: { pool: { query, connect } } });
-    is((await script.enqueue("note")).action, "queued");
+    is((await script.enqueue("note")).isDuplicate, undefined);
     await script.shutdown();
   };
   await Promise.all(["53300", "57P03"].map(enqueue));

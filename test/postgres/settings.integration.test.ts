@@ -112,7 +112,7 @@ test("a write keeps waiting for a locked table after lock_timeout", async () => 
     await query("set local lock_timeout = 0");
     await query("lock table kron.log in share mode");
     void kron.enqueue("echo").then(
-      ({ action }) => (outcome = action),
+      ({ isDuplicate }) => (outcome = isDuplicate ? "duplicate" : "created"),
       ({ code }) => (outcome = code),
     );
     await until(async () => {

@@ -85,7 +85,7 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "token out of order": [attempt(2), marker],
   "job lost": [enqueue],
   "rejected enqueue took effect": [call("enqueue", id, { code: "KRON_UNREACHABLE" }), final(2)],
-  "not linearizable": [call("enqueue", "future:1", { action: "unchanged" }), final(0, "future:1")],
+  "not linearizable": [call("enqueue", "future:1", { isDuplicate: true }), final(0, "future:1")],
   "attempts overlapped": [enqueue, start(2), attempt(3), final(3)],
   "started before a dependency": [enqueue, dependentRun, attempt(4), final(4)],
   "ran after a failed dependency": [enqueue, final(2, id, "dead"), dependentRun],

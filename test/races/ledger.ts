@@ -64,7 +64,7 @@ export interface Request {
 /** The parts of a result that are checked, or the error's code. */
 export interface Reply {
   readonly code?: string;
-  readonly action?: string;
+  readonly isDuplicate?: boolean;
   readonly changed?: boolean;
   readonly state?: string | undefined;
   readonly version?: string | undefined;

@@ -298,12 +298,12 @@ export class Racer {
 
     const call = send()
       .then(Object, (error) => ({ code: error.code ?? String(error) }))
-      .then(({ code, action, changed, state, payload, running }) => {
+      .then(({ code, isDuplicate, changed, state, payload, running }) => {
         this.#inFlight.delete(call);
         this.#ledger.record({
           kind: "reply",
           callId,
-          reply: { code, action, changed, state, version: payload?.version, running },
+          reply: { code, isDuplicate, changed, state, version: payload?.version, running },
         });
       });
     this.#inFlight.add(call);

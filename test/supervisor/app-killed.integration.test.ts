@@ -48,7 +48,7 @@ test("an interrupted job runs in the next process, and finished() returns its re
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   const job = await attached.enqueue("job", { what: "die" });
-  assert.equal([job.action, (await job.finished()).result], ["created", "again in generation 1"]);
+  assert.equal([job.isDuplicate, (await job.finished()).result], [false, "again in generation 1"]);
   await supervised.stop();
   supervised.assertHealthy();
 });

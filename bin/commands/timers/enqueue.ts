@@ -33,10 +33,15 @@ export async function enqueue(
 
   const requestId = randomId(systemRandom());
   const access = timeoutMs === undefined ? "write" : "runtime";
-  const { action, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
+  const { isDuplicate, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
     const jobs = [{ ...options, task, payload, id: timerId }];
     const [enqueued] = await connection.client.call("job.enqueue", { jobs, requestId });
-    const result = { action: enqueued?.action, via: connection.via, delayedBy: undefined, finishedRun: undefined };
+    const result = {
+      isDuplicate: enqueued?.isDuplicate,
+      via: connection.via,
+      delayedBy: undefined,
+      finishedRun: undefined,
+    };
     if (connection.via === "files") return result;
 
     // The job was created even if the runtime has stopped since, so ignore errors here.
@@ -47,8 +52,9 @@ export async function enqueue(
   });
 
   const { output } = context;
-  printResult(context, { id: timerId, action, via, delayedBy, finishedRun }, () => {
-    output.line(`${printable(timerId)}: ${finishedRun === undefined ? action : formatRunResult(finishedRun)}`);
+  printResult(context, { id: timerId, isDuplicate, via, delayedBy, finishedRun }, () => {
+    const status = isDuplicate ? "duplicate" : "created";
+    output.line(`${printable(timerId)}: ${finishedRun === undefined ? status : formatRunResult(finishedRun)}`);
     if (via === "files") warnNotRunning(context, "the job will run once it starts");
   });
   return exitCodeForResult(finishedRun);

@@ -40,10 +40,10 @@ export interface EnqueueResult {
   /** The job's ID. */
   readonly id: string;
   /**
-   * `"created"`, or `"queued"` if it's in the outbox, because of a transaction or a producer.
-   * `"unchanged"` or `"updated"` if the call was merged into a job with the same ID.
+   * Whether a job with this ID already existed, so the call was ignored or merged into it, as `unique` says. It's
+   * undefined from a transaction, or a producer with an outbox, because the leader only decides after the commit.
    */
-  readonly action: ScheduleResult["action"];
+  readonly isDuplicate: boolean | undefined;
 }
 
 /** The job that `enqueue` or `timers.trigger` returns. */
@@ -126,9 +126,14 @@ function requireResult(id: string, { state, result, resultOmittedReason, error }
   );
 }
 
-/** Returns the handle for a job. `scopedId` may include the tenant that `jobs` belongs to. */
-export function toEnqueuedJob(scopedId: string, action: EnqueueResult["action"], jobs: JobCalls): EnqueuedJob {
-  return new JobHandle(splitScopedId(scopedId).name, action, jobs);
+/** Converts the result of the engine or the outbox. */
+export function toEnqueueResult({ id, action }: ScheduleResult): EnqueueResult {
+  return { id, isDuplicate: action === "queued" ? undefined : action !== "created" };
+}
+
+/** Returns the handle for a job. Its ID may include the tenant that `jobs` belongs to. */
+export function toEnqueuedJob({ id, isDuplicate }: EnqueueResult, jobs: JobCalls): EnqueuedJob {
+  return new JobHandle(splitScopedId(id).name, isDuplicate, jobs);
 }
 
 /** A queued job's ID may turn out to belong to another task, whose job its handle must not report or cancel. */
@@ -145,12 +150,12 @@ export function requireOwnJob(task: string, job: JobView | undefined): JobView |
  */
 class JobHandle implements EnqueuedJob {
   readonly id: string;
-  readonly action: EnqueueResult["action"];
+  readonly isDuplicate: boolean | undefined;
   readonly #jobs: JobCalls;
 
-  constructor(id: string, action: EnqueueResult["action"], jobs: JobCalls) {
+  constructor(id: string, isDuplicate: boolean | undefined, jobs: JobCalls) {
     this.id = id;
-    this.action = action;
+    this.isDuplicate = isDuplicate;
     this.#jobs = jobs;
   }
 

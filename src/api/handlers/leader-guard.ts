@@ -82,10 +82,10 @@ interface Leadership {
 
 /**
  * Whether the result, or every result in an array, was written to the log. A dry run is only detected if it reports
- * `isDryRun`.
+ * `isDryRun`. A duplicate job may have been merged, but counts as unwritten, to be safe.
  */
 function wasWritten(result: unknown): boolean {
   if (Array.isArray(result)) return result.every(wasWritten);
-  const { changed, action, changedCount, isDryRun } = (result ?? {}) as Readonly<Record<string, unknown>>;
-  return changed !== false && action !== "unchanged" && changedCount !== 0 && isDryRun !== true;
+  const { changed, action, changedCount, isDryRun, isDuplicate } = (result ?? {}) as Readonly<Record<string, unknown>>;
+  return changed !== false && action !== "unchanged" && changedCount !== 0 && isDryRun !== true && isDuplicate !== true;
 }

@@ -134,10 +134,10 @@ test("next returns the requested number of due times", async () => {
 test("job.enqueue is atomic and deduplicates by ID", async () => {
   const service = new ServiceRig();
   const jobs = [{ task: "mail", payload: 1, id: "a" }, { task: "mail" }];
-  const [a, other] = (await service.call("job.enqueue", { jobs })) as { id: string; action: string }[];
-  equal([a, other?.action], [{ id: "a", action: "created" }, "created"]);
+  const [a, other] = (await service.call("job.enqueue", { jobs })) as { id: string; isDuplicate: boolean }[];
+  equal([a, other?.isDuplicate], [{ id: "a", isDuplicate: false }, false]);
   match(other?.id ?? "", /^mail:[\w-]{12}$/);
-  equal(await service.call("job.enqueue", { jobs: jobs.slice(0, 1) }), [{ id: "a", action: "unchanged" }]);
+  equal(await service.call("job.enqueue", { jobs: jobs.slice(0, 1) }), [{ id: "a", isDuplicate: true }]);
   const partlyInvalid = [
     { task: "mail", id: "b" },
     { task: "mail", timeout: "soon" },

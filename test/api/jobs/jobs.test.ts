@@ -396,7 +396,8 @@ test("job.copy enqueues one copy of an evicted job, in its tenant and with its o
   await shop.enqueue("a", { payload: "bounced", group: "ada", priority: 3, tags: ["vip"] }, "acme");
   await shop.evict();
   const id = lookupId("acme", "a") as string;
-  for (const action of ["created", "unchanged"]) is((await shop.call("job.copy", { id, copyId: "b" })).action, action);
+  for (const isDuplicate of [false, true])
+    is((await shop.call("job.copy", { id, copyId: "b" })).isDuplicate, isDuplicate);
   await shop.rig.clock.advance(1);
   const { job, payload, tags } = await shop.call("job.explain", { id: lookupId("acme", "b") as string });
   equal([job.state, job.group, job.priority, job.maxAttempts], ["dead", "ada", 3, 1]);

@@ -36,9 +36,9 @@ class Shop {
     return this.rig.settle(executeOperation({ engine, commands, history, events }, name, input, null));
   }
 
-  async enqueue(task: string, id: string, options: object = {}, tenant?: string): Promise<string | undefined> {
+  async enqueue(task: string, id: string, options: object = {}, tenant?: string): Promise<boolean | undefined> {
     const [job] = await this.call("job.enqueue", { jobs: [{ task, id, retry: false, ...options }], tenant });
-    return job?.action;
+    return job?.isDuplicate;
   }
 
   /** Finishes enough of another tenant's jobs, including ten refunds, to evict every earlier completed or dead job. */
@@ -76,7 +76,7 @@ test("an evicted dead job is still listed, deduplicated, and retried with its pa
   shop.registerTasks();
   not(shop.isInState("refund:42"));
   equal([await shop.ids({}), await shop.ids({ state: ["dead"] })], [["refund:42"], ["refund:42"]]);
-  is(await shop.enqueue("refund", "refund:42", { payload: { order: 42 } }), "unchanged");
+  is(await shop.enqueue("refund", "refund:42", { payload: { order: 42 } }), true);
   is(await codeOf(() => shop.enqueue("mail", "refund:42")), "KRON_ID_TAKEN");
   shop.isBankDown = false;
   const retries = await Promise.allSettled(
@@ -233,7 +233,7 @@ test("remove() frees an evicted job's ID, and tombstones are scoped by tenant", 
   const shop = new Shop();
   await shop.enqueue("mail", "job");
   await shop.forceEviction();
-  is(await shop.enqueue("mail", "job", {}, "acme"), "created");
+  is(await shop.enqueue("mail", "job", {}, "acme"), false);
   const jobs = [
     { task: "mail", id: "new" },
     { task: "refund", id: "job" },
@@ -241,7 +241,7 @@ test("remove() frees an evicted job's ID, and tombstones are scoped by tenant", 
   equal([await codeOf(() => shop.call("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
   is((await shop.call("timer.cancel", { id: "job" })).changed, false);
   is((await shop.call("timer.remove", { id: "job" })).changed, true);
-  is(await shop.enqueue("refund", "job"), "created");
+  is(await shop.enqueue("refund", "job"), false);
 });
 
 test("a selection retries evicted dead jobs, and its dry run writes nothing", async () => {
@@ -310,10 +310,10 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   const enqueueAgain = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
   rig.runHistory.droppedThrough = { jobs: 500, dead: 1, completed: 0 };
   await rig.clock.advance("1m");
-  equal(await enqueueAgain(), ["created", "unchanged"]);
+  equal(await enqueueAgain(), [false, true]);
   rig.runHistory.droppedThrough = { jobs: 500, dead: 2, completed: 0 };
   await rig.clock.advance("1m");
-  equal(await enqueueAgain(), ["unchanged", "created"]);
+  equal(await enqueueAgain(), [true, false]);
   const follower = new EngineRig({ limits: { maxEvictable: 5 }, isFollower: true });
   follower.replicate(rig);
   is(digest(follower.engine.state), digest(rig.engine.state));

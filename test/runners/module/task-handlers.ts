@@ -72,9 +72,9 @@ export async function saveUntil({ payload, saveCursor }: RunContext<string>): Pr
 }
 
 /** Enqueues through an instance that's never started, as an app's shared `jobs.js` would. */
-export async function enqueueNext({ payload }: RunContext<string>): Promise<string> {
+export async function enqueueNext({ payload }: RunContext<string>): Promise<unknown> {
   const { Kron } = await import("../../../src/index.ts");
-  return (await new Kron({ logger: false }).enqueue(payload, new Date(5), { id: payload })).action;
+  return (await new Kron({ logger: false }).enqueue(payload, new Date(5), { id: payload })).isDuplicate;
 }
 
 export async function awaitNext(): Promise<unknown> {

@@ -122,10 +122,10 @@ test("enqueue is scoped to the caller's tenant and is atomic", async () => {
   const enqueue = (token: string, jobs: readonly object[], more: object = {}) =>
     send(token, "POST", "/v1/jobs", { jobs, ...more });
   const job = { task: "send", id: "once", max_attempts: 5, payload: { to: "ada" } };
-  const created = [{ id: "once", action: "created" }];
+  const created = [{ id: "once", is_duplicate: false }];
   for (const token of ["operator@acme", "operator@globex", "operator"])
     assert.equal((await enqueue(token, [job])).json, created, token);
-  assert.equal((await enqueue("operator", [job], { tenant_id: "acme" })).json, [{ id: "once", action: "unchanged" }]);
+  assert.equal((await enqueue("operator", [job], { tenant_id: "acme" })).json, [{ id: "once", is_duplicate: true }]);
   const { options, payload } = (await send("reader@acme", "GET", "/v1/timers/once")).json as Record<string, object>;
   assert.match(JSON.stringify(options), /"max_attempts":5/);
   assert.equal(payload, { to: "ada" });

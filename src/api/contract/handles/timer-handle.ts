@@ -63,7 +63,7 @@ export interface Timers<Filter = TimersFilter> {
   update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView>;
   /**
    * Creates a job now, without affecting the schedule, and resolves once it's durable. A one-time timer runs again if it
-   * has finished, and is otherwise promoted.
+   * has finished, and is otherwise promoted, with `isDuplicate: true`.
    *
    * @throws `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
    * @example
@@ -106,7 +106,7 @@ export function createTimersHandle<Filter>(backend: HandleBackend<Filter>, jobs:
     const { payload, by } = parseTriggerOptions(rejectDryRun(options));
     const input = { id: parseId(target), by, ...(payload !== undefined && { payload: copyPayload(payload) }) };
     const { jobId, action } = await backend.call("timer.trigger", withActiveTrace(input));
-    return toEnqueuedJob(jobId, action === "promoted" ? "updated" : (action ?? "created"), jobs);
+    return toEnqueuedJob({ id: jobId, isDuplicate: action !== undefined }, jobs);
   };
 
   return withCallerStacks<Timers<Filter>>({

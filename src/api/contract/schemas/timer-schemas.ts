@@ -229,7 +229,7 @@ export const timerRouteSchemas = {
       requestId,
       traceparent,
     }),
-    response: array(object({ id: string(), action: oneOf(["created", "updated", "unchanged"]) })),
+    response: array(object({ id: string(), isDuplicate: boolean("Whether a job with this ID already existed") })),
   },
   "timer.list": {
     id: "listTimers",
