@@ -10,7 +10,7 @@ permissions:
 
 jobs:
   all:
-    name: ${{ matrix.script }} on Node.js ${{ matrix.node }}
+    name: ${{ matrix.script }} on Node.js ${{ matrix.node }}${{ matrix.postgres && format(' and PostgreSQL {0}', matrix.postgres) || '' }}
     runs-on: ubuntu-latest
     timeout-minutes: 180
     strategy:
@@ -21,6 +21,7 @@ jobs:
           - { script: "test:all", node: 20 }
           - { script: "test:integration", node: 22 }
           - { script: "test:integration", node: 24 }
+          - { script: "test:integration", node: 24, postgres: 18 }
           - { script: coverage, node: 20 }
     env:
       CHROMIUM: /usr/bin/google-chrome
@@ -35,4 +36,10 @@ jobs:
       - run: npm ci
       - run: sudo --preserve-env=CHROMIUM bash .ci/install-tools
       - run: sudo apt-get install -y -qq redis-server faketime
+      - name: Install PostgreSQL from its own repository
+        if: matrix.postgres
+        run: |
+          sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
+          sudo apt-get install -y -qq postgresql-${{ matrix.postgres }}
+          echo /usr/lib/postgresql/${{ matrix.postgres }}/bin >> "$GITHUB_PATH"
       - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" npm run ${{ matrix.script }}

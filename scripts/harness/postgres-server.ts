@@ -23,8 +23,6 @@ import { freePort } from "./free-port.ts";
 import { repositoryPath } from "./repository-path.ts";
 
 const execute = promisify(execFile);
-/** A cached empty cluster. Each build deletes it, so it won't linger across PostgreSQL upgrades. */
-const emptyData = repositoryPath("dist/postgres/data.tar");
 
 /** Looks for a program on the `PATH`, then in `directories`. Returns undefined if it isn't installed. */
 export function findProgram(name: string, directories: readonly string[] = []): string | undefined {
@@ -212,6 +210,9 @@ export class PostgresServer {
  */
 function createData(initdb: string, directory: string): void {
   const user = unprivilegedUser(directory);
+  // A cluster only works with the version that created it.
+  const version = execFileSync(initdb, ["--version"], { encoding: "utf8" }).match(/\d+/)?.[0];
+  const emptyData = repositoryPath(`dist/postgres/data-${version}.tar`);
   if (existsSync(emptyData)) {
     execFileSync("tar", ["-xf", emptyData, "-C", directory]);
     return;
