@@ -106,6 +106,14 @@ export interface FinalJob {
   }[];
 }
 
+/** How a job reaches the engine. All but `direct` write an outbox row. */
+export type Route = "direct" | "producer" | "transaction";
+
+interface RoutedCall {
+  readonly route: Route;
+  readonly calledAtMs: number;
+}
+
 /** Something that an app observed, or that the campaign did. */
 export type Fact =
   | { readonly kind: "call"; readonly callId: string; readonly requests: readonly Request[] }
@@ -117,6 +125,10 @@ export type Fact =
   | { readonly kind: "dependencies"; readonly id: string; readonly results: readonly unknown[] }
   | ({ readonly kind: "final" } & FinalJob)
   | { readonly kind: "counts"; readonly queue: QueueName; readonly dead: number; readonly unfinished: number }
+  | ({ readonly kind: "step-enqueued"; readonly group: string; readonly step: number } & RoutedCall)
+  | { readonly kind: "step-started"; readonly group: string; readonly step: number }
+  /** A cancel didn't find a job that had been acknowledged. */
+  | ({ readonly kind: "cancel-missed"; readonly id: string } & RoutedCall)
   /** The load has stopped, and the rate limit is about to be lifted. */
   | { readonly kind: "draining" }
   | { readonly kind: "killed" }

@@ -9,6 +9,7 @@ import { Database } from "../../src/postgres/database.ts";
 import { poolWith } from "../postgres/pools.ts";
 import { Ledger } from "../races/ledger.ts";
 import { Racer } from "../races/racer.ts";
+import { Sequencer } from "../races/sequencer.ts";
 import { liveRuns, search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { Seeded } from "../support/seeded.ts";
@@ -108,10 +109,20 @@ for (const tenant of tenants) {
   if (!shouldDrain) void timersFor(tenant).schedule("tick", { ...options, task: "work" });
 }
 const racer = new Racer(kron, new Ledger(ledger), new Seeded(seed + 1));
+const sequencer =
+  database &&
+  new Sequencer({
+    worker: kron,
+    producer: new Kron({ store: url, role: "producer", logger }),
+    database,
+    ledger: new Ledger(ledger),
+    random: new Seeded(seed + 2),
+  });
 await start();
 if (shouldDrain) await drain();
 else {
   void racer.race();
+  void sequencer?.run();
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
   if (url !== undefined) void repeat(maybeCheckpoint);
@@ -313,6 +324,7 @@ async function drain(): Promise<void> {
     }
   }
   await racer.drain();
+  await sequencer?.drain();
   await kron.shutdown();
   await database?.close();
 }

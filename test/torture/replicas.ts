@@ -19,6 +19,7 @@ import { lockName } from "../../src/journal/fs/files.ts";
 import { readHolder } from "../../src/journal/fs/lock.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { checkRaces } from "../races/check-races.ts";
+import { checkSequences } from "../races/check-sequences.ts";
 import { Ledger } from "../races/ledger.ts";
 import { DiskSwitch } from "../support/disk-switch.ts";
 import { Relay } from "../support/link.ts";
@@ -422,8 +423,10 @@ class Fleet {
     }
     if (problems.length > 0) return;
     this.#checker.finish();
-    const races = checkRaces(this.#ledger.read());
-    problems.push(...races.problems);
+    const lines = this.#ledger.read();
+    const [races, sequences] = [checkRaces(lines), checkSequences(lines)];
+    problems.push(...races.problems, ...sequences.problems);
+    this.stats.orderedSteps = sequences.stepCount;
     this.stats.racingCalls = races.callCount;
 
     const location =

@@ -26,6 +26,8 @@ export interface TortureStats {
   facts: number;
   /** Acknowledged calls of the racing workload. */
   racingCalls: number;
+  /** Jobs whose order was checked across the outbox and direct calls. */
+  orderedSteps: number;
   runs: number;
   lost: number;
   /** Schedule periods in which every occurrence was checked. */
@@ -51,6 +53,7 @@ export function emptyStats(): TortureStats {
     checkpoints: 0,
     facts: 0,
     racingCalls: 0,
+    orderedSteps: 0,
     runs: 0,
     lost: 0,
     periods: 0,
@@ -87,6 +90,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   const { tears, fullDisks, checkpoints, lost, periods } = stats;
   const replicaCounts = {
     racingCalls: stats.racingCalls,
+    ...(shared === "store" && { orderedSteps: stats.orderedSteps }),
     facts,
     ...(isLong && {
       kills,
@@ -122,6 +126,7 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   checkpoints: "checkpoints",
   facts: "facts checked",
   racingCalls: "racing calls",
+  orderedSteps: "ordered steps",
   runs: "runs seen",
   lost: "attempts lost",
   periods: "schedule periods checked",
