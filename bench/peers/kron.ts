@@ -11,6 +11,10 @@ export function openKron(storage: "disk" | "postgres"): OpenPeer {
     let handle: Handler | undefined;
     return {
       add: (payload) => kron.enqueue("job", payload),
+      async get(added) {
+        const { id } = added as { readonly id: string };
+        if ((await kron.jobs.get(id)) === undefined) throw new Error(`Job ${id} is missing`);
+      },
       addMany: (payloads, at) => kron.enqueueMany(payloads.map((payload) => ({ task: "job", payload, at }))),
       async work(handler) {
         const isDefined = handle !== undefined;

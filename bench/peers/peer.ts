@@ -18,6 +18,8 @@ export type Handler = (payload: Payload) => Promise<void>;
 export interface Peer {
   /** Enqueues one job, and resolves once it's acknowledged. */
   add(payload: Payload): Promise<unknown>;
+  /** Looks up a job by what `add` resolved to, and rejects if it's missing. */
+  get?(added: unknown): Promise<void>;
   /** Enqueues a batch with the queue's bulk API. The jobs are due at `dueMs`, or immediately. */
   addMany(payloads: readonly Payload[], dueMs?: number): Promise<unknown>;
   /** Starts processing jobs. Until then, they wait. Resolves to a function that stops, until the next call. */

@@ -38,6 +38,7 @@ export function renderGoals(results: Results | undefined): string {
     ["Round trips from that enqueue to a start on the leader", "at most", 5, "", webCost("start")],
     ["App and database CPU per job from a producer", "at most", 1.5, " ms", webCost("cpu")],
     ["Statements per hour with two idle workers on one machine", "at most", 7_500, "", webCost("idle")],
+    ["`jobs.get` while two producers stream at half capacity, p99", "at most", 100, " ms", webCost("get")],
     ["A cold producer's CPU through its first enqueue", "at most", 300, " ms", webCost("cold")],
   ];
   const rows = goals.map(([title, comparison, target, unit, measured]) => {

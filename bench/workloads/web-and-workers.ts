@@ -9,13 +9,15 @@ import { fileURLToPath } from "node:url";
 import { startDatabaseProxy } from "../database-proxy.ts";
 import { concurrency, createPayload, type Peer } from "../peers/peer.ts";
 import { openPeer } from "../peers/peers.ts";
-import { median } from "../stats.ts";
-import { type Context, repeat, sampleCount, type Workload } from "../workload.ts";
+import { median, quantile } from "../stats.ts";
+import { type Context, repeat, type Sample, sampleCount, timeMs, type Workload } from "../workload.ts";
 
 const roundTripMs = 100;
 const tripCount = 2;
 const idleMs = 10_000;
 const settleMs = 5_000;
+const streamMs = 5_000;
+const getIntervalMs = 20;
 const msPerTick = 10;
 
 export const workload: Workload = {
@@ -24,7 +26,8 @@ export const workload: Workload = {
   description: `A web process enqueues jobs with 2 KB payloads for two workers on the same machine. Round trips are times from the call, divided by
 the ${roundTripMs} ms that a proxy adds. A start is measured on each worker, because Kron's first one is the leader. CPU per job covers the three
 processes and PostgreSQL, with ${concurrency} callers. Idle statements are counted for ${idleMs / 1_000} seconds. A cold producer is a new process that enqueues
-one job, with as little setup as its queue allows. pg-boss has \`notify\` on. This workload requires Linux.`,
+one job, with as little setup as its queue allows. For lookups, two producers stream jobs at half of the rate that they can sustain, and
+each gets its latest job every ${getIntervalMs} ms. pg-boss has \`notify\` on. This workload requires Linux.`,
   columns: {
     enqueue: { title: "Round trips to enqueue", unit: "" },
     start: { title: "To start on the first worker", unit: "" },
@@ -32,50 +35,79 @@ one job, with as little setup as its queue allows. pg-boss has \`notify\` on. Th
     cpu: { title: "CPU per job", unit: "ms" },
     idle: { title: "Idle statements per hour", unit: "" },
     cold: { title: "A cold producer's CPU", unit: "ms" },
+    capacity: { title: "Jobs from two producers", unit: "/s" },
+    get: { title: "A lookup at half that rate, p99", unit: "ms" },
   },
   rows: { "kron-postgres": "Kron on PostgreSQL", "graphile-worker": "Graphile Worker", "pg-boss": "pg-boss" },
   async measure(row, context) {
-    const proxy = await startDatabaseProxy(context.postgresUrl);
-    const start = async (role: Context["role"]): Promise<ChildProcess> => {
-      const options: Context = { ...context, postgresUrl: proxy.url, isTunedForLatency: true, role };
-      const child = fork(new URL(import.meta.url), [JSON.stringify([row, options])]);
-      await once(child, "message");
-      return child;
-    };
-
-    const workers = [await start(undefined), await start(undefined)];
-    for (const worker of workers) await call(worker, "work");
-    await sleep(settleMs * context.scale);
-    const idle = await repeat(sampleCount, async () => {
-      proxy.statementCount = 0;
-      await sleep(idleMs * context.scale);
-      return { idle: (proxy.statementCount * 3_600_000) / (idleMs * context.scale) };
-    });
-
-    const cold = await repeat(sampleCount, async () => {
-      const coldProducer = await start("cold-producer");
-      await enqueueAndWait(coldProducer, workers, 1);
-      const cpuMs = await call(coldProducer, "cpuMs");
-      coldProducer.kill("SIGKILL");
-      return { cold: cpuMs };
-    });
-
-    const web = await start("producer");
-    const jobCount = 1_000 * context.scale;
-    const cpuMs = async () => (await sumOf([web, ...workers], "cpuMs")) + (await databaseCpuMs(context.postgresUrl));
-    // The first jobs are a warm-up.
-    await enqueueAndWait(web, workers, jobCount);
-    const cpu = await repeat(sampleCount, async () => {
-      const beforeMs = await cpuMs();
-      await enqueueAndWait(web, workers, jobCount);
-      return { cpu: ((await cpuMs()) - beforeMs) / jobCount };
-    });
-
-    proxy.delayMs = roundTripMs;
-    const trips = await repeat(sampleCount, () => measureRoundTrips(web, workers));
-    return trips.map((sample, i) => ({ ...sample, ...cpu[i], ...idle[i], ...cold[i] }));
+    const samples: Sample[] = [];
+    for await (const measureOnce of prepareMeasurements(row, context)) {
+      for (const [i, sample] of (await repeat(sampleCount, measureOnce)).entries())
+        samples[i] = { ...samples[i], ...sample };
+    }
+    return samples;
   },
 };
+
+/** Sets up each measurement in turn, and yields a function that takes one sample of it. */
+export async function* prepareMeasurements(row: string, context: Context): AsyncGenerator<() => Promise<Sample>> {
+  const proxy = await startDatabaseProxy(context.postgresUrl);
+  const start = async (role: Context["role"]): Promise<ChildProcess> => {
+    const options: Context = { ...context, postgresUrl: proxy.url, isTunedForLatency: true, role };
+    const child = fork(new URL(import.meta.url), [JSON.stringify([row, options])]);
+    await once(child, "message");
+    return child;
+  };
+
+  const workers = [await start(undefined), await start(undefined)];
+  for (const worker of workers) await call(worker, "work");
+  await sleep(settleMs * context.scale);
+  yield async () => {
+    proxy.statementCount = 0;
+    await sleep(idleMs * context.scale);
+    return { idle: (proxy.statementCount * 3_600_000) / (idleMs * context.scale) };
+  };
+
+  yield async () => {
+    const coldProducer = await start("cold-producer");
+    await enqueueAndWait([coldProducer], workers, 1);
+    const cpuMs = await call(coldProducer, "cpuMs");
+    coldProducer.kill("SIGKILL");
+    return { cold: cpuMs };
+  };
+
+  const web = await start("producer");
+  const jobCount = 1_000 * context.scale;
+  const cpuMs = async () => (await sumOf([web, ...workers], "cpuMs")) + (await databaseCpuMs(context.postgresUrl));
+  // The first jobs are a warm-up.
+  await enqueueAndWait([web], workers, jobCount);
+  yield async () => {
+    const beforeMs = await cpuMs();
+    await enqueueAndWait([web], workers, jobCount);
+    return { cpu: ((await cpuMs()) - beforeMs) / jobCount };
+  };
+
+  const producers = [web, await start("producer")];
+  await enqueueAndWait(producers, workers, jobCount);
+  yield () => measureLookups(producers, workers, jobCount);
+
+  proxy.delayMs = roundTripMs;
+  yield () => measureRoundTrips(web, workers);
+}
+
+/** A queue without lookups only has a capacity. */
+async function measureLookups(
+  producers: readonly ChildProcess[],
+  workers: readonly ChildProcess[],
+  jobCount: number,
+): Promise<Sample> {
+  const ratePerProducer = (1_000 * jobCount) / (await timeMs(() => enqueueAndWait(producers, workers, jobCount)));
+  const capacity = ratePerProducer * producers.length;
+
+  const streams = await Promise.all(producers.map((web) => call<number[]>(web, "stream", ratePerProducer / 2)));
+  const timesMs = streams.flat();
+  return timesMs.length === 0 ? { capacity } : { capacity, get: quantile(timesMs, 0.99) };
+}
 
 /** A worker that never gets a job has no column. */
 async function measureRoundTrips(web: ChildProcess, workers: readonly ChildProcess[]): Promise<Record<string, number>> {
@@ -84,7 +116,7 @@ async function measureRoundTrips(web: ChildProcess, workers: readonly ChildProce
     // Let the previous job's result commit.
     await sleep(7 * roundTripMs);
     const calledAtMs = Date.now();
-    timesMs.enqueue.push((await enqueueAndWait(web, workers, 1)) - calledAtMs);
+    timesMs.enqueue.push((await enqueueAndWait([web], workers, 1)) - calledAtMs);
 
     const [firstMs = 0, secondMs = 0] = await Promise.all(workers.map((worker) => call(worker, "lastStartMs")));
     timesMs[firstMs > secondMs ? "start" : "secondStart"].push(Math.max(firstMs, secondMs) - calledAtMs);
@@ -94,10 +126,14 @@ async function measureRoundTrips(web: ChildProcess, workers: readonly ChildProce
   return Object.fromEntries(measured.map(([column, times]) => [column, median(times) / roundTripMs]));
 }
 
-/** Resolves once the jobs have started, to the time when the last one was acknowledged. */
-async function enqueueAndWait(web: ChildProcess, workers: readonly ChildProcess[], count: number): Promise<number> {
-  const target = (await sumOf(workers, "startCount")) + count;
-  const acknowledgedAtMs = await call(web, "enqueue", count);
+/** Enqueues `count` jobs from each producer. Resolves once they've started, to when the last one was acknowledged. */
+async function enqueueAndWait(
+  producers: readonly ChildProcess[],
+  workers: readonly ChildProcess[],
+  count: number,
+): Promise<number> {
+  const target = (await sumOf(workers, "startCount")) + count * producers.length;
+  const acknowledgedAtMs = Math.max(...(await Promise.all(producers.map((web) => call(web, "enqueue", count)))));
   while ((await sumOf(workers, "startCount")) < target) await sleep(50);
   return acknowledgedAtMs;
 }
@@ -120,7 +156,7 @@ async function databaseCpuMs(url: string): Promise<number> {
 
 type Method = keyof ReturnType<typeof defineMethods>;
 
-async function call(child: ChildProcess, method: Method, argument = 0): Promise<number> {
+async function call<Result = number>(child: ChildProcess, method: Method, argument = 0): Promise<Result> {
   child.send([method, argument]);
   return (await once(child, "message"))[0];
 }
@@ -130,7 +166,31 @@ async function sumOf(children: readonly ChildProcess[], method: Method): Promise
   return values.reduce((sum, value) => sum + value, 0);
 }
 
-function defineMethods(peer: Peer) {
+/** Resolves to how long each lookup took. Calls don't wait for earlier ones, so a stall can't lighten the load. */
+async function streamWithLookups(peer: Peer, jobsPerSecond: number, durationMs: number): Promise<number[]> {
+  const { get } = peer;
+  if (get === undefined) return [];
+
+  let latest: unknown;
+  const add = async (number: number): Promise<void> => {
+    latest = await peer.add(createPayload(number, 2));
+  };
+  await add(0);
+
+  const adds: Promise<void>[] = [];
+  const lookups: Promise<number>[] = [];
+  const startMs = performance.now();
+  for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs = performance.now() - startMs) {
+    while (adds.length < (elapsedMs * jobsPerSecond) / 1_000) adds.push(add(adds.length));
+    lookups.push(timeMs(() => get(latest)));
+    await sleep(getIntervalMs);
+  }
+
+  await Promise.all(adds);
+  return Promise.all(lookups);
+}
+
+function defineMethods(peer: Peer, { scale }: Context) {
   let startCount = 0;
   let lastStartMs = 0;
   return {
@@ -148,6 +208,7 @@ function defineMethods(peer: Peer) {
       await Promise.all(Array.from({ length: concurrency }, caller));
       return Date.now();
     },
+    stream: (jobsPerSecond: number) => streamWithLookups(peer, jobsPerSecond, streamMs * scale),
     startCount: () => startCount,
     lastStartMs: () => lastStartMs,
     cpuMs: () => (process.cpuUsage().user + process.cpuUsage().system) / 1_000,
@@ -156,7 +217,7 @@ function defineMethods(peer: Peer) {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const [row, context] = JSON.parse(process.argv[2] ?? "");
-  const methods = defineMethods(await openPeer(row, context));
+  const methods = defineMethods(await openPeer(row, context), context);
   process.on("message", async ([method, argument]: [Method, number]) => {
     process.send?.((await methods[method](argument)) ?? 0);
   });
