@@ -3,7 +3,7 @@ import { thresholds } from "./thresholds.ts";
 
 /** What's in the outbox table. */
 export interface OutboxFacts {
-  /** Rows that Kron has yet to pick up. */
+  /** Jobs that Kron has yet to pick up. */
   readonly waiting: number;
   /** The oldest one's age, or 0 if there are none. */
   readonly oldestWaitingMs: number;
