@@ -104,7 +104,7 @@ test("web and workers: the guide's files run as separate processes, also with no
     startScript(join(cwd, "web.js"), [], { KRON_STORE: server.url, KRON_ROLE: "producer", PORT: String(port) });
     await until(() => isListening(port), "the web tier is listening");
     for (const to of ["ada", "grace"]) {
-      assert.is(await ask("POST", to), "waiting\n");
+      assert.is(await ask("POST", to), "enqueued\n");
 
       const worker = startScript(join(cwd, "worker.js"), [], { KRON_STORE: server.url });
       await worker.waitFor(`Welcome, ${to}!`);

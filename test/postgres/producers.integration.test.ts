@@ -4,14 +4,12 @@ import { deepStrictEqual, rejects } from "node:assert";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
-import type { DriverPool } from "../../src/postgres/database.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -153,24 +151,16 @@ test("a failed insert says whether the job may have been stored", async () => {
   }
 });
 
-test("with no worker, any producer finds a committed job, and other calls say why they can't work", async () => {
+test("with no worker, a producer can enqueue, and other calls say why they can't work", async () => {
   stores.createFactory();
   const clock = new VirtualClock();
-  const [first, second] = [createProducer({ clock }), createProducer({ clock })];
-  await Promise.all([first.start(), second.start()]);
+  await using producer = createProducer({ clock });
+  await producer.start();
   await clock.advance("30s");
-  const job = await first.tenant("acme").enqueue("note", sentValue, { id: "größe", group: "a" });
-  await first.enqueue("note", "größe");
+  const job = await producer.enqueue("note");
 
-  for (const found of [await job.get(), await second.tenant("acme").jobs.get(job.id)])
-    deepStrictEqual(
-      [found?.id, found?.tenant, found?.state, found?.payload],
-      [job.id, "acme", "waiting", receivedValue],
-    );
-
-  const calls = [job.result(), job.cancel(), first.queues(), second.jobs.get(job.id)];
+  const calls = [job.get(), job.result(), job.cancel(), producer.queues()];
   await Promise.all(calls.map((call) => rejects(call, { code: "KRON_UNREACHABLE", message: /No worker/ })));
-  await Promise.all([first.shutdown(), second.shutdown()]);
 });
 
 test("a producer's calls wait for the next worker, unless it's shutting down", async () => {
@@ -208,9 +198,10 @@ test("a job that's held up by a full backlog, or was rejected, is never reported
   await worker.enqueue("ballast", "a".repeat(1_000));
   const job = await producer.enqueue("note", "b".repeat(1_000));
   const finished = Promise.all([job.finished(), worker.jobs.finished(job.id)]);
-  const answers = [worker.jobs.get(job.id).then((found) => found?.state), worker.jobs.get("unknown")];
-  const cancels = [producer, worker].map((kron) => codeOf(() => kron.jobs.cancel(job.id)));
-  equal(await Promise.all([...answers, ...cancels]), ["waiting", undefined, "KRON_DEADLINE", "KRON_DEADLINE"]);
+  for (const { jobs } of [producer, worker]) {
+    is(await codeOf(() => jobs.cancel(job.id)), "KRON_QUEUE_FULL");
+    is(await codeOf(() => jobs.get(job.id)), "KRON_QUEUE_FULL");
+  }
 
   await producer.queue("ballast").clear();
   equal(
@@ -220,7 +211,7 @@ test("a job that's held up by a full backlog, or was rejected, is never reported
   await Promise.all([producer.shutdown(), worker.shutdown()]);
 });
 
-test("a small job doesn't overtake one of its group that doesn't fit in the backlog", async () => {
+test("nothing in an ordered queue overtakes a row that doesn't fit in the backlog", async () => {
   const worker = stores.createFactory({ maxBacklog: 1_500 })();
   const script = createProducer();
   const sizes: number[] = [];
@@ -228,76 +219,14 @@ test("a small job doesn't overtake one of its group that doesn't fit in the back
   await worker.start();
   await worker.enqueue("ballast", "a".repeat(1_000));
 
-  const step = (id: string, group: string, size: number) => ({ task: "step", id, group, payload: "b".repeat(size) });
-  await script.enqueueMany([step("large", "a", 1_000), step("small", "a", 1), step("other", "b", 2)]);
-  await worker.jobs.finished("other");
+  await script.enqueue("step", "b".repeat(1_000), { id: "large" });
+  await script.enqueue("step", "b", { id: "small" });
+  is(await codeOf(() => worker.enqueue("step", "")), "KRON_QUEUE_FULL");
   await worker.queue("ballast").clear();
 
   await Promise.all(["large", "small"].map((id) => worker.jobs.finished(id)));
-  equal(sizes, [2, 1_000, 1]);
+  equal(sizes, [1_000, 1]);
   await Promise.all([script.shutdown(), worker.shutdown()]);
-});
-
-/** Returns a pool that waits for `intercept` before each statement outside a transaction. */
-function interceptedPool(intercept: (text: string) => unknown): PgPool {
-  const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => DriverPool };
-  const pool = new Pool({ connectionString: stores.url, allowExitOnIdle: true });
-  pool.on("error", () => undefined);
-
-  const query: PgPool["query"] = async (text, values) => {
-    await intercept(text);
-    return pool.query(text, values);
-  };
-  // Kron doesn't reserve the only connection of a pool, so it calls `query`.
-  return { query, connect: () => pool.connect(), options: { max: 1 } } as PgPool;
-}
-
-test("calls that wait for rows share their statements, and can be aborted while the database hangs", async () => {
-  const worker = stores.createFactory({ maxBacklog: 1_500 })();
-  await worker.start();
-  await worker.enqueue("ballast", "a".repeat(1_000));
-
-  let searchCount = 0;
-  let checkCount = 0;
-  let endHang: (() => void) | undefined;
-  const pool = interceptedPool(async (text) => {
-    if (text.includes("strpos")) searchCount += 1;
-    if (searchCount === 0 || !text.includes("min(id)") || ++checkCount !== 3) return;
-    await new Promise<void>((resolve) => {
-      endHang = resolve;
-    });
-  });
-  const producer = createProducer({ store: { pool, schema: stores.schema } });
-  await producer.start();
-
-  const jobs = await producer.enqueueMany(
-    Array.from({ length: 200 }, () => ({ task: "note", payload: "b".repeat(1_000) })),
-  );
-  const controller = new AbortController();
-  const results = Promise.allSettled(jobs.map((job) => job.result({ signal: controller.signal })));
-  await until(() => endHang !== undefined, "the database hangs");
-  controller.abort();
-
-  const first = await Promise.race([results.then(() => "aborted"), sql("select 1")]);
-  endHang?.();
-  equal([first, searchCount < jobs.length], ["aborted", true]);
-  await Promise.all([producer.shutdown(), worker.shutdown()]);
-});
-
-test("get finds a row that SQL wrote, and doesn't fetch those that only mention the ID", async () => {
-  stores.createFactory();
-  let searchCount = 0;
-  const pool = interceptedPool((text) => text.includes("strpos") && searchCount++);
-  const producer = createProducer({ store: { pool, schema: stores.schema } });
-  await producer.start();
-
-  const ids = ["note", "größe:(1)+😀"];
-  for (const id of [...ids, "other"])
-    await sql(`insert into kron.outbox (job) values (json_build_object('task', 'note', 'id', '${id}'))`);
-
-  for (const id of ids) is((await producer.jobs.get(id))?.id, id);
-  is(searchCount, ids.length);
-  await producer.shutdown();
 });
 
 test("without a worker, an old rejected row doesn't make a job look dead", async () => {
@@ -376,17 +305,35 @@ test("a handle rejects as soon as its ID turns out to be taken, from a transacti
   equal([codes, state], [[taken, taken, rejected, taken, taken, rejected], "scheduled"]);
 });
 
-test("time in the outbox counts toward expireAfter, but never reorders the rows", async () => {
-  const worker = stores.createFactory()();
-  const script = createProducer();
+test("a job's delay and deadline count from its own row", async () => {
+  await using worker = stores.createFactory()();
+  await using script = createProducer();
+  await script.enqueue("note", "throttled", { id: "refresh", throttle: "1m" });
   await script.enqueue("note", "stale", { id: "code", expireAfter: "2m" });
-  await script.enqueueMany([1, 2, 3].map((payload) => ({ task: "note", id: `note:${payload}`, payload })));
-  await sql("update kron.outbox set created_at = now() - interval '1 hour' * id");
+  await script.enqueue("note", "delayed", { id: "reminder", after: "30m" });
+  await sql("update kron.outbox set created_at = now() - interval '1 hour' where id > 1");
 
-  const payloads = await startWithTask(worker);
-  await worker.jobs.finished("note:3");
-  equal([payloads, (await worker.jobs.finished("code")).state], [[1, 2, 3], "missed"]);
-  await Promise.all([script.shutdown(), worker.shutdown()]);
+  await startWithTask(worker);
+  const results = await Promise.all(["refresh", "code", "reminder"].map((id) => worker.jobs.finished(id)));
+  equal(
+    results.map(({ state }) => state),
+    ["completed", "missed", "completed"],
+  );
+});
+
+test("a call is one row, and metrics still count its jobs", async () => {
+  await using worker = stores.createFactory({ maxBacklog: 3_000 })();
+  await using script = createProducer();
+  await worker.start();
+  await worker.enqueue("ballast", "a".repeat(2_500));
+  await script.enqueueMany([1, 2, 3].map(() => ({ task: "note", payload: "\0".repeat(400) })));
+  await script.enqueue("note");
+  is((await sql("select from kron.outbox")).length, 2);
+  await worker.shutdown();
+
+  await using next = createProducer({ role: "worker", maxBacklog: 3_000 });
+  await next.start();
+  await until(async () => (await next.metrics()).includes('kron_outbox_jobs{state="waiting"} 4'), "four waiting jobs");
 });
 
 test("within() rejects a pool, whose jobs would survive a rollback", async () => {
@@ -434,6 +381,10 @@ test("the documented autoscaling query counts the work that comes due or arrives
   ]);
   await runSample("insert into kron.outbox");
   equal(await runSample("select coalesce"), [{ jobs: "4" }]);
+
+  await using script = createProducer();
+  await script.enqueueMany([sentValue, "\0", null].map((payload) => ({ task: "due", payload })));
+  equal(await runSample("select coalesce"), [{ jobs: "7" }]);
 });
 
 test("a script exits by itself, and its job is picked up while the leader's app is blocked", async () => {

@@ -107,7 +107,8 @@ test("validates an attached app's registration like a local one", async () => {
 test("equal delays end in call order, even if an earlier request was in transit for longer", async () => {
   const client = await attach();
   const enqueue = async (id: string, ageMs: number, isOutboxRow = false): Promise<number> => {
-    const job = { ...parse(id, { task: "mail", after: "1h" }), isOutboxRow };
+    const row = isOutboxRow ? { key: id, page: 0, writtenAtMs: 0 } : undefined;
+    const job = { ...parse(id, { task: "mail", after: "1h" }), row };
     await client.call("app.enqueue", { jobs: [packRegistration(job, job.requestedAtMs + ageMs)], requestId: id });
     return (await leader.status(id))?.nextRunAtMs as number;
   };
