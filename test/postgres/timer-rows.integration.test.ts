@@ -1,0 +1,79 @@
+/** Timers that producers and transactions schedule through the outbox. */
+
+import { deepStrictEqual } from "node:assert";
+import { equal, is } from "uvu/assert";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import type { Kron } from "../../src/index.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { receivedValue, sentValue } from "../support/typed-values.ts";
+import { Stores } from "./stores.ts";
+
+const test = suite("timer rows");
+test.skipRest(postgresMissing);
+const stores = new Stores(test);
+
+function createProducer(url = stores.url): Kron {
+  return createKron({ dataDir: undefined, store: { url, schema: stores.schema }, role: "producer" });
+}
+
+for (const isStarted of [false, true]) {
+  test(`a producer that ${isStarted ? "has" : "hasn't"} started schedules timers without a worker`, async () => {
+    await using worker = stores.createFactory()();
+    await using producer = createProducer();
+    const report = producer.task("report", () => undefined);
+    if (isStarted) await producer.start();
+
+    const trial = await producer.tenant("acme").schedule("trial", { task: "report", after: "14d" });
+    equal(trial, { id: "trial", action: "queued" });
+    void report.schedule("daily", { every: "1d" });
+    void producer.schedule("daily", { task: "report", cron: "0 8 * * *", timezone: "Asia/Tokyo", payload: sentValue });
+    await producer.shutdown();
+
+    await worker.start();
+    deepStrictEqual((await worker.timers.get("daily"))?.payload, receivedValue);
+    is((await worker.tenant("acme").timers.get("trial"))?.state, "scheduled");
+  });
+}
+
+test("a declaration doesn't touch the database before start(), so a build can import it", async () => {
+  await using producer = createProducer("postgres://127.0.0.1:1/none");
+  is((await producer.schedule("daily", { task: "report", every: "1d", declare: true })).action, "queued");
+  is(await codeOf(() => producer.schedule("daily", { task: "report", every: "1d" })), "KRON_STORE_FAILED");
+});
+
+test("a connected producer hears of a conflict, unless its own earlier call resolves it", async () => {
+  await using worker = stores.createFactory()();
+  await using producer = createProducer();
+  await worker.schedule("daily", { task: "old", every: "1d" });
+  await worker.start();
+  await producer.start();
+
+  const schedule = () => producer.schedule("daily", { task: "new", every: "1d", payload: 1 });
+  is(await codeOf(schedule), "KRON_FORBIDDEN");
+  await Promise.all([producer.timers.cancel("daily"), schedule()]);
+  is((await worker.timers.get("daily"))?.payload, 1);
+});
+
+test("a row can't replace a timer that has no task, even once it has finished", async () => {
+  await using worker = stores.createFactory()();
+  await using producer = createProducer();
+  await worker.schedule("completed", { after: 0 }, () => undefined);
+  await worker.schedule("cancelled", { after: "1h", command: ["true"] });
+  await worker.schedule("active", { every: "1h", http: "http://127.0.0.1:1/" });
+  await worker.start();
+  await worker.jobs.finished("completed");
+  await worker.timers.cancel("cancelled");
+
+  for (const id of ["completed", "cancelled", "active"]) {
+    const before = await worker.timers.get(id);
+    await producer.schedule(id, { task: "note", every: "1d" });
+    await producer.schedule(id, { task: "note", after: "1d" });
+    await producer.enqueue("note", null, { id });
+    await producer.enqueue("note", null, { id, unique: "waiting" });
+    await producer.enqueue("note", null, { id, dependsOn: ["unknown"] });
+    equal(await worker.timers.get(id), before, id);
+  }
+});
+
+test.run();
