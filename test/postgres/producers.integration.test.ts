@@ -47,7 +47,7 @@ test("a script enqueues into an empty database without start(), and the jobs run
   is((await script.tenant("acme").enqueue("note", 0, { id: "later", after: "1h" })).id, "later");
   is(await codeOf(() => note.enqueue(0, { after: "soon" as never })), "KRON_DURATION_INVALID");
   is(await codeOf(() => script.queues()), "KRON_NOT_STARTED");
-  is(await codeOf(() => script.schedule("once", { task: "note", after: "1h" })), "KRON_NOT_STARTED");
+  is(await codeOf(() => script.schedule("once", { command: ["true"], after: "1h" })), "KRON_NOT_STARTED");
   is(await codeOf(() => script.configure({ role: "worker" })), "KRON_OPTION_INVALID");
   for (const number of numbers) void note.enqueue(number);
   await script.shutdown();
@@ -70,11 +70,11 @@ test("setup can cancel a job that's still in the outbox", async () => {
   is((await worker.jobs.get("stale"))?.state, "cancelled");
 });
 
-test("a producer stores its timers once a worker appears, even after its calls have given up", async () => {
+test("a producer stores its declarations once a worker appears, even after its calls have given up", async () => {
   await using worker = stores.createFactory()();
   const clock = new VirtualClock();
   await using producer = createProducer({ clock });
-  await producer.schedule("nightly", { task: "note", every: "1d" });
+  await producer.schedule("nightly", { task: "note", every: "1d", declare: true });
   await producer.start();
   await clock.advance("30s");
   is(await codeOf(() => producer.pauseAll()), "KRON_UNREACHABLE");
@@ -171,7 +171,10 @@ test("a producer's calls wait for the next worker, unless it's shutting down", a
   const job = await producer.enqueue("note");
   await job.result();
   await Promise.all([once(producer, "warning"), old.shutdown()]);
-  const calls = Promise.all([producer.jobs.get(job.id), producer.schedule("daily", { task: "note", every: "1d" })]);
+  const calls = Promise.all([
+    producer.jobs.get(job.id),
+    producer.schedule("daily", { task: "note", every: "1d", declare: true }),
+  ]);
 
   // This takes as long as finding out that there's no worker.
   await leaving.start();
@@ -191,8 +194,8 @@ test("a job that's held up by a full backlog, or was rejected, is never reported
   await producer.start();
 
   const orphan = await producer.enqueue("note", null, { id: "orphan", dependsOn: ["unknown"] });
-  is(await codeOf(() => orphan.cancel()), "KRON_JOB_STATE");
-  is(await codeOf(() => orphan.result()), "KRON_JOB_STATE");
+  is((await orphan.cancel()).changed, false);
+  is(await codeOf(() => orphan.result()), "KRON_JOB_FAILED");
   is((await orphan.get())?.state, "dead");
 
   await worker.enqueue("ballast", "a".repeat(1_000));
@@ -227,22 +230,6 @@ test("nothing in an ordered queue overtakes a row that doesn't fit in the backlo
   await Promise.all(["large", "small"].map((id) => worker.jobs.finished(id)));
   equal(sizes, [1_000, 1]);
   await Promise.all([script.shutdown(), worker.shutdown()]);
-});
-
-test("without a worker, an old rejected row doesn't make a job look dead", async () => {
-  const worker = stores.createFactory()();
-  const clock = new VirtualClock();
-  const producer = createProducer({ clock });
-  await startWithTask(worker);
-  await producer.enqueue("note", null, { id: "twice", dependsOn: ["unknown"] });
-  await producer.enqueue("note", null, { id: "twice" });
-  is((await worker.jobs.finished("twice")).state, "completed");
-  await worker.shutdown();
-
-  await producer.start();
-  await clock.advance("30s");
-  is(await codeOf(() => producer.jobs.get("twice")), "KRON_UNREACHABLE");
-  await producer.shutdown();
 });
 
 test("a script's first enqueue waits for a server that's starting or out of connections", async () => {
@@ -297,11 +284,12 @@ test("a handle rejects as soon as its ID turns out to be taken, from a transacti
     codes.push(await Promise.all(calls.map((call) => codeOf(() => call()))));
   }
   const state = (await original.get())?.state;
+  is(await worker.jobs.count({ task: "other", state: "dead" }), 6);
   await Promise.all([producer.shutdown(), worker.shutdown()]);
 
   const taken = ["KRON_ID_TAKEN", "KRON_ID_TAKEN", "KRON_JOB_STATE"];
-  // A recurring timer isn't a job, so the handle finds its own rejected row.
-  const rejected = ["KRON_JOB_STATE", "none", "KRON_JOB_STATE"];
+  // A recurring timer isn't a job, so the handle finds none.
+  const rejected = ["KRON_JOB_NOT_FOUND", "none", "KRON_JOB_NOT_FOUND"];
   equal([codes, state], [[taken, taken, rejected, taken, taken, rejected], "scheduled"]);
 });
 
