@@ -104,6 +104,16 @@ test("validates an attached app's registration like a local one", async () => {
   assert.equal((await leader.status("t"))?.payload, { n: 1 });
 });
 
+test("a row keeps its restrictions without the field that rc.1 doesn't send or read", async () => {
+  const client = await attach();
+  await leader.schedule("backup", { after: "1h", command: ["true"] });
+  const row = { ...parse("backup", { task: "mail", after: "1h" }), row: { key: "1", page: 0, writtenAtMs: 0 } };
+
+  const timer = packRegistration(row, row.requestedAtMs).slice(0, -1);
+  const code = await client.call("app.schedule", { timer, requestId: "old" }).catch((error) => error.code);
+  assert.is(code, "KRON_FORBIDDEN");
+});
+
 test("equal delays end in call order, even if an earlier request was in transit for longer", async () => {
   const client = await attach();
   const enqueue = async (id: string, ageMs: number, isOutboxRow = false): Promise<number> => {
