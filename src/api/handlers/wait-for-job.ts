@@ -62,7 +62,7 @@ export async function waitForJob(
 }
 
 async function waitForOneTimeJob(
-  { engine: { state }, history, events }: WaitContext,
+  { engine: { state, clock }, history, events }: WaitContext,
   id: string,
   signal: AbortSignal,
 ): Promise<FinishedRun | undefined> {
@@ -79,6 +79,8 @@ async function waitForOneTimeJob(
   const earlierRun = state.earlierRunOf(timerIndex)?.id ?? 0;
   let seenRow = timers.lastRow.get(timerIndex);
   while (exists() && isUnfinished(state, timerIndex)) {
+    if (isImmediateRerun(state, timerIndex, clock.nowMs())) clock.tick?.();
+
     const above = seenRow;
     seenRow = timers.lastRow.get(timerIndex);
     if (seenRow === above) await nextTimerEvent(events, id, signal);
@@ -92,6 +94,11 @@ async function waitForOneTimeJob(
   if (!exists()) return newestRun(history, { timerId: id });
   const seq = timers.lastRow.get(timerIndex);
   return newestRun(history, { timerId: id, above: Math.max(0, seq - 1), below: seq + 1 });
+}
+
+/** Whether the job would be due now, if its last run hadn't used this millisecond. See `unusedDueMs`. */
+function isImmediateRerun({ timers }: State, timerIndex: number, nowMs: number): boolean {
+  return timers.lastScheduledAtMs.get(timerIndex) === nowMs && timers.nextAtMs.get(timerIndex) === nowMs + 1;
 }
 
 /** A job that has become a recurring timer is unfinished while a run from before then is. */
