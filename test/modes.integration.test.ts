@@ -5,19 +5,28 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { until } from "../scripts/harness/deadline.ts";
-import { batch, SnoozeError } from "../src/index.ts";
+import { SnoozeError } from "../src/index.ts";
 import { kronAsync } from "./bin/kron-process.ts";
+import { Comparison } from "./modes/compare.ts";
+import { differences } from "./modes/differences.ts";
+import { routesOf } from "./modes/routes.ts";
+import { scripts } from "./modes/scripts.ts";
+import { createSequences } from "./modes/sequences.ts";
 import { collect, module, resumable } from "./runners/module/task-handlers.ts";
 import { liveRuns, search } from "./support/inspect.ts";
-import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
+import { type Deployment, deploy, type Mode, modes, skipReasonOf, variants } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
+import { roundsOf } from "./support/seeded.ts";
 import type { RunContext } from "./support/shipped.ts";
 import { suite } from "./support/suite.ts";
 
 const untilAborted = ({ signal }: RunContext): Promise<never> =>
   new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 
-/** Each scenario uses its own task names and IDs, because they share a deployment. */
+/**
+ * What needs handlers of its own, real time, or the CLI. Anything else belongs in `modes/scripts.ts`, which also runs
+ * by every route. Each scenario uses its own task names and IDs, because they share a deployment.
+ */
 const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) => Promise<void>>> = {
   async "a job runs once per ID, and can be found by its tags"({ kron }) {
     kron.task("echo", ({ payload }) => payload);
@@ -80,33 +89,6 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       ["first", 1, parts],
       ["last", undefined, parts],
     ]);
-  },
-
-  async "no change to a timer's jobs alters its schedule"({ kron }) {
-    await kron.schedule("audit-books", { task: "audit", every: "30d" });
-    const schedule = await kron.timers.nextRuns("audit-books");
-    const queue = kron.queue("audit");
-
-    for (const cancel of [() => kron.jobs.cancel({ timer: "audit-books" }), () => queue.clear()]) {
-      const job = await kron.timers.trigger("audit-books");
-      const { waiting, scheduled } = await queue.counts();
-      assert.deepEqual([waiting, scheduled, await kron.jobs.count({ task: "audit", state: "waiting" })], [1, 0, 1]);
-      assert.equal(await codeOf(() => kron.jobs.pause(job.id)), "KRON_JOB_STATE");
-
-      await cancel();
-      assert.equal((await job.get())?.state, "cancelled");
-    }
-    assert.deepEqual(await kron.timers.nextRuns("audit-books"), schedule);
-  },
-
-  async "an ID names one job, and a job can read and cancel itself"({ kron }) {
-    const short = await kron.enqueue("ship", null, { id: "ship:4" });
-    const long = await kron.enqueue("ship", "ship:4", { id: "ship:42" });
-
-    await kron.jobs.cancel("ship:4");
-    assert.deepEqual([(await short.get())?.state, (await long.get())?.state], ["cancelled", "waiting"]);
-    await long.cancel();
-    assert.equal((await long.get())?.state, "cancelled");
   },
 
   async "a queue can be counted, limited, and paused before it has a worker"({ kron }) {
@@ -204,15 +186,6 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     await kronAsync(["enqueue", "reindex", "1", "--id", "debounced", "--debounce", "1h", ...cliFlags]);
     assert.equal(await (await index.enqueue(2, { id: "debounced", debounce: 1 })).result(), 2);
-  },
-
-  async "a batch gets several jobs in one call"({ kron }) {
-    const track = kron.task(
-      "track",
-      batch({ size: 3, wait: "1h" }, (jobs) => jobs.map(() => jobs.length)),
-    );
-    const jobs = await track.enqueueMany(Array.from({ length: 6 }, () => ({ payload: null })));
-    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [3, 3, 3, 3, 3, 3]);
   },
 
   async "a module enqueues its next step, and its errors keep their status"({ kron }) {
@@ -563,14 +536,26 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   },
 };
 
-for (const mode of modes) {
+const comparison = new Comparison({ ...scripts, ...createSequences(roundsOf(50)) });
+
+for (const mode of [...modes, ...variants]) {
   const test = suite(`in ${mode} mode`);
   let deployment: Deployment;
   test.skipRest(skipReasonOf(mode));
   test.before(async () => {
     deployment = await deploy(mode);
   });
-  for (const [title, scenario] of Object.entries(scenarios)) test(title, () => scenario(deployment, mode));
+
+  for (const route of routesOf(mode)) {
+    test(`results from ${route.name} match embedded mode`, async () => {
+      // A difference that no longer comes up has to leave the list, and the docs.
+      assert.deepEqual(await comparison.check(deployment, route), new Set(route.hasOutbox ? differences : []));
+    });
+  }
+
+  if (mode !== "test" && mode !== "separate outbox")
+    for (const [title, scenario] of Object.entries(scenarios)) test(title, () => scenario(deployment, mode));
+
   test.after(() => deployment.close());
   test.run();
 }

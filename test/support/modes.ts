@@ -4,6 +4,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { createTestKron } from "../../src/testing.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { startRequestedPooler } from "./pooler.ts";
@@ -24,11 +25,20 @@ export const modes = [
 
 export type Mode = (typeof modes)[number];
 
+/** Embedded mode from `createTestKron`, or with the `outbox` option. */
+export const variants = ["test", "separate outbox"] as const;
+
+export type Variant = (typeof variants)[number];
+
 /** A started instance, and whatever it's attached to. Only `kron` has handlers. */
 export interface Deployment {
   readonly kron: Kron;
   /** The flags that point a CLI command at the same data. */
   readonly cliFlags: readonly string[];
+  /** The options that point another instance at the same data. */
+  readonly storage: Pick<KronOptions, "dataDir" | "store" | "outbox">;
+  /** Where a server listens. */
+  readonly httpUrl?: string | undefined;
   /** Shuts everything down. */
   close(): Promise<void>;
 }
@@ -40,22 +50,34 @@ export interface Boot {
 }
 
 /** Returns why `mode` can't run on this machine, or undefined if it can. */
-export function skipReasonOf(mode: Mode): string | undefined {
-  return mode.startsWith("postgres") ? postgresMissing : undefined;
+export function skipReasonOf(mode: Mode | Variant): string | undefined {
+  return mode.startsWith("postgres") || mode === "separate outbox" ? postgresMissing : undefined;
 }
 
 /**
- * Starts an instance in `mode`, on a real clock. `options` also apply to the other instances, but not to a supervisor
+ * Starts an instance in `mode`. `options` also apply to the other instances, but not to a supervisor
  * or server.
  */
-export async function deploy(mode: Mode, options: KronOptions = {}, boot?: Boot): Promise<Deployment> {
+export async function deploy(mode: Mode | Variant, options: KronOptions = {}, boot?: Boot): Promise<Deployment> {
   const dataDir = freshDirectory();
   const cliFlags = ["--data-dir", dataDir];
+  const storage = { dataDir };
   const stop = (kron: Kron): Promise<void> => kron.shutdown({ drain: 0 });
   const start = (kron: Kron, attach = false): Promise<void> => {
     boot?.define(kron);
     return kron.start({ attach, setup: boot && (() => boot.setup(kron)) });
   };
+  if (mode === "test") {
+    const kron = await createTestKron(createKron(options), { logger: quiet });
+    return { kron, cliFlags: [], storage: {}, close: () => stop(kron) };
+  }
+  if (mode === "separate outbox") {
+    const server = await PostgresServer.start("fsync=off");
+    const shared = { dataDir, outbox: server.url };
+    const kron = createKron({ ...options, ...shared });
+    await start(kron);
+    return { kron, cliFlags, storage: shared, close: () => stop(kron).finally(() => server.remove()) };
+  }
   if (mode === "cluster leader" || mode === "cluster follower") {
     const peers = await allocatePeers("n1", "n2", "n3");
     const kron = createNode("n1", peers, { ...options, dataDir });
@@ -66,7 +88,7 @@ export async function deploy(mode: Mode, options: KronOptions = {}, boot?: Boot)
       await kronAsync(["cluster", "transfer", mode === "cluster leader" ? "n1" : "n2", ...cliFlags]);
       return false;
     }, `n1 is the ${mode}`);
-    return { kron, cliFlags, close: () => stopAll(nodes) };
+    return { kron, cliFlags, storage, close: () => stopAll(nodes) };
   }
   if (mode === "postgres leader" || mode === "postgres follower") {
     const server = await PostgresServer.start("fsync=off");
@@ -82,23 +104,24 @@ export async function deploy(mode: Mode, options: KronOptions = {}, boot?: Boot)
       await pooler?.stop();
       await server.remove();
     };
-    return { kron, cliFlags: ["--store", url], close };
+    return { kron, cliFlags: ["--store", url], storage: { store: url }, close };
   }
   const kron = createKron({ ...options, dataDir });
   if (mode === "embedded") {
     await start(kron);
-    return { kron, cliFlags, close: () => stop(kron) };
+    return { kron, cliFlags, storage, close: () => stop(kron) };
   }
   if (mode === "attached") {
     const leader = createKron({ ...options, dataDir });
     await leader.start();
     await start(kron, true);
-    return { kron, cliFlags, close: () => stopAll([kron, leader]) };
+    return { kron, cliFlags, storage, close: () => stopAll([kron, leader]) };
   }
+  const address = `127.0.0.1:${await freePort()}`;
   // The supervisor's own app only idles, so that the scenario's handlers can stay in this process.
   const command =
     mode === "server"
-      ? ["server", "start", "--http", "127.0.0.1:0", ...cliFlags]
+      ? ["server", "start", "--http", address, ...cliFlags]
       : ["supervise", ...cliFlags, new URL("./idle-app.js", import.meta.url).pathname];
   const service = new KronProcess(command);
   await until(
@@ -114,7 +137,7 @@ export async function deploy(mode: Mode, options: KronOptions = {}, boot?: Boot)
     service.child.kill("SIGTERM");
     await service.exited();
   };
-  return { kron, cliFlags, close };
+  return { kron, cliFlags, storage, httpUrl: mode === "server" ? `http://${address}` : undefined, close };
 }
 
 /** Returns a peer list with a free loopback port for each ID. */

@@ -1,0 +1,211 @@
+/** Hand-written scripts, for what the random sequences don't reach. */
+
+import assert from "node:assert/strict";
+import { until } from "../../scripts/harness/deadline.ts";
+import { codeOf } from "../support/runtimes.ts";
+import type { JobOptions } from "../support/shipped.ts";
+import { receivedValue, sentValue } from "../support/typed-values.ts";
+import { withoutTimer } from "./sequences.ts";
+import { createOrder } from "./tasks.ts";
+import { futureDate, type Script, type ScriptContext } from "./trace.ts";
+
+const at = futureDate();
+
+const payloads: Readonly<Record<string, unknown>> = {
+  undefined: undefined,
+  null: null,
+  empty: ["", 0, false, {}, [], { missing: undefined }],
+  numbers: [0.1, 1e21, 2 ** 53, 2 ** 60, 1e-7, 5n, 2n ** 64n - 1n],
+  text: ["a\0b\n\\'", "é😀", "😀".slice(0, 1)],
+  dates: [{ $datetime: "x" }, new Date(-1e12)],
+  bytes: new Uint8Array(3),
+  prototype: JSON.parse('{"__proto__":{"a":1},"constructor":1}'),
+  deep: JSON.parse("[".repeat(28) + "]".repeat(28)),
+  map: new Map(),
+  NaN: Number.NaN,
+};
+
+const jobOptions: Readonly<Record<string, object>> = {
+  milliseconds: { at: at.getTime() },
+  dateLike: { at: { getTime: () => at.getTime() } },
+  delay: { at: undefined, after: "1h" },
+  many: { tags: ["a", "b"], group: "g", priority: -3, maxAttempts: 9, timeout: "1m", history: { age: "1h" } },
+  noRetry: { retry: false },
+  infinite: { maxAttempts: Number.POSITIVE_INFINITY },
+  function: { retry: { when: () => false } },
+  numericGroup: { group: 7 },
+  nulls: { group: null, priority: null },
+  undefined: { group: undefined, unique: undefined, retry: { base: undefined } },
+  noDependencies: { dependsOn: [] },
+  typo: { delay: 5 },
+  badDelay: { at: undefined, after: "soon" },
+  punctuation: { id: "a/b c?é%" },
+  emptyId: { id: "" },
+};
+
+export const scripts: Readonly<Record<string, Script>> = {
+  async "enqueue, trigger, and update keep a payload's types, as do results and views"({ writer, kron }) {
+    assert.deepEqual(await (await writer.enqueue("mirror", sentValue, { id: "job" })).result(), receivedValue);
+    assert.deepEqual((await kron.timers.get("job"))?.payload, receivedValue);
+    assert.deepEqual((await kron.timers.history("job"))[0]?.result, receivedValue);
+
+    await writer.schedule("timer", { task: "mirror", every: "1d", payload: "the timer's" });
+    const resultFor = async (payload: unknown) => (await kron.timers.trigger("timer", { payload })).result();
+    assert.deepEqual(await resultFor(sentValue), receivedValue);
+    assert.deepEqual(await resultFor(Buffer.of(1)), Buffer.of(1));
+    assert.equal(await resultFor(null), null);
+    assert.equal(await resultFor(undefined), "the timer's");
+
+    await kron.timers.update("timer", { payload: sentValue });
+    assert.deepEqual(await resultFor(undefined), receivedValue);
+  },
+
+  async "unusual payloads"({ writer, note }) {
+    const mirror = async (payload: unknown) => (await writer.enqueue("mirror", payload)).result();
+    for (const [name, payload] of Object.entries(payloads)) await note(name, mirror(payload));
+  },
+
+  async "unusual options"({ writer, kron, note }) {
+    const store = async (options: JobOptions) => {
+      const { id } = await writer.enqueue("context", 1, options);
+      return Promise.all([kron.jobs.get(id), kron.timers.get(id)]);
+    };
+    for (const [id, options] of Object.entries(jobOptions)) await note(id, store({ id, at, ...options }));
+  },
+
+  async "a job gets its task's defaults, including its deadline"({ writer, note }) {
+    await note("context", (await writer.enqueue("context", null, { group: "g" })).result());
+    await note("expired", (await writer.enqueue("context", null, { at: "2020-01-01T00:00Z" })).finished());
+  },
+
+  async "a job runs as soon as it's promoted, moved, or requested again"({ writer, kron }) {
+    const promoted = await writer.enqueue("mirror", 1, { after: "1h" });
+    await kron.jobs.promote(promoted.id);
+    assert.equal(await promoted.result(), 1);
+
+    const moved = await writer.enqueue("mirror", 2, { at });
+    await kron.jobs.update(moved.id, { after: 0 });
+    assert.equal(await moved.result(), 2);
+
+    for (const payload of [3, 4, 5])
+      assert.equal(await (await writer.enqueue("mirror", payload, { id: "a", unique: "waiting" })).result(), payload);
+  },
+
+  async "a duplicate changes neither the payload nor the due time"({ writer, kron, note }) {
+    for (const day of [1, 2]) await note("enqueue", writer.enqueue("mirror", day, { id: "a", at: futureDate(day) }));
+    await note("get", kron.jobs.get("a"));
+  },
+
+  async "an ID names one job, and a job can read and cancel itself"({ writer, kron }) {
+    const short = await writer.enqueue("ship", null, { id: "ship:4" });
+    const long = await writer.enqueue("ship", "ship:4", { id: "ship:42" });
+
+    await kron.jobs.cancel("ship:4");
+    assert.deepEqual([(await short.get())?.state, (await long.get())?.state], ["cancelled", "waiting"]);
+    await long.cancel();
+    assert.equal((await long.get())?.state, "cancelled");
+  },
+
+  async "an ordered group runs in the order of the calls"({ writer, starts }) {
+    const numbers = [...Array(8).keys()];
+    const jobs = [];
+    for (const number of numbers) jobs.push(await writer.enqueue("ordered", createOrder(number), { group: "g" }));
+
+    await Promise.all(jobs.map((job) => job.result()));
+    assert.deepEqual(starts, numbers);
+  },
+
+  async "a paused group holds only its own jobs"({ writer, kron, note }) {
+    await kron.queue("mirror").pause({ group: "x" });
+    const held = await writer.enqueue("mirror", 1, { group: "x" });
+    await note("other", (await writer.enqueue("mirror", 2, { group: "y" })).result());
+    await note("held", held.get());
+
+    await kron.queue("mirror").resume({ group: "x" });
+    await note("resumed", held.result());
+  },
+
+  async "a batch gets several jobs in one call"({ writer }) {
+    const jobs = await writer.enqueueMany(Array.from({ length: 6 }, () => ({ task: "triple" })));
+    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [3, 3, 3, 3, 3, 3]);
+  },
+
+  async "a retry resumes from its cursor"({ writer, kron, note }) {
+    const job = await writer.enqueue("resume");
+    await until(async () => (await job.get())?.state === "retrying", "the first attempt has failed");
+    await note("get", job.get());
+    await note("retry", kron.jobs.retry(job.id));
+    await note("result", job.result());
+  },
+
+  async "fixing a dead job repairs its dependent"({ writer, kron, note }) {
+    const order = await writer.enqueue("serial", createOrder(1, true), { at });
+    const receipt = await writer.enqueue("gather", null, { dependsOn: [order] });
+    await note("blocked", receipt.get());
+
+    await kron.jobs.promote(order.id);
+    await note("dead", Promise.all([order.finished(), receipt.finished()]));
+
+    await kron.jobs.update(order.id, { payload: createOrder(2) });
+    await kron.jobs.retry(order.id);
+    await note("repaired", receipt.result());
+  },
+
+  "a missing dependency rejects the whole call": (context) => enqueueInvalid(context, { dependsOn: ["missing"] }),
+  "another task's ID rejects the whole call": (context) => enqueueInvalid(context, { id: "taken" }),
+
+  async "scheduling again changes a timer, even a cancelled one"({ writer, kron, note }) {
+    for (const [payload, timezone] of ["Asia/Tokyo", "Europe/Rome", "UTC"].entries()) {
+      const options = { task: "mirror", cron: "0 2 29 2 *", timezone, payload };
+      await note("schedule", writer.schedule("timer", options).then(withoutTimer));
+      await note("get", kron.timers.get("timer"));
+      if (payload === 1) await kron.timers.cancel("timer");
+    }
+  },
+
+  async "a bulk change by ID finds a job that has just been enqueued"({ writer, kron }) {
+    for (const action of ["cancel", "pause", "trigger", "remove"] as const) {
+      const { id } = await writer.enqueue("mirror", null, { at });
+      assert.equal((await kron.timers[action]({ ids: [id] })).changedCount, 1, action);
+    }
+  },
+
+  async "no change to a timer's jobs alters its schedule"({ writer, kron }) {
+    await writer.schedule("audit-books", { task: "audit", every: "30d" });
+    const schedule = await kron.timers.nextRuns("audit-books");
+    const queue = kron.queue("audit");
+
+    for (const cancel of [() => kron.jobs.cancel({ timer: "audit-books" }), () => queue.clear()]) {
+      const job = await kron.timers.trigger("audit-books");
+      const { waiting, scheduled } = await queue.counts();
+      assert.deepEqual([waiting, scheduled, await kron.jobs.count({ task: "audit", state: "waiting" })], [1, 0, 1]);
+      assert.equal(await codeOf(() => kron.jobs.pause(job.id)), "KRON_JOB_STATE");
+
+      await cancel();
+      assert.equal((await job.get())?.state, "cancelled");
+    }
+    assert.deepEqual(await kron.timers.nextRuns("audit-books"), schedule);
+  },
+};
+
+/** Enqueues a valid job along with an invalid one, and then corrects the call. */
+async function enqueueInvalid({ writer, kron, note, starts }: ScriptContext, invalid: JobOptions): Promise<void> {
+  // Two calls, so that a route that alternates sends the next one through the outbox.
+  for (const id of ["taken", "other"]) await writer.enqueue("mirror", null, { id, at });
+
+  const verdict = async (): Promise<unknown> => {
+    const job = { task: "serial", payload: createOrder(1) };
+    await writer.enqueueMany([
+      { ...job, id: "valid" },
+      { ...job, ...invalid },
+    ]);
+
+    assert.equal(await kron.jobs.count({ state: "dead" }), 2);
+    return { diedOf: (await kron.jobs.finished("valid")).error?.code };
+  };
+  await note("verdict", verdict());
+  await note("the other task's job", kron.jobs.get("taken"));
+
+  await note("corrected", (await writer.enqueue("serial", createOrder(2), { id: "valid" })).result());
+  await note("starts", starts);
+}

@@ -1,0 +1,46 @@
+/** The tasks that scripts use. None of them waits for time to pass, so they work on a virtual clock too. */
+
+import { batch } from "../../src/index.ts";
+import type { Kron, RunContext } from "../support/shipped.ts";
+
+export interface Order {
+  readonly number: number;
+  readonly isDeclined: boolean;
+}
+
+/** The numbers of the orders that each tenant's jobs have started on, oldest first. */
+export const startsByTenant = new Map<string | null, number[]>();
+
+/** Returns a payload of about 2 KB. */
+export function createOrder(number: number, isDeclined = false) {
+  return { number, isDeclined, placedAt: new Date(number), note: "Più caffè. ".repeat(150) };
+}
+
+export function defineTasks(kron: Kron): void {
+  kron.task("serial", { globalConcurrency: 1, retry: false }, fulfill);
+  kron.task("ordered", { ordered: true, retry: false }, fulfill);
+
+  kron.task("mirror", ({ payload }) => payload);
+  kron.task("gather", ({ dependencies }) => dependencies());
+  kron.task(
+    "triple",
+    batch({ size: 3, wait: "1h" }, (jobs) => jobs.map(() => jobs.length)),
+  );
+
+  const defaults = { maxAttempts: 7, priority: 4, tags: ["default"], expireAfter: "1h" };
+  kron.task("context", defaults, ({ task, jobId, attempt, maxAttempts, group, isManual }) => {
+    return { task, jobId, attempt, maxAttempts, group, isManual };
+  });
+
+  kron.task("resume", { retry: { backoff: "fixed", base: "1h" } }, async ({ cursor, saveCursor }) => {
+    if (cursor !== undefined) return cursor;
+    await saveCursor({ since: new Date(5), id: 7n });
+    throw Object.assign(new TypeError("Bad gateway"), { code: "E_GATEWAY" });
+  });
+}
+
+function fulfill({ tenant, payload }: RunContext<Order>): number {
+  startsByTenant.get(tenant)?.push(payload.number);
+  if (payload.isDeclined) throw new Error("Declined");
+  return payload.number;
+}
