@@ -55,6 +55,17 @@ test("a connected producer hears of a conflict, unless its own earlier call reso
   is((await worker.timers.get("daily"))?.payload, 1);
 });
 
+test("a row can reuse the ID of another task's completed job, as a direct call can", async () => {
+  await using worker = stores.createFactory()();
+  await using producer = createProducer();
+  worker.task("old", () => undefined);
+  await worker.start();
+  await (await worker.enqueue("old", null, { id: "reused" })).result();
+
+  await producer.schedule("reused", { task: "new", after: "1h" });
+  is((await worker.jobs.get("reused"))?.task, "new");
+});
+
 test("a row can't replace a timer that has no task, even once it has finished", async () => {
   await using worker = stores.createFactory()();
   await using producer = createProducer();
