@@ -10,7 +10,7 @@ import type { CancelWait, Clock, Logger } from "../ports.ts";
 import { type Database, throwStoreError } from "./database.ts";
 
 /** We stop using the local clock when its skew exceeds this, and go back to it once the skew falls to half. */
-const maxSkewMs = 500;
+export const maxSkewMs = 500;
 const measureIntervalMs = 60_000;
 
 /** The clock that a store's timers run on. */

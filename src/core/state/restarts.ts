@@ -28,6 +28,12 @@ export class Restarts {
    */
   stoppedAtMs = 0;
 
+  /** The latest runtime's `lastMs`, which is on its predecessor's clock. */
+  get previousRuntimeMs(): number {
+    const [, , , lastMs = 0] = this.all.findLast(([kind]) => kind !== "application") ?? [];
+    return lastMs;
+  }
+
   /**
    * `beforeMs` is the time of the previous entry. `wasRunning` means that the previous runtime never recorded a
    * shutdown.
