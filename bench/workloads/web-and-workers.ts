@@ -104,8 +104,13 @@ async function measureLookups(
   const ratePerProducer = (1_000 * jobCount) / (await timeMs(() => enqueueAndWait(producers, workers, jobCount)));
   const capacity = ratePerProducer * producers.length;
 
-  const streams = await Promise.all(producers.map((web) => call<number[]>(web, "stream", ratePerProducer / 2)));
-  const timesMs = streams.flat();
+  const startCount = await sumOf(workers, "startCount");
+  const streams = await Promise.all(producers.map((web) => call<Stream>(web, "stream", ratePerProducer / 2)));
+  // Leftover jobs would count toward the next sample.
+  const target = streams.reduce((sum, stream) => sum + stream.jobCount, startCount);
+  while ((await sumOf(workers, "startCount")) < target) await sleep(50);
+
+  const timesMs = streams.flatMap(({ lookupsMs }) => lookupsMs);
   return timesMs.length === 0 ? { capacity } : { capacity, get: quantile(timesMs, 0.99) };
 }
 
@@ -166,18 +171,23 @@ async function sumOf(children: readonly ChildProcess[], method: Method): Promise
   return values.reduce((sum, value) => sum + value, 0);
 }
 
-/** Resolves to how long each lookup took. Calls don't wait for earlier ones, so a stall can't lighten the load. */
-async function streamWithLookups(peer: Peer, jobsPerSecond: number, durationMs: number): Promise<number[]> {
+interface Stream {
+  readonly jobCount: number;
+  readonly lookupsMs: readonly number[];
+}
+
+/** Calls don't wait for earlier ones, so a stall can't lighten the load. */
+async function streamWithLookups(peer: Peer, jobsPerSecond: number, durationMs: number): Promise<Stream> {
   const { get } = peer;
-  if (get === undefined) return [];
+  if (get === undefined) return { jobCount: 0, lookupsMs: [] };
 
   let latest: unknown;
   const add = async (number: number): Promise<void> => {
     latest = await peer.add(createPayload(number, 2));
   };
-  await add(0);
+  const adds = [add(0)];
+  await adds[0];
 
-  const adds: Promise<void>[] = [];
   const lookups: Promise<number>[] = [];
   const startMs = performance.now();
   for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs = performance.now() - startMs) {
@@ -187,7 +197,7 @@ async function streamWithLookups(peer: Peer, jobsPerSecond: number, durationMs: 
   }
 
   await Promise.all(adds);
-  return Promise.all(lookups);
+  return { jobCount: adds.length, lookupsMs: await Promise.all(lookups) };
 }
 
 function defineMethods(peer: Peer, { scale }: Context) {
