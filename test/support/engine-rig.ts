@@ -12,6 +12,7 @@ import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-o
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
+import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
@@ -300,7 +301,7 @@ export class EngineRig {
   /** Defines a task in the current process. With `limits`, it also declares a queue that holds `queueTasks`. */
   task(name: string, callback: Callback, limits: QueueLimitOptions = {}, queueTasks = [name]): void {
     if (Object.keys(limits).length > 0)
-      this.engine.queues.declare([name, queueTasks, ...parseQueueLimits({ ...limits })]);
+      this.engine.queues.declare([name, queueTasks, ...encodeLimits(parseQueueLimits({ ...limits }))]);
     this.runner.registerTask(name, callback);
     this.engine.onTasksChanged();
   }

@@ -6,6 +6,7 @@ import { AppAttempts } from "../../src/attach/app-attempts.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { QueueDeclaration } from "../../src/core/policy/queue.ts";
+import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
 import type { App } from "../../src/engine/apps/app.ts";
 import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import { FromApp, type Message } from "../../src/engine/apps/app-protocol.ts";
@@ -120,7 +121,9 @@ export class RigApp {
     this.#addTask(
       name,
       callback,
-      Object.keys(limits).length === 0 ? undefined : [name, queueTasks, ...parseQueueLimits({ ...limits })],
+      Object.keys(limits).length === 0
+        ? undefined
+        : [name, queueTasks, ...encodeLimits(parseQueueLimits({ ...limits }))],
     );
   }
 

@@ -7,8 +7,9 @@ import type {
   QueueView,
 } from "../../../src/api/contract/schemas/queue-schemas.ts";
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
-import { parseQueueChanges, type QueueChanges, queueLimitNames } from "../../../src/core/options/queue-options.ts";
+import { parseQueueChanges, type QueueChanges } from "../../../src/core/options/queue-options.ts";
 import { formatQueuePause } from "../../../src/core/policy/queue.ts";
+import { queueLimitNames } from "../../../src/core/policy/queue-limits.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
 import { quote } from "../../../src/primitives/describe.ts";

@@ -1,6 +1,7 @@
 import { equal } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import { noLimits, queueKey } from "../../../src/core/policy/queue.ts";
+import { queueKey } from "../../../src/core/policy/queue.ts";
+import { noLimitFields } from "../../../src/core/policy/queue-limits.ts";
 import { StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -11,7 +12,7 @@ class QueueLab extends StateLab {
     this.do([
       Kind.QUEUES_DECLARED,
       tenant,
-      Object.entries(tasksByQueue).map(([name, tasks]) => [name, tasks, ...noLimits]),
+      Object.entries(tasksByQueue).map(([name, tasks]) => [name, tasks, ...noLimitFields]),
     ]);
   }
 
@@ -62,7 +63,11 @@ test("a merge keeps the longest pause and the lowest overrides", () => {
 
   lab.declare({ all: ["a", "b", "c"] });
   equal(lab.pauses, { all: "b" });
-  equal(lab.state.queues.overrideOf("all")?.limits, [2, 3, 0, 1, 1_000]);
+  equal(lab.state.queues.overrideOf("all")?.limits, {
+    concurrency: 2,
+    globalConcurrency: 3,
+    rate: { count: 1, withinMs: 1_000 },
+  });
 });
 
 test("a tenant's rename carries a shared pause for that tenant only", () => {

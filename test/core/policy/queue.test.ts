@@ -1,6 +1,7 @@
 import { equal, is, throws } from "uvu/assert";
 import { formatQueueLimits, parseQueueChanges, parseQueueLimits } from "../../../src/core/options/queue-options.ts";
 import { DeclaredQueues, isQueueDeclaration, queueKey, resolveQueue } from "../../../src/core/policy/queue.ts";
+import { encodeChanges } from "../../../src/core/policy/queue-limits.ts";
 import { QueueTable } from "../../../src/core/state/queues/queue-table.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
@@ -8,16 +9,16 @@ import { suite } from "../../support/suite.ts";
 const test = suite("queue policy");
 
 test("parses limits, and formats them back", () => {
-  equal(parseQueueLimits({}), [0, 0, 0, 0, 0]);
-  equal(parseQueueLimits({ rate: " 10 / 1m 30s" }), [0, 0, 0, 10, 90_000]);
-  equal(parseQueueLimits({ rate: "10/ h " }), [0, 0, 0, 10, 3_600_000]);
+  equal(parseQueueLimits({}), {});
+  equal(parseQueueLimits({ rate: " 10 / 1m 30s" }), { rate: { count: 10, withinMs: 90_000 } });
+  equal(parseQueueLimits({ rate: "10/ h " }), { rate: { count: 10, withinMs: 3_600_000 } });
   const limits = { concurrency: 10_000, globalConcurrency: 2, groupConcurrency: 1, rate: "10/1m30s" };
   equal(formatQueueLimits(parseQueueLimits(limits)), limits);
-  equal(parseQueueChanges({ concurrency: 2, rate: null }), [2, -1, -1, 0, 0, -1, -1]);
+  equal(encodeChanges(parseQueueChanges({ concurrency: 2, rate: null })), [2, -1, -1, 0, 0, -1, -1]);
 });
 
 test("rejects invalid limits", () => {
-  const rates = ["10", "10/", "10/60", "10001/1m", "10/0ms"].map((rate) => ({ rate }));
+  const rates = ["10", "10/", "10/60", "1000000001/1m", "10/0ms"].map((rate) => ({ rate }));
   for (const options of [{ concurrency: 10_001 }, { globalConcurrency: 0 }, { groupConcurrency: 1.5 }, ...rates]) {
     throws(
       () => parseQueueLimits(options),

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import { openApi } from "../../../src/api/handlers/engine-api.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
-import { noLimits } from "../../../src/core/policy/queue.ts";
+import { noLimitFields } from "../../../src/core/policy/queue-limits.ts";
 import type { Kron } from "../../../src/kron.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../../support/runtimes.ts";
@@ -127,7 +127,7 @@ test("workers' tasks and queues count, until they're lost", async () => {
   const { runtime, rig } = new ServiceRig();
   const api = openApi(runtime);
   const register = (id: string, tasks: string[], queue?: string) => {
-    const queues = queue === undefined ? [] : [[queue, tasks, ...noLimits] as const];
+    const queues = queue === undefined ? [] : [[queue, tasks, ...noLimitFields] as const];
     return rig.settle(codeOf(() => api.registerWorker({ id, tenant: "acme", tasks, queues })));
   };
 

@@ -4,8 +4,10 @@
  */
 
 import { equal, is, ok } from "uvu/assert";
-import type { Rate } from "../../../src/core/policy/queue.ts";
+import { resolveQueue } from "../../../src/core/policy/queue.ts";
+import type { Rate } from "../../../src/core/policy/queue-limits.ts";
 import { GroupStarts } from "../../../src/core/state/queues/group-starts.ts";
+import { QueueTable } from "../../../src/core/state/queues/queue-table.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { GroupRates } from "../../../src/engine/scheduling/group-rates.ts";
@@ -40,7 +42,8 @@ function jobsIn(groups: string) {
 }
 
 function logStart(rates: GroupRates, groupRate: Rate, groupKey: string): void {
-  const window = rates.reserve({ key: "crawl", groupRate }, groupKey);
+  const queue = resolveQueue(new QueueTable(), () => undefined, "crawl", null);
+  const window = rates.reserve({ ...queue, groupRate }, groupKey);
   ok(window);
   rates.settle(window, true);
 }
