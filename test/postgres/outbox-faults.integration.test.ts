@@ -3,11 +3,11 @@
 import { equal, is, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import type { Kron, KronOptions } from "../../src/index.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { type Registration, taskOf } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { OutboxReader } from "../../src/host/outbox/outbox-reader.ts";
+import type { Kron, KronOptions } from "../../src/index.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
