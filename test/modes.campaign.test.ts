@@ -6,7 +6,14 @@ import { createSequences } from "./modes/sequences.ts";
 import { deploy, modes, skipReasonOf, variants } from "./support/modes.ts";
 import { suite } from "./support/suite.ts";
 
-const comparison = new Comparison(createSequences(Number(process.env.KRON_ROUNDS ?? 500)), { concurrency: 32 });
+/** A read only waits two seconds for the outbox, so the deployments stay small and lightly loaded. */
+const sequencesPerDeployment = 100;
+const concurrency = 8;
+
+const remaining = Object.entries(createSequences(Number(process.env.KRON_ROUNDS ?? 500)));
+const comparisons: Comparison[] = [];
+while (remaining.length > 0)
+  comparisons.push(new Comparison(Object.fromEntries(remaining.splice(0, sequencesPerDeployment)), { concurrency }));
 
 for (const mode of [...modes, ...variants]) {
   const test = suite(`random sequences in ${mode} mode`, 900_000);
@@ -14,8 +21,10 @@ for (const mode of [...modes, ...variants]) {
 
   for (const route of routesOf(mode)) {
     test(`results from ${route.name} match embedded mode`, async () => {
-      const deployment = await deploy(mode);
-      await comparison.check(deployment, route).finally(deployment.close);
+      for (const comparison of comparisons) {
+        const deployment = await deploy(mode);
+        await comparison.check(deployment, route).finally(deployment.close);
+      }
     });
   }
 
