@@ -25,7 +25,7 @@ export function openKron(storage: "disk" | "postgres"): OpenPeer {
       },
       async workInBatches({ size, concurrentCalls }, handler) {
         const handleAll = batch<Payload>({ size }, (jobs) => handler(jobs.map(({ payload }) => payload)));
-        kron.task("job", { concurrency: size * concurrentCalls }, handleAll);
+        kron.task("job", { concurrency: concurrentCalls }, handleAll);
       },
     };
   };

@@ -277,15 +277,13 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
   assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
 });
 
-test("a worker keeps each group in order, in batches, and stops at a cursor for a pause", async () => {
+test("a worker keeps each group in order, and stops at a cursor for a pause", async () => {
   const event = defineTask<{ customer: string; number: number }>("event", { group: ({ customer }) => customer });
   const seen: string[] = [];
-  const handle = batch<{ customer: string; number: number }>({ size: 2, wait: 10 }, (jobs) =>
-    jobs.map(({ payload, attempt }) =>
-      seen.push(payload.customer + payload.number) && attempt === 1 ? new Error("Down") : 1,
-    ),
-  );
-  const worker = createWorker().task(event, { ordered: true }, handle);
+  const worker = createWorker().task(event, { ordered: true }, ({ payload, attempt }) => {
+    seen.push(payload.customer + payload.number);
+    if (attempt === 1) throw new Error("Down");
+  });
   worker.task("backfill", async ({ cursor, saveCursor }) => {
     if (cursor !== undefined) return cursor;
     await client.jobs.pause("backfill");
@@ -305,6 +303,15 @@ test("a worker keeps each group in order, in batches, and stops at a cursor for 
   await until(async () => (await job.get())?.state === "paused", "the job stops");
   await client.jobs.resume("backfill");
   assert.is(await job.result(), 7);
+});
+
+test("a worker's calls are full, even if one takes all of its slots", async () => {
+  const jobs = await client.enqueueMany(Array.from("abababababab", (group) => ({ task: "bulk", group })));
+  const handle = batch({ size: 3, wait: "1h" }, (call) => call.map(() => call.map(({ group }) => group).join("")));
+  void createWorker({ concurrency: 3 }).task("bulk", handle).run();
+
+  const results = await Promise.all(jobs.map((job) => job.result()));
+  assert.equal([...new Set(results)], ["aaa", "bbb"]);
 });
 
 test("distinguishes null from undefined in payloads and results", async () => {

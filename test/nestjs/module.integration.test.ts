@@ -70,13 +70,13 @@ test("a handler that outlasts the drain is logged, and runs again after a restar
   await second.app.close();
 });
 
-test("a method can take a batch, whichever group its jobs are in", async () => {
+test("a method can take a batch of one group's jobs", async () => {
   const groupsOf = (jobs: readonly RunContext[]) => jobs.map(() => jobs.map(({ group }) => group).join());
   const task = Task("track", { batch: { size: 2 }, group: (payload: number) => payload });
   const { app, kron } = await bootWith({ dataDir: freshDirectory() }, [service(groupsOf, task)]);
 
-  const [job] = await kron.enqueueMany([1, 2].map((payload) => ({ task: "track", payload })));
-  assert.is(await job?.result(), "1,2");
+  const [job] = await kron.enqueueMany([1, 2, 1].map((payload) => ({ task: "track", payload })));
+  assert.is(await job?.result(), "1,1");
   await app.close();
 });
 

@@ -131,6 +131,14 @@ export class TaskRouter {
     return queue.name === "" ? 0 : this.#deps.queues.concurrencyOf(queue, worker);
   }
 
+  /**
+   * Returns how many of a task's jobs a worker (or this process, for 0) takes in one call. It's undefined if its
+   * handler isn't a batch, which can differ between processes during a deploy.
+   */
+  batchSizeOf(queue: Queue, task: string, worker: number): number | undefined {
+    return queue.batch && this.#deps.queues.limitsIn(worker, task)?.batch?.size;
+  }
+
   /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
   isPaused(queue: Queue, tenant: Tenant): boolean {
     return isHeld(queue) || this.#state.pauses.of(tenant) !== undefined;
