@@ -62,9 +62,9 @@ function findSlotHolder({ scheduler, state }: Engine, lane: Lane): string | unde
   const needsSharedSlot = closedProcessGates(scheduler, queue, lane).includes("slots");
 
   const counts = new Map<string, number>();
-  for (const { run, group, shared } of scheduler.slots.values()) {
+  for (const { run, group, shared, isCounted } of scheduler.slots.values()) {
     const isRival = group?.queue === queue || (needsSharedSlot && shared !== undefined);
-    if (run === undefined || !isRival) continue;
+    if (run === undefined || !isRival || !isCounted) continue;
 
     const { tenant, name } = splitScopedId(state.timers.idOf(run.timerIndex) ?? "");
     if (tenant === lane.tenant) increment(counts, scheduler.router.taskOf(run.timerIndex) ?? name);
