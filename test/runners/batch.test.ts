@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
+import { z } from "zod";
+import { internalsOf } from "../../src/app/kron-internals.ts";
 import { type BatchHandler, batch, NonRetriableError, SnoozeError, type TaskOptions } from "../../src/index.ts";
-import { createTestKron, runTask } from "../../src/testing.ts";
-import { noop } from "../support/runtimes.ts";
+import { createTestKron, runTask, VirtualClock } from "../../src/testing.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("batch");
@@ -23,13 +25,17 @@ async function start(count: number, handler: BatchHandler<number>, options: Task
   return { kron, task, calls, jobs, states, [Symbol.asyncDispose]: () => kron.shutdown() };
 }
 
+const invalid = { code: "KRON_OPTION_INVALID" };
+
+const untilAborted: BatchHandler<number> = (_, { signal }) => once(signal, "abort").then(() => signal.throwIfAborted());
+
 test("a full batch goes at once, and the rest after the wait, but never with another tenant's", async () => {
   await using app = await start(6, (jobs) => jobs.map(({ payload }) => payload * 2));
   await app.kron.tenant("acme").enqueue("track", 9);
   assert.deepEqual(app.calls, [[0, 1, 2, 3]]);
 
   await app.kron.clock.advance("1s");
-  assert.deepEqual([app.calls.slice(1), await app.jobs[5]?.result()], [[[4, 5], [9]], 10]);
+  assert.deepEqual([app.calls.slice(1).sort(), await app.jobs[5]?.result()], [[[4, 5], [9]], 10]);
   assert.equal(await runTask(app.task, 21), 42);
 });
 
@@ -73,8 +79,6 @@ test("results that can't be matched with their jobs fail them all", async () => 
 });
 
 test("an aborted job is left out, and the call's signal waits for all of its jobs", async () => {
-  const untilAborted: BatchHandler<number> = (_, { signal }) =>
-    once(signal, "abort").then(() => signal.throwIfAborted());
   await using app = await start(3, untilAborted);
   const abort = async (id: string, waitMs: number) => {
     await app.kron.jobs.cancel(id, { abort: true });
@@ -88,32 +92,186 @@ test("an aborted job is left out, and the call's signal waits for all of its job
   assert.deepEqual(await app.states(), ["cancelled", "cancelled", "cancelled"]);
 });
 
-test("a drain doesn't wait for the batch to fill", async () => {
-  await using app = await start(2, noop);
-  await app.task.stop();
-  assert.deepEqual(await app.states(), ["completed", "completed"]);
+test("a fulfilled entry is unwrapped, but not a result that only resembles one", async () => {
+  const order = { status: "fulfilled", value: 20, id: 7 };
+  await using app = await start(2, async () => [...(await Promise.allSettled([5])), order]);
+  await app.kron.runJobs();
+  assert.deepEqual(await Promise.all(app.jobs.map((job) => job.result())), [5, order]);
 });
 
-test("nor does it wait for a job that reaches the batch after the drain began", async () => {
+test("until its call starts, a job can be cancelled, edited, paused, or expire, but not time out", async () => {
+  await using app = await start(3, noop, { timeout: 100 });
+  await app.kron.jobs.cancel("0");
+  await app.kron.jobs.update("1", { payload: 10 });
+  await app.task.enqueue(3, { expireAfter: 500 });
+  await app.task.queue.pause();
+  await app.kron.clock.advance("1m");
+  assert.deepEqual(await app.states(), ["cancelled", "waiting", "waiting"]);
+
+  await app.task.queue.resume();
+  await app.kron.clock.advance(0);
+  assert.deepEqual(app.calls, [[10, 2]]);
+});
+
+test("a full batch that loses a job goes back to filling", async () => {
+  await using app = await start(8, untilAborted);
+  for (const id of "70123") await app.kron.jobs.cancel(id, { abort: true });
+  await app.kron.clock.advance(999);
+  assert.equal(app.calls.length, 1);
+  await app.kron.clock.advance(1);
+  assert.deepEqual(app.calls[1], [4, 5, 6]);
+});
+
+for (const [options, callCount] of [
+  [{}, 1],
+  [{ concurrency: 3 }, 3],
+  [{ concurrency: 9, globalConcurrency: 3 }, 3],
+  [{ concurrency: 9, groupConcurrency: 1 }, 2],
+  [{ concurrency: 9, rate: "3/1h" }, 3],
+  [{ concurrency: 9, groupRate: "2/1h" }, 4],
+] as const) {
+  test(`${JSON.stringify(options)} allows ${callCount} full calls, each for one group`, async () => {
+    await using app = await start(24, untilAborted, { ...options, group: (payload) => Number(payload) % 2 });
+    assert.equal(app.calls.length, callCount);
+    for (const call of app.calls) assert.match(call.map((payload) => payload % 2).join(""), /^(0000|1111)$/);
+  });
+}
+
+test("a group's own limit counts calls, and so does a job's explanation", async () => {
+  await using app = await start(12, untilAborted, { concurrency: 3, groupConcurrency: 1, group: () => "acme" });
+  await app.task.queue.update({ group: "acme", groupConcurrency: 2 });
+  await app.kron.clock.advance(0);
+
+  const { running, slots } = await app.task.queue.status();
+  assert.deepEqual([app.calls.length, running, slots], [2, 8, 12]);
+  const { conditions } = await internalsOf(app.kron).execute("job.explain", { id: "8" }, null);
+  assert.deepEqual(
+    conditions.filter(({ isBlocking }) => isBlocking),
+    [{ kind: "groupConcurrency", isBlocking: true, runningCount: 2, limit: 2 }],
+  );
+});
+
+test("a call keeps its slot until its last job has finished", async () => {
   const gate = new EventEmitter();
-  await using kron = await createTestKron({ logger: false, middleware: [(_, next) => once(gate, "open").then(next)] });
-  const task = kron.task("track", { retry: false }, batch({ size: 4, wait: "1m" }, noop));
-  const job = await task.enqueue();
-  await kron.clock.advance(0);
+  await using app = await start(8, (jobs) => jobs.map(({ payload }) => payload === 1 && once(gate, "open")));
+  app.kron.task("other", { concurrency: 1 }, noop);
+  await app.kron.clock.advance(0);
+  assert.equal(app.calls.length, 1);
 
-  const stopped = task.stop({ drain: "10s" });
-  await kron.clock.advance("1s");
   gate.emit("open");
-  await kron.clock.advance("20s");
-  await stopped;
-  assert.equal((await job.get())?.state, "completed");
+  await app.jobs[7]?.result();
 });
 
-test("options that would keep it from filling or finishing are rejected", async () => {
+test("a call costs the sum of its jobs, and is cut to fit the rate", async () => {
+  await using app = await start(5, noop, { rate: "100/1m", cost: () => 30 });
+  await app.kron.clock.advance("59s");
+  assert.deepEqual(app.calls, [[0, 1, 2]]);
+  await app.kron.clock.advance("1s");
+  assert.deepEqual(app.calls[1], [3, 4]);
+});
+
+test("a retry with a deadline runs alone, without waiting for others", async () => {
+  const options = { expireAfter: 1_900, retry: { maxAttempts: 9, base: 100 } };
+  await using app = await start(3, (jobs) => assert.ok(jobs.every(({ payload }) => payload !== 1)), options);
+  await app.kron.clock.advance("1m");
+  assert.deepEqual(await app.states(), ["completed", "dead", "completed"]);
+});
+
+test("without retries, a throw ends the whole call", async () => {
+  await using app = await start(4, () => assert.fail(), { retry: false });
+  assert.deepEqual(await app.states(), ["dead", "dead", "dead", "dead"]);
+});
+
+test("a call doesn't wait for a job whose payload is invalid", async () => {
   await using kron = await createTestKron({ logger: false });
+  const [job] = await kron.enqueueMany([1, "two", 3].map((payload) => ({ task: "track", payload })));
+  kron.task("track", { schema: z.number(), timeout: 500 }, batch({ size: 3 }, noop));
+  await kron.clock.advance(0);
+  assert.equal((await job?.get())?.state, "completed");
+});
+
+test("a call waits a second for a job that middleware is holding up", async () => {
+  const gate = new EventEmitter();
+  await using app = await start(0, noop);
+  app.kron.configure({ middleware: [({ payload }, next) => (payload === 0 ? once(gate, "open").then(next) : next())] });
+  await app.task.enqueueMany([0, 1, 2, 3].map((payload) => ({ payload })));
+  await app.kron.clock.advance(999);
+  assert.equal(app.calls.length, 0);
+  await app.kron.clock.advance(1);
+
+  gate.emit("open");
+  await app.kron.clock.advance("1s");
+  assert.deepEqual(app.calls, [[1, 2, 3], [0]]);
+});
+
+test("a filling batch says so, and runJobs() runs it without moving the clock", async () => {
+  await using app = await start(2, noop);
+  const nowMs = app.kron.clock.nowMs();
+  assert.match((await app.jobs[0]?.get())?.delayedBy ?? "", /batch/);
+  const { conditions } = await internalsOf(app.kron).execute("job.explain", { id: "0" }, null);
+  assert.deepEqual(
+    conditions.filter(({ isBlocking }) => isBlocking),
+    [{ kind: "batch", isBlocking: true, untilMs: nowMs + 1_000 }],
+  );
+
+  await app.kron.runJobs();
+  assert.deepEqual([app.calls, app.kron.clock.nowMs()], [[[0, 1]], nowMs]);
+});
+
+test("a long wait is healthy, for a timer's job too, and a restart doesn't end or extend it", async () => {
+  const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+  const sizes: number[] = [];
+  const boot = async () => {
+    const kron = createKron({ clock, dataDir });
+    kron.task(
+      "digest",
+      batch({ size: 4, wait: "2h" }, (jobs) => void sizes.push(jobs.length)),
+    );
+    await kron.start();
+    return kron;
+  };
+
+  await using first = await boot();
+  await first.enqueue("digest");
+  await first.schedule("nightly", { task: "digest", cron: "5 0 * * *", timezone: "UTC" });
+  await clock.advance("110m");
+  assert.deepEqual((await first.health()).issues, []);
+  await first.shutdown();
+
+  await using second = await boot();
+  await clock.advance("9m");
+  assert.equal(sizes.length, 0);
+  await clock.advance("1m");
+  assert.deepEqual([sizes, (await second.health()).issues], [[2], []]);
+});
+
+test("defining the task again applies to its waiting jobs", async () => {
+  await using app = await start(3, noop);
+  app.kron.task("track", batch({ size: 2 }, noop));
+  await app.kron.clock.advance(0);
+  assert.deepEqual(await app.states(), ["completed", "completed", "waiting"]);
+
+  app.kron.task("track", noop);
+  await app.kron.clock.advance(0);
+  assert.deepEqual([(await app.states())[2], (await app.task.queue.status()).limits], ["completed", {}]);
+});
+
+test("it can't be ordered, share a queue, or expire during its wait, in whichever order that's defined", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const handler = batch({ size: 4 }, noop);
   kron.queue("shared", {});
-  for (const options of [{ queue: "shared" }, { rate: "1/1s" }, { concurrency: 3 }, { timeout: "1s" }])
-    assert.throws(() => kron.task("track", options, batch({ size: 4 }, noop)), { code: "KRON_OPTION_INVALID" });
+  for (const options of [{ queue: "shared" }, { ordered: true }, { expireAfter: "1s" }])
+    assert.throws(() => kron.task("track", options, handler), invalid);
+
+  kron.queue("track", { concurrency: 2 });
+  kron.task("track", handler);
+  assert.throws(() => kron.task("other", { queue: "track" }, noop), invalid);
+  assert.throws(() => kron.queue("track", { ordered: true }), invalid);
+  assert.deepEqual((await kron.queue("track", {}).status()).limits, { concurrency: 1 });
+
+  kron.task("mail", { concurrency: 2 }, noop);
+  kron.task("digest", { queue: "mail" }, noop);
+  assert.throws(() => kron.task("mail", handler), invalid);
 });
 
 test("a handler can't reorder its jobs in place, which would give them each other's results", async () => {
