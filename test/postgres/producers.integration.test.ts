@@ -309,6 +309,21 @@ test("a job's delay and deadline count from its own row", async () => {
   );
 });
 
+test("a database clock that steps back doesn't reorder a group, or extend another's deadline", async () => {
+  await using worker = stores.createFactory()();
+  await using script = createProducer();
+  const payloads: unknown[] = [];
+  worker.task("sync", { ordered: true }, ({ payload }) => void payloads.push(payload));
+
+  for (const step of [1, 2, 3]) await script.enqueue("sync", step, { id: `step:${step}`, group: "a" });
+  await script.enqueue("sync", "stale", { id: "code", group: "b", expireAfter: "2m" });
+  await sql("update kron.outbox set created_at = now() - interval '1 hour' * (id - 2)");
+
+  await worker.start({ setup: () => worker.jobs.get("code").catch(() => undefined) });
+  await Promise.all([1, 2, 3].map((step) => worker.jobs.finished(`step:${step}`)));
+  equal([payloads, (await worker.jobs.finished("code")).state], [[1, 2, 3], "missed"]);
+});
+
 test("a call is one row, and metrics still count its jobs", async () => {
   await using worker = stores.createFactory({ maxBacklog: 3_000 })();
   await using script = createProducer();
