@@ -87,4 +87,21 @@ test("a row can't replace a timer that has no task, even once it has finished", 
   }
 });
 
+test("a row can't merge into a job that has a heartbeat, and a direct call keeps that", async () => {
+  await using worker = stores.createFactory()();
+  await using producer = createProducer();
+  await worker.schedule("watched", { task: "note", after: "1h", heartbeat: "http://127.0.0.1:1/" });
+  await worker.start();
+  const before = await worker.timers.get("watched");
+
+  const merges = [{ unique: "waiting" }, { debounce: "1d" }, { throttle: "1d" }] as const;
+  for (const merge of merges) await producer.enqueue("note", "replaced", { id: "watched", ...merge });
+
+  equal(await worker.timers.get("watched"), before);
+  is(await worker.jobs.count({ state: "dead" }), merges.length);
+
+  await worker.enqueue("note", "replaced", { id: "watched", unique: "waiting" });
+  equal((await worker.timers.get("watched"))?.options.heartbeat, before?.options.heartbeat);
+});
+
 test.run();
