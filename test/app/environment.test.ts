@@ -18,7 +18,7 @@ async function importApp(options: KronOptions = {}) {
   const sent: unknown[] = [];
   const email = kron.task("email", ({ payload }) => void sent.push(payload ?? "welcome"));
   await kron.schedule("digest", { every: "1d" }, () => email.enqueue("digest"));
-  await email.schedule("welcome", { every: "20h" });
+  await email.schedule("welcome", { every: "20h", declare: true });
   return { kron, email, sent };
 }
 
@@ -38,15 +38,16 @@ test("each test gets the app's tasks and timers with fresh data, whatever the en
   assert.equal(await (await fresh.task("one", () => 1).enqueue()).result(), 1);
 });
 
-test("a producer refuses a job that only it may know about, rather than leave it to the workers", async () => {
+test("a producer rejects a timer that it can't store, rather than leave it to the workers", async () => {
   Object.assign(process.env, { KRON_STORE: unreachableStore, KRON_ROLE: "producer" });
   const { kron, email } = await importApp();
 
   for (const schedule of [
     () => email.schedule("remind:bob", { after: "2d" }),
+    () => email.schedule("digest:bob", { every: "1d" }),
     () => kron.tenant("acme").schedule("report", { task: "email", after: "1d" }),
   ])
-    await assert.rejects(schedule, { code: "KRON_NOT_STARTED" });
+    await assert.rejects(schedule, { code: "KRON_STORE_FAILED" });
 });
 
 test("a test that drains doesn't take the handlers away from the next one", async () => {
