@@ -16,7 +16,13 @@ const isCorrupt = (error: unknown): boolean => isKronError(error, "KRON_JOURNAL_
 test("no two options share a position in the log", () => {
   const notificationIndex = 3;
   const isScheduledIndex = 7;
-  const indexes = [notificationIndex, isScheduledIndex, ...optionalPolicies.map(({ logIndex }) => logIndex)];
+  const isValidatedIndex = 10;
+  const indexes = [
+    notificationIndex,
+    isScheduledIndex,
+    isValidatedIndex,
+    ...optionalPolicies.map(({ logIndex }) => logIndex),
+  ];
   assert.equal(
     indexes.toSorted((a, b) => a - b),
     [...indexes.keys()],
