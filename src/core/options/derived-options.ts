@@ -1,4 +1,4 @@
-/** A task's `group` function runs in the caller, so the engine only ever sees a string. */
+/** Derives a job's group and cost from its payload. The caller does this, because the log can't store a function. */
 
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -37,19 +37,24 @@ export function parseGroupOption(option: unknown): GroupOf | undefined {
 
 /** Validates a task's `cost` option. Throws `KRON_OPTION_INVALID`. */
 export function parseCostOption(option: unknown): CostOf | undefined {
-  if (option === undefined || typeof option === "function") return option as CostOf | undefined;
-  throw optionError("cost", `Expected cost to be a function, got ${describe(option)}`, "For example, cost: () => 5");
+  const isAsync = typeof option === "function" && option.constructor.name === "AsyncFunction";
+  if (option === undefined || (typeof option === "function" && !isAsync)) return option as CostOf | undefined;
+
+  const got = isAsync ? "an async function" : describe(option);
+  const hint = "For example, cost: (payload) => payload.tokens, or cost: () => 5";
+  throw optionError("cost", `Expected cost to be a synchronous function, got ${got}`, hint);
 }
 
 /**
- * Returns the options of a job or timer, with the group that its task derives unless it has its own. Throws
+ * Returns the options of a job or timer, with the group and cost that its task derives unless it has its own. Throws
  * `KRON_PAYLOAD_INVALID` or `KRON_OPTION_INVALID`.
  */
-export function withDerivedGroup<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
+export function withDerivedOptions<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
   return withDerived("cost", withDerived("group", options, task), task);
 }
 
-function withDerived<Options extends RawOptions>(
+/** Like `withDerivedOptions`, for one of them. */
+export function withDerived<Options extends RawOptions>(
   option: "group" | "cost",
   options: Options,
   task?: KnownTask,
