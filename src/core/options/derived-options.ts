@@ -50,7 +50,11 @@ export function parseCostOption(option: unknown): CostOf | undefined {
  * `KRON_PAYLOAD_INVALID` or `KRON_OPTION_INVALID`.
  */
 export function withDerivedOptions<Options extends RawOptions>(options: Options, task: KnownTask | undefined): Options {
-  return withDerived("cost", withDerived("group", options, task), task);
+  const grouped = withDerived("group", options, task);
+
+  // The HTTP API only takes whole numbers.
+  if (typeof options.cost === "number") return { ...grouped, cost: parseCost(options.cost) };
+  return withDerived("cost", grouped, task);
 }
 
 /** Like `withDerivedOptions`, for one of them. */
