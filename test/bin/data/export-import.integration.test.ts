@@ -515,11 +515,12 @@ test("queue pauses, overridden limits, and a timer's run count survive a round t
       name: "media",
       pause: { untilMs: null, reason: "outage", by: "ada" },
       pausedGroups: [{ group: "acme", reason: "unpaid", by: "ada" }],
+      groupLimits: [{ group: "acme", limits: { groupConcurrency: 8, groupRate: "600/1m" }, by: "ada" }],
       override: { limits: { rate: "5/1m", groupRate: "1/1s" }, by: "bob" },
     },
   ];
   const expired = { kind: "queue", name: "mail", pause: { untilMs: 1 } };
-  const options = { every: "1h", task: "mail", starts: "2100-01-01T00:00:00Z", times: 3 };
+  const options = { every: "1h", task: "mail", starts: "2100-01-01T00:00:00Z", times: 3, cost: 500 };
   const timers = [timer("done", options, { runCount: 3 }), timer("halfway", options, { runCount: 1 })];
   const lines = [header(), ...[...queues, expired].map((line) => JSON.stringify(line)), ...timers];
   const dataDir = fresh();
@@ -531,6 +532,7 @@ test("queue pauses, overridden limits, and a timer's run count survive a round t
     linesOf(text).filter(({ kind }) => kind === "queue"),
     queues,
   );
+  assert.match(text, /"cost":500/);
   assert.equal(
     timersOf(text).map(({ runCount, nextAtMs }) => [runCount, nextAtMs]),
     [

@@ -5,14 +5,14 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("queue starts");
 
-test("retains starts within the rate window, up to 10,000 per queue", () => {
+test("retains starts within the rate window, up to 10,000 per queue in format 3", () => {
   const starts = new QueueStarts();
   equal(starts.of("mail"), []);
   for (const atMs of [100, 150, 199]) starts.add("mail", atMs, 100);
   equal(starts.of("mail"), [100, 150, 199]);
   starts.add("mail", 200, 100);
   equal(starts.of("mail"), [150, 199, 200]);
-  for (let n = 0; n < 10_001; n++) starts.add("mail", 201, 100);
+  for (let n = 0; n < 10_001; n++) starts.add("mail", 201, 100, 1, 3);
   equal(starts.of("mail"), Array(10_000).fill(201));
 });
 

@@ -1,8 +1,9 @@
 /**
- * `groupRate`, and pausing one group. The lifecycle model combines them with the other limits, in every deployment
- * mode.
+ * `groupRate`, a group's own limits, and pausing one group. The lifecycle model combines them with the other limits, in
+ * every deployment mode.
  */
 
+import { rejects } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
 import { resolveQueue } from "../../../src/core/policy/queue.ts";
 import type { Rate } from "../../../src/core/policy/queue-limits.ts";
@@ -11,7 +12,7 @@ import { QueueTable } from "../../../src/core/state/queues/queue-table.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { GroupRates } from "../../../src/engine/scheduling/group-rates.ts";
-import { type QueueOptions, SnoozeError } from "../../../src/index.ts";
+import { batch, type QueueOptions, SnoozeError } from "../../../src/index.ts";
 import { createTestKron, VirtualClock } from "../../../src/testing.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -76,7 +77,77 @@ test("a start has to fit in both rates, and an override applies immediately", as
   await kron.shutdown();
 });
 
+test("a group's own rate replaces the queue's, up or down, whether its jobs are waiting or it's idle", async () => {
+  const { clock, starts, deploy } = createCrawler();
+  const { kron, queue } = await deploy({ groupRate: "2/10s", ordered: true });
+  await queue.update({ group: "other", groupRate: "1/1s" });
+  await kron.enqueueMany(jobsIn("aaaabccc"));
+  await clock.advance("1s");
+
+  await queue.update({ group: "a", groupRate: "3/10s" });
+  await queue.update({ group: "b", groupRate: "1/1h" });
+  const [held] = await kron.enqueueMany(jobsIn("b"));
+  await clock.advance("20s");
+  is((await held?.get())?.delayedBy, "groupRate 1/1h");
+
+  await queue.update({ group: "b", groupRate: null });
+  await clock.advance("1m");
+  equal(starts, { a: [0, 0, 1_000, 10_000], b: [0, 21_000], c: [0, 0, 10_000] });
+  await kron.shutdown();
+});
+
+test("a group's own concurrency counts calls, until it's removed", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock, dataDir: freshDirectory() });
+  const releases: (() => void)[] = [];
+  const handler = batch({ size: 2, wait: "1s" }, () => new Promise<void>((resolve) => releases.push(resolve)));
+  const { queue } = kron.task("fetch", { concurrency: 9 }, handler);
+  await kron.start();
+  await queue.update({ group: "a", groupConcurrency: 1 });
+  const jobs = await kron.enqueueMany(jobsIn("a".repeat(8)));
+
+  const seen = [];
+  for (const groupConcurrency of [1, 3, 2, null]) {
+    await queue.update({ group: "a", groupConcurrency });
+    await clock.advance(0);
+    seen.push([releases.length, (await jobs.at(-1)?.get())?.delayedBy]);
+  }
+  for (const release of releases) release();
+  equal(seen, [[1, "group a: 1 of 1"], [3, "group a: 3 of 3"], [3, "group a: 3 of 2"], [4, undefined]]);
+});
+
+test("rejects the limits that a group can't have, and a tenant's in a shared queue", async () => {
+  const { kron, queue } = await createCrawler().deploy({ ordered: true });
+  for (const changes of [
+    { group: "a" },
+    { group: "a", groupConcurrency: 2 },
+    { group: "a", groupRate: "1/1s", rate: null },
+    { group: "a", concurrency: 1 },
+    { group: "a", globalConcurrency: 1 },
+    { group: undefined, groupRate: "1/1s" },
+  ])
+    await rejects(queue.update(changes as never), { code: "KRON_OPTION_INVALID" });
+
+  const shared = kron.tenant("acme").queue("crawl");
+  await rejects(shared.update({ group: "a", groupRate: "9/1s" }), { code: "KRON_FORBIDDEN" });
+  await kron.shutdown();
+});
+
 for (const name of ["crawl", "renamed"]) {
+  test(`a group's own rate outlasts shorter ones, through a deploy whose queue is "${name}"`, async () => {
+    const { clock, starts, deploy } = createCrawler();
+    const before = await deploy({ groupRate: "1/1s" });
+    await before.queue.update({ group: "a", groupRate: "1/1m" });
+    await before.kron.enqueueMany(jobsIn("aabbb"));
+    await clock.advance("5s");
+    await before.kron.shutdown();
+
+    const { kron } = await deploy({ groupRate: "1/1s" }, name);
+    await clock.advance("2m");
+    equal(starts, { a: [0, 60_000], b: [0, 1_000, 2_000] });
+    await kron.shutdown();
+  });
+
   test(`rates and pauses survive a deploy whose queue is "${name}"`, async () => {
     const { clock, starts, deploy } = createCrawler();
     const before = await deploy({ groupRate: "1/10s" });
