@@ -113,7 +113,12 @@ test("a group's own concurrency counts calls, until it's removed", async () => {
     seen.push([releases.length, (await jobs.at(-1)?.get())?.delayedBy]);
   }
   for (const release of releases) release();
-  equal(seen, [[1, "group a: 1 of 1"], [3, "group a: 3 of 3"], [3, "group a: 3 of 2"], [4, undefined]]);
+  equal(seen, [
+    [1, "group a: 1 of 1"],
+    [3, "group a: 3 of 3"],
+    [3, "group a: 3 of 2"],
+    [4, undefined],
+  ]);
 });
 
 test("rejects the limits that a group can't have, and a tenant's in a shared queue", async () => {

@@ -1,0 +1,102 @@
+/** Costs and a group's own rate in every deployment mode, over HTTP, and across leaders. */
+
+import assert from "node:assert/strict";
+import { until } from "../../scripts/harness/deadline.ts";
+import { Client, Worker } from "../../src/client.ts";
+import { defineTask } from "../../src/index.ts";
+import { Database } from "../../src/postgres/database.ts";
+import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
+import { allocatePeers, createNode, deploy, isLeader, modes, skipReasonOf, stopAll } from "../support/modes.ts";
+import { createKron, noop } from "../support/runtimes.ts";
+import type { Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("costs in every mode");
+const ask = defineTask<number>("ask", { group: () => "acme", cost: (tokens) => tokens });
+const limits = { groupRate: "10/1h" };
+
+type Caller = Pick<Kron, "queue" | "jobs" | "enqueueMany">;
+
+const jobs = [
+  { task: ask, id: "derived", payload: 40 },
+  { task: ask, id: "own", payload: 1, cost: 39.5 },
+  { task: ask, id: "held", payload: 40 },
+];
+
+async function useUpRate(caller: Caller, enqueue = (): Promise<unknown> => caller.enqueueMany(jobs)): Promise<void> {
+  await caller.queue("ask").update({ group: "acme", groupRate: "100/1h" });
+  await enqueue();
+  for (const id of ["derived", "own"]) await caller.jobs.finished(id);
+}
+
+async function checkHeldUntilRaised(caller: Caller): Promise<void> {
+  await until(async () => (await caller.jobs.get("held"))?.delayedBy === "groupRate 100/1h", "the job is held");
+  await caller.queue("ask").update({ group: "acme", groupRate: "120/1h" });
+  assert.equal((await caller.jobs.finished("held")).state, "completed");
+}
+
+test("a cluster's next leader picks up the costs", async () => {
+  const peers = await allocatePeers("n1", "n2", "n3");
+  const nodes = Object.keys(peers).map((id) => createNode(id, peers));
+  for (const node of nodes) node.task(ask, limits, noop);
+  try {
+    await Promise.all(nodes.map((node) => node.start()));
+    await useUpRate(nodes[0] as Kron);
+
+    const leading = await Promise.all(nodes.map(isLeader));
+    await (nodes[leading.indexOf(true)] as Kron).shutdown();
+    await checkHeldUntilRaised(nodes[leading.indexOf(false)] as Kron);
+  } finally {
+    await stopAll(nodes);
+  }
+});
+
+test("Client and Worker", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const client = new Client(rig.address, { token: adminToken });
+  const worker = new Worker(rig.address, { token: adminToken, logger: silent });
+  worker.task(ask, limits, noop);
+  const running = worker.run();
+  try {
+    await useUpRate(client);
+    await checkHeldUntilRaised(client);
+  } finally {
+    await worker.shutdown();
+    await running;
+    client.close();
+    await rig.dispose();
+  }
+});
+
+for (const mode of modes) {
+  // The modes that need PostgreSQL come last.
+  test.skipRest(skipReasonOf(mode));
+  test(mode, async () => {
+    const { kron, close } = await deploy(mode);
+    try {
+      kron.task(ask, limits, noop);
+      await useUpRate(kron);
+      await checkHeldUntilRaised(kron);
+    } finally {
+      await close();
+    }
+  });
+}
+
+test("a producer's transaction", async () => {
+  const { kron, storage, close } = await deploy("postgres leader");
+  const producer = createKron({ store: storage.store, role: "producer" });
+  const database = Database.open(storage.store as string);
+  try {
+    kron.task("ask", limits, noop);
+    await producer.start();
+    await useUpRate(producer, () => database.transaction((query) => producer.within(query).enqueueMany(jobs)));
+    await checkHeldUntilRaised(producer);
+  } finally {
+    await Promise.all([producer.shutdown(), database.close()]);
+    await close();
+  }
+});
+
+test.run();
