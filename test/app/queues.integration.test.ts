@@ -66,6 +66,16 @@ async function checkGroups(
   await untilStarted(20, 20, 20);
   await media.update({ groupRate: null });
   await untilStarted(25, 25, 25);
+
+  for (const group of ["x", "y"]) await media.update({ group, groupRate: "100/1h" });
+  equal((await media.status({ group: "y" })).groupLimits, [{ group: "y", limits: { groupRate: "100/1h" } }]);
+  await kron.enqueueMany(["y:first", "y:second"].map((id) => ({ task: "thumbnail", id, group: "y", cost: 60 })));
+  await untilStarted(25, 25, 26);
+  for (const id of ["y:first", "y:second"]) is((await kron.jobs.get(id))?.cost, 60);
+
+  const removed = (await media.update({ group: "y", groupRate: null })).queue;
+  equal([removed.groupLimits, removed.groupLimitCount], [undefined, 1]);
+  await untilStarted(25, 25, 27);
 }
 
 /** Asserts that a batch too large for an ordinary request is still atomic, and that its IDs can be file paths. */

@@ -80,6 +80,27 @@ test("a method can take a batch of one group's jobs", async () => {
   await app.close();
 });
 
+test("a method's jobs have a cost, and an injected queue sets one group's limits", async () => {
+  const task = Task("ask", { queue: "model", group: () => "acme", cost: (tokens: number) => tokens });
+  const { app } = await boot({
+    imports: [
+      KronModule.forRoot({ dataDir: freshDirectory() }),
+      KronModule.registerQueue("model", { groupRate: "100/1h" }),
+    ],
+    providers: [service(() => "answer", task)],
+  });
+  const kron = app.get(Kron);
+
+  await (await kron.enqueue("ask", 60)).result();
+  const held = await kron.enqueue("ask", 70);
+  await until(async () => (await held.get())?.delayedBy?.includes("groupRate") === true, "the rate holds the job");
+  assert.is((await held.get())?.cost, 70);
+
+  await app.get<Queue>(getQueueToken("model")).update({ group: "acme", groupRate: "200/1h" });
+  assert.is(await held.result(), "answer");
+  await app.close();
+});
+
 test("waiting for a method in a startup hook fails the boot, which doesn't block the next attempt", async () => {
   const options = { dataDir: freshDirectory() };
   const useFactory = (kron: Kron) => ({

@@ -6,7 +6,7 @@ import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import { bidiIsolate, formatRoughDuration, sentences } from "../../text/prose.ts";
-import type { JobState, QueueDetails } from "../contract/job-views.ts";
+import type { JobState, QueueDetails, QueueGroup } from "../contract/job-views.ts";
 import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import type { Activity, ActivitySeries, RecentActivity } from "./activity-view.ts";
 import { median } from "./median.ts";
@@ -124,6 +124,16 @@ export function formatLimits(limits: QueueLimitOptions, overrides: QueueLimitOpt
   return [...parts, ...(limits.ordered ? ["ordered"] : [])].join(", ");
 }
 
+/** Returns text like `8 at a time, 600/1m` for one group, or an empty string if it has no limits. */
+export function formatGroupLimits({ groupConcurrency, groupRate }: QueueLimitOptions): string {
+  return [groupConcurrency && `${formatCount(groupConcurrency)} at a time`, groupRate].filter(Boolean).join(", ");
+}
+
+/** Returns a group's own concurrency limit, or else the queue's, or else infinity. */
+export function groupConcurrencyOf(group: QueueGroup, queueLimits: QueueLimitOptions): number {
+  return group.limits?.groupConcurrency ?? queueLimits.groupConcurrency ?? Infinity;
+}
+
 export function describePausing({ running }: QueueView): string {
   return sentences(
     "No jobs or retries will start, and new jobs will wait.",
@@ -174,10 +184,11 @@ export function describeBottleneck({ queue, groups }: QueueDetails): string {
   if (queue.pausedGroupCount !== undefined)
     return `${pluralize(queue.pausedGroupCount, "group is", "groups are")} paused.`;
 
-  const limit = limits.groupConcurrency ?? Infinity;
-  const full = groups.find(({ waitingCount, runningCount }) => waitingCount > 0 && runningCount >= limit);
+  const full = groups.find(
+    (group) => group.waitingCount > 0 && group.runningCount >= groupConcurrencyOf(group, limits),
+  );
   if (full === undefined) return "";
-  return `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(limit)}.`;
+  return `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(groupConcurrencyOf(full, limits))}.`;
 }
 
 /**
@@ -186,11 +197,11 @@ export function describeBottleneck({ queue, groups }: QueueDetails): string {
  */
 export function previewLimits({ queue, groups }: QueueDetails, limits: QueueLimitOptions): string {
   const { waiting, running, processCount } = queue;
-  const { concurrency = Infinity, globalConcurrency = Infinity, groupConcurrency = Infinity } = limits;
+  const { concurrency = Infinity, globalConcurrency = Infinity } = limits;
   const slots = processCount === 0 || queue.isPaused ? 0 : Math.min(concurrency * processCount, globalConcurrency);
   const heldCount = groups.reduce(
-    (sum, { waitingCount, runningCount }) =>
-      sum + Math.max(0, waitingCount - Math.max(0, groupConcurrency - runningCount)),
+    (sum, group) =>
+      sum + Math.max(0, group.waitingCount - Math.max(0, groupConcurrencyOf(group, limits) - group.runningCount)),
     0,
   );
 

@@ -3,6 +3,7 @@
 import { decodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import { formatQueueLimits } from "../../core/options/queue-options.ts";
 import { currentRunOf, lastErrorOf } from "../../core/views/timer-status.ts";
 import { getOrCreate, increment } from "../../primitives/maps.ts";
 import { systemClock } from "../../system/system.ts";
@@ -15,7 +16,7 @@ import { median } from "../dashboard/median.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { JobMatcher, type Visit } from "../jobs/job-filter.ts";
 import { nameProcesses } from "../jobs/job-row.ts";
-import { getQueue } from "./queue-handlers.ts";
+import { getQueue, groupOverridesOf } from "./queue-handlers.ts";
 
 const topCount = 5;
 const durationSampleSize = 100;
@@ -29,11 +30,23 @@ export async function getQueueDetails(
   deadline: Deadline,
 ): Promise<QueueDetails> {
   const queue = await getQueue(context, { queue: name, tenant });
-  const [{ runningByWorker, ...usage }, tasks] = await Promise.all([
+  const [{ runningByWorker, runningGroups, busiestGroups, ...errors }, tasks] = await Promise.all([
     cachedScan(context.engine, queue.tenant, ["queue", name, tenant], () => scanJobs(context, name, tenant, deadline)),
     readDurations(context, queue.tasks, decodeTenantScope(tenant), deadline),
   ]);
-  return { queue, ...usage, tasks, processes: processesOf(context, queue, tenant, runningByWorker) };
+
+  // The scan is cached, but a change to a group's limits should show at once.
+  const overrides = groupOverridesOf(context.engine, queue);
+  const groups = busiestGroups.map((counts) => {
+    const override = overrides?.get(counts.group);
+    return { ...counts, ...(override && { limits: formatQueueLimits(override.limits) }) };
+  });
+  const maxGroupRunningCount = runningGroups
+    .filter(({ group }) => overrides?.get(group)?.limits.groupConcurrency === undefined)
+    .reduce((max, { runningCount }) => Math.max(max, runningCount), 0);
+
+  const processes = processesOf(context, queue, tenant, runningByWorker);
+  return { queue, groups, maxGroupRunningCount, ...errors, tasks, processes };
 }
 
 async function scanJobs(context: QueryContext, queue: string, tenant: string | undefined, deadline: Deadline) {
@@ -79,8 +92,8 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
 
   const backlogOf = ({ waitingCount, retryingCount }: QueueGroup): number => waitingCount + retryingCount;
   return {
-    groups: topOf(groups.values(), (a, b) => backlogOf(b) - backlogOf(a) || b.runningCount - a.runningCount),
-    maxGroupRunningCount: [...groups.values()].reduce((max, { runningCount }) => Math.max(max, runningCount), 0),
+    busiestGroups: topOf(groups.values(), (a, b) => backlogOf(b) - backlogOf(a) || b.runningCount - a.runningCount),
+    runningGroups: [...groups.values()].filter(({ runningCount }) => runningCount > 0),
     errors: topOf(errors.values(), (a, b) => b.retryingCount + b.deadCount - a.retryingCount - a.deadCount),
     hasAllErrors,
     runningByWorker,

@@ -52,6 +52,9 @@ test("previewLimits() applies the strictest limit", () => {
   match(previewLimits(details, { concurrency: 4, groupConcurrency: 10 }), /\b2 more/);
   match(previewLimits(details, { concurrency: 8, globalConcurrency: 7 }), /\b1 more/);
   match(previewLimits(details, { concurrency: 8, groupConcurrency: 3 }), /^No /);
+
+  const withOwnLimit = groups.map((group) => ({ ...group, limits: { groupConcurrency: 9 } }));
+  match(previewLimits({ ...details, groups: withOwnLimit }, { concurrency: 8, groupConcurrency: 3 }), /\b3 more/);
 });
 
 test.run();

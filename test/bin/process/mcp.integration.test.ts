@@ -215,4 +215,17 @@ test("creates a pipeline, and limits and pauses a group", async () => {
   is((await kron.jobs.finished("last")).state, "completed");
 });
 
+test("sets and reads a group's limits and a job's cost", async () => {
+  await using agent = await connectAgent(freshDirectory(), "--allow-changes");
+  const { call } = agent;
+  await call("job_enqueue", { jobs: [{ task: "ask", id: "a", cost: 1_500 }] });
+  is((await call("job_get", { id: "a" })).cost, 1_500);
+
+  const target = { queue: "ask", group: "acme" };
+  const limits = { groupRate: "600/1m" };
+  await call("queue_update", { ...target, limits });
+  equal((await call("queue_get", target)).groupLimits, [{ group: "acme", limits }]);
+  is((await call("queue_update", { ...target, limits: { groupRate: null } })).queue.groupLimits, undefined);
+});
+
 test.run();
