@@ -117,6 +117,7 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   await outputs.print(["timer", "trigger", "flaky", "--wait", ...targetArgs], 1);
   await outputs.print(["enqueue", "double", "5", "--wait", ...targetArgs]);
   await outputs.print(["queue", "pause", "double", "--for", "1h", "--reason", "outage", ...targetArgs]);
+  await outputs.print(["queue", "update", "double", "--group", "acme", "--group-rate", "5/1s", ...targetArgs]);
   await outputs.print(["queue", "update", "double", "--concurrency", "2", "--rate", "10/1s", ...targetArgs]);
   await outputs.print(["queue", "list", ...targetArgs]);
   await outputs.printLines(["queue", "list", ...targetArgs]);

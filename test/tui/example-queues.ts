@@ -176,13 +176,16 @@ export function jobAt(at: number, state: JobState): JobRow {
 }
 
 /** Responds to the open queue's current query, as if it had `total` jobs in that state, in pages of 100. */
-export function jobsResponse(model: Model, total: number): TuiEvent {
+export function jobsResponse(model: Model, total: number, fields: Partial<JobRow> = {}): TuiEvent {
   const query = jobsQuery(model.queue as QueuePane);
   const first = Number(query.cursor ?? 0);
   const totals = { ...Object.fromEntries(jobStates.map((state) => [state, 0])), running: 8, completed: 1_000 };
   const page: JobPage = {
     asOfMs: nowMs,
-    rows: Array.from({ length: Math.min(100, total - first) }, (_, at) => jobAt(first + at, query.state)),
+    rows: Array.from({ length: Math.min(100, total - first) }, (_, at) => ({
+      ...jobAt(first + at, query.state),
+      ...fields,
+    })),
     next: first + 100 < total ? String(first + 100) : undefined,
     totals: { ...totals, [query.state]: total } as JobPage["totals"],
     partialStates: ["completed"],

@@ -219,4 +219,18 @@ test("the footer has no ellipsis when its hints only just fit", () => {
     match(layout(model, columns, 24).map(rowText).at(-1) ?? "", /q quit *$/);
 });
 
+test("a queue shows its groups' own limits, and its jobs' costs", () => {
+  const groupLimits = [{ group: "acme", limits: { groupConcurrency: 8, groupRate: "600/1m" } }];
+  const response = { queues: queues.map((queue) => ({ ...queue, groupLimits, groupLimitCount: 1 })) };
+  const model = openQueue(after(overview, { kind: "queues", query: true, response }), {
+    name: "media",
+    state: "waiting",
+  });
+  const jobs = jobsResponse(model, 1, { cost: 1_500 });
+
+  const screen = layout(after(model, jobs), 120, 24).map(rowText).join("\n");
+  match(screen, /acme.*8.*600\/1m/);
+  match(screen, /COST.*\n.*1,500/);
+});
+
 test.run();

@@ -52,6 +52,7 @@ export function jobDetailRows(
   const facts = {
     timer: job.timerId,
     task: job.task && `${job.task} (${placement.filter(Boolean).join(", ")})`,
+    cost: job.cost?.toString(),
     payload: json(payload),
     result: job.state === "completed" && json(history[0]?.result),
     progress: json(job.progress),

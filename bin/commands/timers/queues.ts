@@ -42,19 +42,24 @@ const columns: readonly Column[] = [
 ];
 
 /** Prints the queues sorted by name. */
-export async function queueList(context: CommandContext, { tenant }: TenantOption): Promise<ExitCodeValue> {
+export async function queueList(
+  context: CommandContext,
+  { tenant, group }: Options<"tenant" | "group">,
+): Promise<ExitCodeValue> {
   const { provenance, queues } = await query(context, async (client) => ({
-    queues: await client.call("queue.list", { tenant }),
+    queues: await client.call("queue.list", { tenant, group }),
   }));
-  printList(context, { runtime: provenance.runtime }, ["queues", queues], "(no queues)", () => queuesTable(queues));
+  printList(context, { runtime: provenance.runtime }, ["queues", queues], "(no queues)", () =>
+    queuesTable(queues, group),
+  );
   if (context.store !== undefined)
     warnIfNotRunning(context, provenance, "the jobs that producers have enqueued aren't counted until it starts");
   return provenance.report();
 }
 
-/** Builds a table with one row per queue. */
-export function queuesTable(queues: readonly QueueView[]): Table {
-  return { columns, rows: queues.map(rowOf) };
+/** Builds a table with one row per queue. Pass the `group` that they were requested with, if any. */
+export function queuesTable(queues: readonly QueueView[], group?: string): Table {
+  return { columns, rows: queues.map((queue) => rowOf(queue, group)) };
 }
 
 /** Pauses a queue or a group. */
@@ -81,26 +86,31 @@ export async function queueResume(
   const result = await withConnection(context, "write", ({ client }) =>
     client.call("queue.resume", { queue, tenant, group }),
   );
-  const subject = `${group === undefined ? "" : `group ${quote(group)} in `}queue ${quote(queue)}`;
-  printPauseState(context, result, group, `${subject} ${result.changed ? "resumed" : "was not paused"}`);
+  printPauseState(
+    context,
+    result,
+    group,
+    `${subjectOf(queue, group)} ${result.changed ? "resumed" : "was not paused"}`,
+  );
 }
 
-/** Overrides a queue's limits. The value `default` removes an override. */
+/** Overrides a queue's or a group's limits. The value `default` removes an override. */
 export async function queueUpdate(
   context: CommandContext,
   queue: string,
-  options: TenantOption & Options<keyof QueueChanges>,
+  options: TenantOption & Options<"group" | keyof QueueChanges>,
 ): Promise<void> {
   const given = queueLimitNames.filter((name) => options[name] !== undefined);
   const limits: QueueChanges = Object.fromEntries(given.map((name) => [name, parseLimitFlag(options[name] as string)]));
   parseQueueChanges(limits);
 
-  const input = { queue, tenant: options.tenant, limits, by: currentUser() };
+  const { tenant, group } = options;
+  const input = { queue, tenant, group, limits, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.update", input));
   printResult(context, result, () => {
-    const summary = formatLimits(result.queue.limits, result.queue.override?.limits);
+    const summary = summarizeLimits(result.queue, group);
     const verb = result.changed ? "updated" : "is unchanged";
-    context.output.line(`queue ${quote(queue)} ${verb}: ${summary || "no limits"}`);
+    context.output.line(`${subjectOf(queue, group)} ${verb}: ${summary || "no limits"}`);
   });
 }
 
@@ -175,7 +185,23 @@ function currentUser(): string {
   return userName().slice(0, 100);
 }
 
-function rowOf(queue: QueueView): Cell[] {
+function subjectOf(queue: string, group: string | undefined): string {
+  return `${group === undefined ? "" : `group ${quote(group)} in `}queue ${quote(queue)}`;
+}
+
+/** Formats the limits that apply to `group` or, without one, the queue's limits and how many groups have their own. */
+function summarizeLimits(
+  { limits, override, groupLimits, groupLimitCount }: QueueView,
+  group: string | undefined,
+): string {
+  const own = groupLimits?.find((each) => each.group === group)?.limits;
+  const summary = formatLimits({ ...limits, ...own }, { ...override?.limits, ...own });
+  if (group !== undefined || groupLimitCount === undefined) return summary;
+
+  return [summary, pluralize(groupLimitCount, "group override")].filter(Boolean).join(", ");
+}
+
+function rowOf(queue: QueueView, group: string | undefined): Cell[] {
   const { name, isPaused, waiting, running, scheduled, blocked, retrying, dead, oldestWaitingMs } = queue;
   const pausedGroups = queue.pausedGroupCount && `${pluralize(queue.pausedGroupCount, "group")} paused`;
   return [
@@ -183,6 +209,6 @@ function rowOf(queue: QueueView): Cell[] {
     isPaused ? ["paused", "warn"] : pausedGroups || "active",
     ...[waiting, running, scheduled, blocked, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
-    formatLimits(queue.limits, queue.override?.limits) || "-",
+    summarizeLimits(queue, group) || "-",
   ];
 }

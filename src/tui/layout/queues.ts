@@ -3,7 +3,13 @@
 import type { JobRow, QueueDetails } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/schemas/queue-schemas.ts";
 import { describeJobRow, describePause, formatTotal, jobStateText } from "../../api/dashboard/job-text.ts";
-import { drainsIn, formatLimits, queueStatus, type StatusLabel } from "../../api/dashboard/queue-text.ts";
+import {
+  drainsIn,
+  formatGroupLimits,
+  formatLimits,
+  queueStatus,
+  type StatusLabel,
+} from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
@@ -154,6 +160,16 @@ function pausedGroupRows({ pausedGroups = [], pausedGroupCount }: QueueView): Ro
   ];
 }
 
+function groupLimitRows({ groupLimits = [], groupLimitCount }: QueueView): Row[] {
+  if (groupLimitCount === undefined) return [];
+  return [
+    row(
+      [`  ${pluralize(groupLimitCount, "group override")} `, "dim"],
+      groupLimits.map(({ group, limits }) => `${group} (${formatGroupLimits(limits)})`).join(", "),
+    ),
+  ];
+}
+
 function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
   const queue = selectedQueue(model);
   if (queue === undefined) return [heading(pane.name ?? "All jobs", columns)];
@@ -185,6 +201,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
             [drain.label.toLowerCase(), severityTone(drain.severity)],
           ] as const)),
     ),
+    ...groupLimitRows(queue),
   ];
 }
 
@@ -291,6 +308,13 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
       align: "right",
       isOptional: true,
       value: ({ priority }) => [priority === 0 ? "" : String(priority), "dim"],
+    },
+    {
+      title: "COST",
+      isExpendable: true,
+      align: "right",
+      isOptional: true,
+      value: ({ cost }) => [cost === undefined ? "" : formatCount(cost), "dim"],
     },
     {
       title: "ATTEMPT",
