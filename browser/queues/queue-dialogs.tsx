@@ -1,7 +1,7 @@
 /** The buttons and dialogs that pause a queue, resume it, and edit its limits. */
 
-import { Fragment, type VNode } from "preact";
-import { useId, useState } from "preact/hooks";
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
 import type { GroupPause, QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import { describePause } from "../../src/api/dashboard/job-text.ts";
 import {
@@ -9,10 +9,8 @@ import {
   describePausing,
   describeResuming,
   limitNames,
-  limitText,
   previewLimits,
 } from "../../src/api/dashboard/queue-text.ts";
-import type { QueueChanges } from "../../src/core/options/queue-options.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { sentence, sentences, shortId } from "../../src/text/prose.ts";
@@ -21,6 +19,7 @@ import { ApiError, callApi } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";
 import type { TimeFormatter } from "../text.ts";
+import { type LimitEdits, LimitFields, parseLimitEdits } from "./limit-fields.tsx";
 
 interface QueueProps {
   readonly queue: QueueView;
@@ -133,14 +132,10 @@ export function EditLimitsButton({ queue, variant }: ButtonProps): VNode {
 
 function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
   const { name, declared, override } = queue;
-  const fieldId = useId();
-  // Only edited fields are sent, so someone else's change to another limit isn't undone.
-  const [edits, setEdits] = useState<Readonly<Record<string, string>>>({});
+  const [edits, setEdits] = useState<LimitEdits>({});
   const details = useLive(name, () => callApi("queue.details", { queue: name })).value;
 
-  const changes: QueueChanges = Object.fromEntries(
-    Object.entries(edits).map(([limit, text]) => [limit, parseLimit(limit as keyof QueueChanges, text.trim())]),
-  );
+  const changes = parseLimitEdits(edits);
   const overridden = { ...override?.limits, ...changes };
   const limits = Object.fromEntries(limitNames.map((limit) => [limit, overridden[limit] ?? declared[limit]]));
 
@@ -152,38 +147,17 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
       close={close}
       onConfirm={() => callApi("queue.update", { queue: name, limits: changes })}
     >
-      <div class="limit-fields">
-        <span />
-        <span class="faint">In code</span>
-        <span class="faint">Override</span>
-        {limitNames.map((limit) => (
-          <Fragment key={limit}>
-            <label for={fieldId + limit}>
-              {limitText[limit].name}
-              {isRate(limit) && <span class="faint">, such as 100/1m</span>}
-            </label>
-            <span class="soft">{declared[limit] ?? "None"}</span>
-            <input
-              id={fieldId + limit}
-              {...(isRate(limit) ? { maxLength: 100 } : { type: "number", min: 1 })}
-              value={edits[limit] ?? override?.limits[limit] ?? ""}
-              onInput={({ currentTarget }) => setEdits({ ...edits, [limit]: currentTarget.value })}
-            />
-          </Fragment>
-        ))}
-      </div>
+      <LimitFields
+        names={limitNames}
+        defaultsLabel="In code"
+        defaults={declared}
+        overrides={override?.limits}
+        edits={edits}
+        onEdit={setEdits}
+      />
       <p class="box soft" role="status">
         {details === undefined ? "Calculating…" : previewLimits(details, limits)}
       </p>
     </ConfirmDialog>
   );
-}
-
-function isRate(limit: keyof QueueChanges): boolean {
-  return limit === "rate" || limit === "groupRate";
-}
-
-function parseLimit(limit: keyof QueueChanges, text: string): string | number | null {
-  if (text === "") return null;
-  return isRate(limit) ? text : Number(text);
 }

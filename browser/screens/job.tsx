@@ -484,7 +484,7 @@ function Details(props: { readonly details: JobDetails; readonly view: HistoryEn
   const { job, tags, snoozeCount } = props.details;
   const { view } = props;
   const { times } = usePageState();
-  const { timerId, queue, state, task, group, priority, createdAtMs } = job;
+  const { timerId, queue, state, task, group, priority, cost, createdAtMs } = job;
   const filterLink = (name: string, value: string | undefined): VNode | string | undefined =>
     value && queue ? <a href={queueHref(queue, { state, q: searchTerm(name, value) })}>{value}</a> : value;
 
@@ -499,6 +499,7 @@ function Details(props: { readonly details: JobDetails; readonly view: HistoryEn
           ["Queue", queue && <a href={queueHref(queue)}>{queue}</a>],
           ["Group", filterLink("group", group)],
           ["Priority", `${priority} (lower runs first)`],
+          ["Cost", cost === undefined ? undefined : formatCount(cost)],
           [
             timerId ? "Due" : "Enqueued",
             <Time atMs={createdAtMs}>{times.when(createdAtMs, { hasSeconds: true })}</Time>,

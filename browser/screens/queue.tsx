@@ -7,6 +7,8 @@ import {
   defaultJobState,
   describeBottleneck,
   describeWork,
+  formatGroupLimits,
+  groupConcurrencyOf,
   limitNames,
   limitText,
   type QueueStatus,
@@ -20,6 +22,7 @@ import { Breadcrumbs, Link, type ScreenView, Section, Title } from "../component
 import { callApi } from "../connection.ts";
 import { useFreshHealth } from "../health.tsx";
 import { usePageState } from "../live.ts";
+import { GroupLimitsButton, RemoveGroupLimitsButton } from "../queues/group-limit-dialogs.tsx";
 import { JobList } from "../queues/job-list.tsx";
 import { EditLimitsButton, PauseButton, ResumeGroupButton } from "../queues/queue-dialogs.tsx";
 import { href, hrefWithQuery, queueHref, type Route, searchTerm } from "../route.ts";
@@ -36,8 +39,10 @@ interface DetailsProps {
 
 function Queue({ details }: DetailsProps): VNode {
   const { queue, groups, errors, tasks, processes } = details;
-  const { name } = queue;
+  const { name, limits } = queue;
   const status = queueStatus(queue, useFreshHealth());
+  const hasGroups =
+    groups.length > 0 || (queue.groupLimitCount ?? limits.groupConcurrency ?? limits.groupRate) !== undefined;
 
   return (
     <>
@@ -55,6 +60,7 @@ function Queue({ details }: DetailsProps): VNode {
         </div>
         <div>
           <Limits details={details} />
+          {hasGroups && <GroupLimits details={details} />}
           {queue.pausedGroups !== undefined && <PausedGroups details={details} />}
           {groups.length > 0 && <Groups details={details} />}
           {errors.length > 0 && <TopErrors details={details} />}
@@ -151,17 +157,50 @@ function Limits({ details: { queue, processes, maxGroupRunningCount } }: Details
   );
 }
 
-const maxPausedGroupRows = 10;
+const maxGroupRows = 10;
+
+function GroupLimits({ details: { queue, groups } }: DetailsProps): VNode {
+  const { groupLimits = [], groupLimitCount = 0 } = queue;
+  const note = groupLimitCount > maxGroupRows && `${maxGroupRows} of ${formatCount(groupLimitCount)}`;
+
+  // The busiest groups come first, since only a few fit.
+  const busiest = groups.flatMap(({ group, limits }) => (limits === undefined ? [] : { group, limits }));
+  const others = groupLimits.filter(({ group }) => !busiest.some((each) => each.group === group));
+  const rows = [...busiest, ...others].slice(0, maxGroupRows);
+
+  return (
+    <Section name="Group limits" note={note}>
+      <ul class="lines">
+        {rows.map(({ group, limits }) => (
+          <li key={group}>
+            <span class="truncate">
+              <a class="link" href={queueHref(queue.name, { q: searchTerm("group", group) })}>
+                {group}
+              </a>
+              <br />
+              <span class="soft">{formatGroupLimits(limits)}</span>
+            </span>
+            <span class="end">
+              <GroupLimitsButton queue={queue} group={group} />
+            </span>
+            <RemoveGroupLimitsButton queue={queue} group={group} />
+          </li>
+        ))}
+      </ul>
+      <GroupLimitsButton queue={queue} />
+    </Section>
+  );
+}
 
 function PausedGroups({ details: { queue } }: DetailsProps): VNode {
   const { times } = usePageState();
   const { pausedGroups = [], pausedGroupCount = 0 } = queue;
-  const note = pausedGroupCount > maxPausedGroupRows && `${maxPausedGroupRows} of ${formatCount(pausedGroupCount)}`;
+  const note = pausedGroupCount > maxGroupRows && `${maxGroupRows} of ${formatCount(pausedGroupCount)}`;
 
   return (
     <Section name="Paused groups" note={note}>
       <ul class="lines">
-        {pausedGroups.slice(0, maxPausedGroupRows).map((pause) => (
+        {pausedGroups.slice(0, maxGroupRows).map((pause) => (
           <li key={`${pause.tenant} ${pause.group}`} title={describePause(pause, times)}>
             <a
               class="link truncate"
@@ -184,7 +223,6 @@ function PausedGroups({ details: { queue } }: DetailsProps): VNode {
 }
 
 function Groups({ details: { queue, groups } }: DetailsProps): VNode {
-  const limit = queue.limits.groupConcurrency;
   const hasRetries = groups.some(({ retryingCount }) => retryingCount > 0);
   return (
     <section>
@@ -200,10 +238,12 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
           </tr>
         </thead>
         <tbody>
-          {groups.map(({ group, waitingCount, retryingCount, runningCount }) => {
+          {groups.map((each) => {
+            const { group, waitingCount, retryingCount, runningCount } = each;
             const link = (state: string): string => queueHref(queue.name, { state, q: searchTerm("group", group) });
             const startedState = retryingCount > 0 ? "retrying" : "running";
-            const isFull = limit !== undefined && runningCount >= limit;
+            const limit = groupConcurrencyOf(each, queue.limits);
+            const isFull = runningCount >= limit;
 
             return (
               <tr key={group}>
@@ -220,7 +260,7 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
                 )}
                 <td class={`right ${isFull ? "warn" : "soft"}`}>
                   <Count count={runningCount} href={link("running")} />
-                  {limit !== undefined && runningCount > 0 && ` of ${formatCount(limit)}`}
+                  {limit !== Infinity && runningCount > 0 && ` of ${formatCount(limit)}`}
                 </td>
               </tr>
             );

@@ -394,6 +394,46 @@ for (const store of ["files", "PostgreSQL"] as const) {
   );
 }
 
+test("files", "one customer's limits can be set, changed, and removed, and take effect", async (app, queue) => {
+  const handle = app.kron.queue(queue);
+  const groups = ["acme", "globex"];
+  const completed = () => Promise.all(groups.map((group) => app.kron.jobs.count({ queue, group, state: "completed" })));
+  await handle.update({ groupRate: "2000/1h" });
+  await app.kron.enqueueMany(groups.flatMap((group) => jobs(queue, 8, "succeed", { group, cost: 1_000 })));
+  await app.open(`queue/${queue}`);
+  await rig.link("completed 4").waitFor();
+  await rig.page.getByRole("cell", { name: "1,000", exact: true }).first().waitFor();
+
+  const rate = rig.page.getByLabel("Rate limit per group");
+  await rig.button("Set a group's limits…").click();
+  await rig.page.getByLabel("Group", { exact: true }).fill("acme");
+  await rig.page.getByLabel("Concurrency per group").fill("8");
+  await rate.fill("5000/1h");
+  await rig.assertAccessible();
+  await rig.confirm("Save limits");
+  await rig.link("completed 7").waitFor();
+  await rig.waitForText("8 at a time, 5000/1h");
+  assert.equal(await completed(), [5, 2]);
+  await rig.assertUsable();
+
+  await rig.button("Edit…").click();
+  assert.is(await rate.inputValue(), "5000/1h");
+  await rate.fill("6000/1h");
+  await rig.confirm("Save limits");
+  await rig.link("completed 8").waitFor();
+  await rig.waitForText("8 at a time, 6000/1h");
+
+  await rig.button("Remove…").click();
+  await rig.confirm("Remove limits");
+  assert.is((await handle.status()).groupLimits, undefined);
+  assert.equal(await completed(), [6, 2]);
+
+  const { items } = await app.kron.jobs.list({ queue, group: "acme", state: "waiting" });
+  await app.open(`job/${items[0]?.id}`);
+  await rig.waitForText("it needs 1,000");
+  await handle.clear();
+});
+
 test("files", "a job that starts while its cancellation is being confirmed keeps running", async (app, queue) => {
   await app.kron.queue(queue).pause();
   const { id } = await app.kron.enqueue(queue, { behavior: "hang" });

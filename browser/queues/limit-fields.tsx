@@ -1,0 +1,59 @@
+/** The form fields for overriding a queue's or a group's limits. */
+
+import { Fragment, type VNode } from "preact";
+import { useId } from "preact/hooks";
+import { limitText } from "../../src/api/dashboard/queue-text.ts";
+import type { QueueChanges, QueueLimitOptions } from "../../src/core/options/queue-options.ts";
+
+/** The text of each edited field. Only these are sent, so someone else's change to another limit isn't undone. */
+export type LimitEdits = Readonly<Record<string, string>>;
+
+interface LimitFieldsProps {
+  readonly names: readonly (keyof typeof limitText)[];
+  /** The limits that apply where a field is blank, and the heading of their column. */
+  readonly defaults: QueueLimitOptions;
+  readonly defaultsLabel: string;
+  readonly overrides: QueueLimitOptions | undefined;
+  readonly edits: LimitEdits;
+  readonly onEdit: (edits: LimitEdits) => void;
+}
+
+export function LimitFields({ names, defaults, defaultsLabel, overrides, edits, onEdit }: LimitFieldsProps): VNode {
+  const fieldId = useId();
+  return (
+    <div class="limit-fields">
+      <span />
+      <span class="faint">{defaultsLabel}</span>
+      <span class="faint">Override</span>
+      {names.map((limit) => (
+        <Fragment key={limit}>
+          <label for={fieldId + limit}>
+            {limitText[limit].name}
+            {isRate(limit) && <span class="faint">, such as 100/1m</span>}
+          </label>
+          <span class="soft">{defaults[limit] ?? "None"}</span>
+          <input
+            id={fieldId + limit}
+            {...(isRate(limit) ? { maxLength: 100 } : { type: "number", min: 1 })}
+            value={edits[limit] ?? overrides?.[limit] ?? ""}
+            onInput={({ currentTarget }) => onEdit({ ...edits, [limit]: currentTarget.value })}
+          />
+        </Fragment>
+      ))}
+    </div>
+  );
+}
+
+/** A blank field removes its override. */
+export function parseLimitEdits(edits: LimitEdits): QueueChanges {
+  return Object.fromEntries(Object.entries(edits).map(([limit, text]) => [limit, parseLimit(limit, text.trim())]));
+}
+
+function isRate(limit: string): boolean {
+  return limit === "rate" || limit === "groupRate";
+}
+
+function parseLimit(limit: string, text: string): string | number | null {
+  if (text === "") return null;
+  return isRate(limit) ? text : Number(text);
+}
