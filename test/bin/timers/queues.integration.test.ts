@@ -29,6 +29,12 @@ test("--group sets, reads, and removes the limits of a group that isn't among th
   is(viewOf("--group", "zed")?.groupLimits, undefined);
 });
 
+test("a queue is listed if all it has is a group's limits", () => {
+  const target = ["--data-dir", freshDirectory()];
+  kronJson(["queue", "update", "ask", "--group", "acme", "--group-concurrency", "2", ...target]);
+  match(kron(["queue", "list", ...target]).stdout, /^ask /m);
+});
+
 test("a job's status shows the --cost that it was enqueued with", () => {
   const target = ["--data-dir", freshDirectory()];
   kronJson(["enqueue", "ask", "--id", "a", "--cost", "1500", ...target]);

@@ -305,4 +305,11 @@ test("an empty tenant_id is rejected", async () => {
   assert.is((await send("operator", "POST", "/v1/queues/send/pause?tenant_id=", {})).status, 400);
 });
 
+test("a null group doesn't change every group's limits", async () => {
+  const update = (group: string | null) =>
+    send("operator", "PATCH", "/v1/queues/plans", { group, limits: { group_rate: "600/1m" } });
+  assert.is((await update(null)).status, 422);
+  assert.is((await update("acme")).status, 200);
+});
+
 test.run();
