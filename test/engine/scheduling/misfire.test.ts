@@ -82,7 +82,7 @@ test("skip still runs occurrences that are less than a minute late", async () =>
   assert.equal(summarizeRuns(work), ["60"]);
 });
 
-test("the misfire policy applies to occurrences that couldn't get a slot in time", async () => {
+test("an occurrence waits for its slot, and the misfire policy applies to the ones behind it", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const hog = new Work(rig, 5 * minute + 30_000);
   const work = new Work(rig, 10);
@@ -91,7 +91,7 @@ test("the misfire policy applies to occurrences that couldn't get a slot in time
   await rig.clock.advance("5m");
   assert.is(rig.engine.scheduler.dueCount(rig.clock.nowMs()), 1, "the backlog is visible");
   await rig.clock.advance("2m");
-  assert.equal(summarizeRuns(work), ["6 missed 5", "7"]);
+  assert.equal(summarizeRuns(work), ["1", "6 missed 4", "7"]);
 });
 
 test("misfire all with overlap delay runs the backlog sequentially", async () => {

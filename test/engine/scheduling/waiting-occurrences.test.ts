@@ -1,0 +1,185 @@
+/** A timer's job that's held up by a pause or a limit waits its turn, rather than misfiring. */
+
+import assert from "node:assert/strict";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
+import type { DeadJob } from "../../../src/index.ts";
+import { createTestKron, VirtualClock } from "../../../src/testing.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
+
+const test = suite("waiting occurrences");
+
+const hourMs = 3_600_000;
+const hourly = "0 * * * *";
+
+/** Starts at midnight, with an hourly timer whose queue is paused. */
+async function createPausedReport(options: Pick<ScheduleOptions, "misfire" | "overlap" | "expireAfter" | "onDead">) {
+  const clock = new VirtualClock("2027-03-01T00:00:00Z");
+  const kron = await createTestKron({ clock, logger: false });
+  const hours: number[] = [];
+  const task = kron.task("report", ({ scheduledAt }) => void hours.push(scheduledAt.getUTCHours()));
+
+  await task.queue.pause();
+  await task.schedule("t", { cron: hourly, ...options });
+
+  const waiting = async () => (await task.jobs.list({ state: "waiting" })).items;
+  const resume = async () => {
+    await task.queue.resume();
+    await clock.advance("1m");
+    return hours;
+  };
+  return { kron, clock, task, waiting, resume, [Symbol.asyncDispose]: () => kron[Symbol.asyncDispose]() };
+}
+
+for (const [policy, hours] of [
+  [{}, [1]],
+  [{ misfire: "skip" }, [1]],
+  [{ misfire: { within: "5s" } }, [1]],
+  [{ expireAfter: "5h" }, [1]],
+  [{ overlap: "skip" }, [1]],
+  [{ overlap: "queue" }, [1]],
+  [{ overlap: "replace" }, [3]],
+  [{ overlap: "allow" }, [1, 3]],
+  [{ misfire: "all" }, [1, 2, 3]],
+  [{ misfire: { mode: "all", within: "1h" } }, [1, 3]],
+] as const) {
+  test(`${JSON.stringify(policy)} runs hours ${hours} after a pause until 03:30`, async () => {
+    await using report = await createPausedReport(policy);
+    await report.clock.advance("3h30m");
+    assert.deepEqual(await report.resume(), hours);
+  });
+}
+
+test("an edit keeps the job's ID, and cancelling the timer ends it", async () => {
+  await using report = await createPausedReport({});
+  await report.clock.advance("1h1s");
+  const [before] = await report.waiting();
+  await report.clock.advance("1m");
+  await report.task.schedule("t", { cron: "30 9 * * *" });
+
+  const [after] = await report.waiting();
+  assert.ok(before?.delayedBy);
+  assert.deepEqual([after?.id, after?.delayedBy], [before.id, before.delayedBy]);
+
+  await report.kron.timers.cancel("t");
+  assert.deepEqual([await report.resume(), (await report.kron.jobs.get(before.id))?.state], [[], "cancelled"]);
+});
+
+test("pausing the timer holds its job, but not a triggered one, and isn't unhealthy", async () => {
+  await using report = await createPausedReport({ overlap: "allow" });
+  await report.clock.advance("1h1m");
+  await report.kron.timers.pause("t");
+  assert.deepEqual(await report.resume(), []);
+
+  await report.clock.advance("3h");
+  assert.equal((await report.waiting())[0]?.delayedBy, "the timer is paused");
+  assert.equal((await report.kron.health()).status, "ok");
+  await report.kron.timers.trigger("t");
+  assert.deepEqual(await report.resume(), [4]);
+
+  await report.kron.timers.resume("t");
+  assert.deepEqual(await report.resume(), [4, 1]);
+});
+
+test("cancelling the job leaves the ones behind it to be caught up", async () => {
+  await using report = await createPausedReport({ misfire: "all" });
+  await report.clock.advance("3h30m");
+  await report.kron.jobs.cancel((await report.waiting())[0]?.id ?? "");
+  assert.deepEqual(await report.resume(), [2, 3]);
+});
+
+test("each job that expires is missed, gets its own onDead, and makes way for the next", async () => {
+  await using report = await createPausedReport({ expireAfter: "90m", onDead: "expired" });
+  const expiredIds = new Set<string>();
+  report.kron.task<DeadJob>("expired", ({ payload }) => void expiredIds.add(payload.jobId));
+  await report.clock.advance("3h45m");
+
+  assert.deepEqual([expiredIds.size, await report.resume()], [2, [3]]);
+  for (const state of ["dead", "cancelled"] as const) assert.equal(await report.task.jobs.count({ state }), 0);
+});
+
+test("pauseAll is still downtime", async () => {
+  await using report = await createPausedReport({});
+  await report.kron.pauseAll();
+  await report.clock.advance("3h30m");
+  await report.kron.resumeAll();
+  assert.deepEqual(await report.resume(), [3]);
+});
+
+test("having no process for the task is still downtime, until one arrives", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  await rig.add("hog", { after: "1s" }, new Work(rig, 5.5 * hourMs).run);
+  await rig.add("t", { cron: hourly, task: "report" });
+  await rig.clock.advance("3h30m");
+
+  rig.task("report", () => undefined);
+  await rig.clock.advance("2h10m");
+  assert.deepEqual(rig.historySummary("t"), ["MISSED(late) 2x@3600", "SUCCEEDED @10800", "SKIPPED_OVERLAP 2x@14400"]);
+});
+
+test("jobs keep their jittered order through a crash and days of downtime", async () => {
+  const runTimers = async (isHeldUp: boolean): Promise<string[]> => {
+    const rig = new EngineRig({ concurrency: 1 });
+    const work = new Work(rig, 1);
+    rig.task("report", work.run, isHeldUp ? { rate: "1/1d" } : {});
+    for (const id of "abcdef") await rig.add(id, { cron: "0 1 1 * *", task: "report", jitter: "1h", misfire: "skip" });
+    await rig.clock.advance("3h");
+
+    rig.crash();
+    await rig.clock.advance("3d");
+    rig.start();
+    rig.task("report", work.run, { rate: "1/1m" });
+    await rig.clock.advance("10m");
+
+    assertLogVerifies(rig.store.entries());
+    return work.contexts.map(({ idempotencyKey }) => idempotencyKey);
+  };
+
+  assert.deepEqual(await runTimers(true), await runTimers(false));
+});
+
+for (const [format, cron, expected] of [
+  [4, "0 1 * * THU", "SUCCEEDED @3600"],
+  [4, "0 1 * * FRI", "MISSED(updated) @3600"],
+  [3, "0 1 * * THU", "MISSED(updated) @3600"],
+] as const) {
+  test(`in format ${format}, an edit to ${cron} during Thursday's jitter gives ${expected}`, async () => {
+    const rig = new EngineRig();
+    await rig.add("t", { cron: "0 1 * * *", jitter: "1h" });
+    await rig.clock.advance(hourMs + 1);
+
+    rig.engine.state.format = format;
+    await rig.add("t", { cron, jitter: "1h" });
+    await rig.clock.advance("1h");
+    assert.deepEqual(rig.historySummary("t"), [expected]);
+    assertLogVerifies(rig.store.entries());
+  });
+}
+
+test("an edit doesn't catch up on occurrences that only the new schedule has", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { cron: "0 1 * * *", task: "report" });
+  await rig.clock.advance("3h30m");
+  await rig.add("t", { cron: hourly, task: "report", misfire: "all" });
+
+  rig.task("report", () => undefined);
+  await rig.clock.advance("1m");
+  assert.deepEqual(rig.historySummary("t"), ["MISSED(updated) @3600"]);
+});
+
+for (const [format, expected] of [
+  [3, "DEAD @120"],
+  [4, "MISSED(late) @120"],
+] as const) {
+  test(`in format ${format}, a run that expires behind an earlier one is ${expected}`, async () => {
+    const rig = new EngineRig();
+    await rig.add("t", { cron: "* * * * *", overlap: "queue", expireAfter: "5s" }, new Work(rig, hourMs).run);
+    await rig.clock.advance("2m1s");
+
+    rig.engine.state.format = format;
+    await rig.clock.advance("5s");
+    assert.deepEqual(rig.historySummary("t"), [expected]);
+    assertLogVerifies(rig.store.entries());
+  });
+}
