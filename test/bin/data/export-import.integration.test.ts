@@ -50,6 +50,16 @@ test.before(async () => {
   exported = exportOf(example);
 });
 
+test("a timer's waiting job survives an import and an export", () => {
+  const dataDir = fresh();
+  const waitingAtMs = [Date.parse("2020-01-01"), Date.parse("2020-02-01")];
+  const line = timer("invoice", { cron: "0 0 1 * *", task: "invoice", overlap: "allow" }, { status: "paused", waitingAtMs });
+  assert.is(importText(dataDir, `${header()}\n${line}\n`).exitCode, 0);
+
+  const [imported] = timersOf(exportOf(dataDir));
+  assert.equal([imported?.status, imported?.waitingAtMs], ["paused", waitingAtMs]);
+});
+
 test("export prints a header and the timers sorted by ID, without modifying the directory", () => {
   const before = fingerprint(example);
   const { exitCode, stdout, stderr } = kron(["export", "--jsonl", "--data-dir", example, "--now", exampleNow]);

@@ -1,6 +1,8 @@
 /** A timer's job that's held up by a pause or a limit waits its turn, rather than misfiring. */
 
 import assert from "node:assert/strict";
+import { selectTimers, timerLine } from "../../../src/admin/export.ts";
+import { ImportParser } from "../../../src/admin/import.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import type { DeadJob } from "../../../src/index.ts";
 import { createTestKron, VirtualClock } from "../../../src/testing.ts";
@@ -183,3 +185,51 @@ for (const [format, expected] of [
     assertLogVerifies(rig.store.entries());
   });
 }
+
+test("jobs keep their IDs and order through an export, and a repeated import doesn't repeat them", async () => {
+  const source = new EngineRig({ concurrency: 1 });
+  const expected = new Work(source, 1);
+  await source.add("hog", { after: "1s" }, new Work(source, 3.5 * hourMs).run);
+  const timers: Record<string, ScheduleOptions> = {
+    skipping: { cron: hourly, overlap: "skip", misfire: "skip" },
+    last: { cron: hourly, times: 1 },
+    interval: { every: "1h" },
+    edited: { cron: hourly },
+    catchingUp: { cron: hourly, misfire: "all" },
+  };
+  for (const [id, options] of Object.entries(timers)) await source.add(id, options, expected.run);
+  await source.clock.advance("3h20m");
+  await source.add("edited", { cron: "30 9 * * *" }, expected.run);
+
+  const { state, recurrences } = source.engine;
+  const parser = new ImportParser(recurrences);
+  const lines = selectTimers(state).timerIndexes.map((timerIndex) => timerLine(state, timerIndex, true));
+  for (const [number, line] of [{ kind: "export", format: 1 }, ...lines].entries())
+    parser.addLine({ number, text: JSON.stringify(line) });
+  assert.deepEqual(parser.problems, []);
+
+  const target = new EngineRig({ concurrency: 1, start: new Date(source.clock.nowMs()).toISOString() });
+  const actual = new Work(target, 1);
+  const importAll = async (): Promise<void> => {
+    for (const imported of parser.timers) {
+      const options = parser.readOptions(imported) as ScheduleOptions;
+      await target.settle(target.schedule(imported.id, options, actual.run, { isDeclared: true, imported }));
+    }
+    await target.clock.advance("10m");
+  };
+
+  await target.clock.settle();
+  target.engine.state.format = 3;
+  await assert.rejects(importAll(), { code: "KRON_DATA_VERSION" });
+  target.engine.state.format = 4;
+  await importAll();
+  await importAll();
+  parser.close();
+
+  await source.clock.advance("20m");
+  const keysOf = ({ contexts }: Work) => contexts.map(({ idempotencyKey }) => idempotencyKey);
+  assert.deepEqual(keysOf(actual), keysOf(expected));
+  assertLogVerifies(target.store.entries());
+});
+
+test.run();
