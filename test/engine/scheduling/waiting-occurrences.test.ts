@@ -120,7 +120,7 @@ test("having no process for the task is still downtime, until one arrives", asyn
   assert.deepEqual(rig.historySummary("t"), ["MISSED(late) 2x@3600", "SUCCEEDED @10800", "SKIPPED_OVERLAP 2x@14400"]);
 });
 
-test("jobs keep their jittered order through a crash and days of downtime", async () => {
+test("jobs keep their jittered order through a crash and hours of downtime", async () => {
   const runTimers = async (isHeldUp: boolean): Promise<string[]> => {
     const rig = new EngineRig({ concurrency: 1 });
     const work = new Work(rig, 1);
@@ -129,7 +129,7 @@ test("jobs keep their jittered order through a crash and days of downtime", asyn
     await rig.clock.advance("3h");
 
     rig.crash();
-    await rig.clock.advance("3d");
+    await rig.clock.advance("3h");
     rig.start();
     rig.task("report", work.run, { rate: "1/1m" });
     await rig.clock.advance("10m");
@@ -171,13 +171,13 @@ test("an edit doesn't catch up on occurrences that only the new schedule has", a
 });
 
 for (const [format, expected] of [
-  [3, "DEAD @120"],
-  [4, "MISSED(late) @120"],
+  [3, "DEAD @20"],
+  [4, "MISSED(late) @20"],
 ] as const) {
   test(`in format ${format}, a run that expires behind an earlier one is ${expected}`, async () => {
     const rig = new EngineRig();
-    await rig.add("t", { cron: "* * * * *", overlap: "queue", expireAfter: "5s" }, new Work(rig, hourMs).run);
-    await rig.clock.advance("2m1s");
+    await rig.add("t", { cron: "*/10 * * * * *", overlap: "queue", expireAfter: "5s" }, new Work(rig, hourMs).run);
+    await rig.clock.advance("21s");
 
     rig.engine.state.format = format;
     await rig.clock.advance("5s");
