@@ -268,7 +268,7 @@ export class EngineRig {
     id: string,
     options: ScheduleOptions,
     callback: Callback = noop,
-    { requestId, ...overrides }: Pick<Registration, "isDeclared"> & { readonly requestId?: string } = {},
+    { requestId, ...overrides }: Pick<Registration, "isDeclared" | "imported"> & { readonly requestId?: string } = {},
   ): Promise<ScheduleResult> {
     const registration = { ...this.registrationOf(id, options), ...overrides };
     const attach = (timerIndex: number): void => {

@@ -137,7 +137,8 @@ class Checker {
         const model = this.#modelOf(timerIndex);
         const definition = this.#definition(timerIndex);
         const staysJob = isOneShot(model.definition) && isOneShot(definition);
-        const keepsOccurrence = !isOneShot(model.definition) && definition.schedule.kind === "cron" && nextAtMs === model.nextAtMs;
+        const keepsOccurrence =
+          !isOneShot(model.definition) && definition.schedule.kind === "cron" && nextAtMs === model.nextAtMs;
         if (nextAtMs !== -1 && !staysJob && !keepsOccurrence) this.#checkNothingDropped(timerIndex, model, atMs);
         model.definition = definition;
         if (nextAtMs === -1) break;

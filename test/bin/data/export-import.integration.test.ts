@@ -53,7 +53,11 @@ test.before(async () => {
 test("a timer's waiting job survives an import and an export", () => {
   const dataDir = fresh();
   const waitingAtMs = [Date.parse("2020-01-01"), Date.parse("2020-02-01")];
-  const line = timer("invoice", { cron: "0 0 1 * *", task: "invoice", overlap: "allow" }, { status: "paused", waitingAtMs });
+  const line = timer(
+    "invoice",
+    { cron: "0 0 1 * *", task: "invoice", overlap: "allow" },
+    { status: "paused", waitingAtMs },
+  );
   assert.is(importText(dataDir, `${header()}\n${line}\n`).exitCode, 0);
 
   const [imported] = timersOf(exportOf(dataDir));

@@ -212,7 +212,7 @@ test("jobs keep their IDs and order through an export, and a repeated import doe
   const actual = new Work(target, 1);
   const importAll = async (): Promise<void> => {
     for (const imported of parser.timers) {
-      const options = parser.readOptions(imported) as ScheduleOptions;
+      const options = parser.readOptions(imported) as unknown as ScheduleOptions;
       await target.settle(target.schedule(imported.id, options, actual.run, { isDeclared: true, imported }));
     }
     await target.clock.advance("10m");
