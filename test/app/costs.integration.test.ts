@@ -7,8 +7,8 @@ import { defineTask } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
 import { allocatePeers, createNode, deploy, isLeader, modes, skipReasonOf, stopAll } from "../support/modes.ts";
-import { createKron, noop } from "../support/runtimes.ts";
-import type { Kron } from "../support/shipped.ts";
+import { noop } from "../support/runtimes.ts";
+import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("costs in every mode");
@@ -86,7 +86,7 @@ for (const mode of modes) {
 
 test("a producer's transaction", async () => {
   const { kron, storage, close } = await deploy("postgres leader");
-  const producer = createKron({ store: storage.store, role: "producer" });
+  const producer = new Kron({ store: storage.store, role: "producer", logger: false });
   const database = Database.open(storage.store as string);
   try {
     kron.task("ask", limits, noop);
