@@ -536,14 +536,32 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   },
 };
 
+/** Leaves a timer's job waiting. It takes ten seconds to become a run, so the comparisons go on in the meantime. */
+async function holdOccurrence({ kron }: Deployment): Promise<string> {
+  const task = kron.task("held-invoice", ({ jobId }) => jobId);
+  await task.queue.pause();
+  await task.schedule("held-invoice", { every: "1s", misfire: "all" });
+  return (await until(async () => (await task.jobs.list({ state: "waiting" })).items[0], "it's due")).id;
+}
+
+async function releaseOccurrence({ kron }: Deployment, id: string): Promise<void> {
+  await until(async () => (await kron.jobs.get(id))?.runId, "the job has become a run");
+  await kron.timers.update("held-invoice", { every: "60d" });
+  await kron.queue("held-invoice").resume();
+  assert.equal((await kron.jobs.finished(id)).result, id);
+}
+
 const comparison = new Comparison({ ...scripts, ...createSequences(roundsOf(50)) });
 
 for (const mode of [...modes, ...variants]) {
   const test = suite(`in ${mode} mode`);
   let deployment: Deployment;
+  let heldId: string;
+  const hasScenarios = mode !== "test" && mode !== "separate outbox";
   test.skipRest(skipReasonOf(mode));
   test.before(async () => {
     deployment = await deploy(mode);
+    if (hasScenarios) heldId = await holdOccurrence(deployment);
   });
 
   for (const route of routesOf(mode)) {
@@ -553,8 +571,10 @@ for (const mode of [...modes, ...variants]) {
     });
   }
 
-  if (mode !== "test" && mode !== "separate outbox")
+  if (hasScenarios) {
+    test("a timer's waiting job keeps its ID through a new schedule", () => releaseOccurrence(deployment, heldId));
     for (const [title, scenario] of Object.entries(scenarios)) test(title, () => scenario(deployment, mode));
+  }
 
   test.after(() => deployment.close());
   test.run();

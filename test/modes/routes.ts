@@ -16,6 +16,8 @@ export interface Callers {
   readonly writer: WithinTransaction;
   /** Makes every other call. */
   readonly kron: Pick<TenantKron, "jobs" | "timers" | "queue">;
+  /** Makes the calls that a tenant may not. Later scripts see their effects. */
+  readonly operator: Pick<TenantKron, "queue">;
   /** Stands in for the moment between two calls, if the clock is virtual. */
   tick?(): void;
   close?(): unknown;
@@ -50,7 +52,13 @@ const client: Route = {
     callersOf(tenant) {
       const token = readFileSync(join(storage.dataDir as string, "kron.cluster-token"), "utf8").trim();
       const kron = new Client(httpUrl, { token, tenant });
-      return { writer: kron, kron, close: () => kron.close() } as unknown as Callers;
+      const operator = new Client(httpUrl, { token });
+      return {
+        writer: kron,
+        kron,
+        operator,
+        close: () => Promise.all([kron.close(), operator.close()]),
+      } as unknown as Callers;
     },
   }),
 };
@@ -80,7 +88,7 @@ const transactions: Route = {
     const database = Database.open((storage.store ?? storage.outbox) as string);
     return {
       callersOf: (tenant) => ({
-        kron: kron.tenant(tenant),
+        ...callersOf(kron, kron, tenant),
         writer: createWriter((write) => database.transaction((query) => write(kron.tenant(tenant).within(query)))),
       }),
       close: () => database.close(),
@@ -97,9 +105,12 @@ const mixed: Route = {
     return {
       ...connection,
       callersOf(tenant) {
-        const { writer, kron } = connection.callersOf(tenant);
+        const { writer, ...callers } = connection.callersOf(tenant);
         let turn = 0;
-        return { kron, writer: createWriter((write) => write(turn++ % 2 ? deployment.kron.tenant(tenant) : writer)) };
+        return {
+          ...callers,
+          writer: createWriter((write) => write(turn++ % 2 ? deployment.kron.tenant(tenant) : writer)),
+        };
       },
     };
   },
@@ -119,7 +130,7 @@ export function routesOf(mode: Mode | Variant): readonly Route[] {
 }
 
 function callersOf(writer: Kron, kron: Kron, tenant: string): Callers {
-  return { writer: writer.tenant(tenant), kron: kron.tenant(tenant) };
+  return { writer: writer.tenant(tenant), kron: kron.tenant(tenant), operator: kron };
 }
 
 async function startProducer({ storage }: Deployment): Promise<Kron> {

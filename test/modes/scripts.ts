@@ -30,6 +30,8 @@ const jobOptions: Readonly<Record<string, object>> = {
   dateLike: { at: { getTime: () => at.getTime() } },
   delay: { at: undefined, after: "1h" },
   many: { tags: ["a", "b"], group: "g", priority: -3, maxAttempts: 9, timeout: "1m", history: { age: "1h" } },
+  cost: { cost: 12_345 },
+  negativeCost: { cost: -1 },
   noRetry: { retry: false },
   infinite: { maxAttempts: Number.POSITIVE_INFINITY },
   function: { retry: { when: () => false } },
@@ -128,6 +130,47 @@ export const scripts: Readonly<Record<string, Script>> = {
   async "a batch gets several jobs in one call"({ writer }) {
     const jobs = await writer.enqueueMany(Array.from({ length: 6 }, () => ({ task: "triple" })));
     assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [3, 3, 3, 3, 3, 3]);
+  },
+
+  async "a partial batch waits, a call has one group, and a rate counts calls"({ writer, kron, note }) {
+    const enqueue = (id: string) => writer.enqueue("pair", id, { id, group: id.slice(0, 1) });
+    const cancelled = await enqueue("x0");
+    assert.equal((await cancelled.get())?.state, "waiting");
+    await cancelled.cancel();
+
+    for (const id of ["x1", "y1", "x2", "y2", "x3", "x4", "x5", "x6"]) await enqueue(id);
+    const calls = await Promise.all(["x1", "y1", "x3"].map(async (id) => (await kron.jobs.finished(id)).result));
+    assert.deepEqual(calls.map(String), ["x1,x2", "y1,y2", "x3,x4"]);
+    assert.equal((await kron.jobs.get("x5"))?.state, "waiting");
+    await note("clear", kron.queue("pair").clear());
+  },
+
+  async "a rate saves up for a costly job, until it's cancelled"({ writer, kron, note, starts }) {
+    const enqueue = (cost: number) => writer.enqueue("metered", createOrder(cost), { id: `cost-${cost}`, cost });
+    await (await enqueue(6)).result();
+    const [costly, cheap] = [await enqueue(5), await enqueue(4)];
+    await (await writer.enqueue("metered", createOrder(11), { group: "other", cost: 11 })).result();
+    await note("waiting", costly.get());
+    assert.deepEqual(starts, [6, 11]);
+
+    await kron.jobs.cancel(costly.id);
+    assert.equal(await cheap.result(), 4);
+  },
+
+  async "a group's own rate applies to its waiting jobs, and to no other group"({ writer, kron, operator, note }) {
+    const enqueue = (group: string) => writer.enqueue("metered", createOrder(1), { group, cost: 5 });
+    const limits = { group: "free", groupRate: "5/1d", groupConcurrency: 1 };
+    assert.equal(await codeOf(() => kron.queue("metered").update(limits)), "KRON_FORBIDDEN");
+    await operator.queue("metered").update(limits);
+
+    await (await enqueue("free")).result();
+    const held = await enqueue("free");
+    for (const group of ["paid", "paid"]) await (await enqueue(group)).result();
+    assert.equal((await held.get())?.state, "waiting");
+    await note("held", held.get());
+
+    await operator.queue("metered").update({ group: "free", groupRate: null, groupConcurrency: null });
+    await note("released", held.result());
   },
 
   async "a retry resumes from its cursor"({ writer, kron, note }) {

@@ -26,6 +26,12 @@ export function defineTasks(kron: Kron): void {
     "triple",
     batch({ size: 3, wait: "1h" }, (jobs) => jobs.map(() => jobs.length)),
   );
+  kron.task(
+    "pair",
+    { groupRate: "2/1d" },
+    batch({ size: 2, wait: "1h" }, (jobs) => jobs.map(() => jobs.map(({ payload }) => payload).sort())),
+  );
+  kron.task("metered", { groupRate: "10/1d" }, fulfill);
 
   const defaults = { maxAttempts: 7, priority: 4, tags: ["default"], expireAfter: "1h" };
   kron.task("context", defaults, ({ task, jobId, attempt, maxAttempts, group, isManual }) => {
