@@ -34,6 +34,7 @@ import { workload as ordered } from "./workloads/ordered.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as producer } from "./workloads/producer.ts";
+import { workload as rates } from "./workloads/rates.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
@@ -48,6 +49,7 @@ const workloads = [
   failover,
   ordered,
   batches,
+  rates,
   backlog,
   health,
   webAndWorkers,

@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { Kron } from "kron-scheduler";
 import type { Context } from "./workload.ts";
 
-type JobOptions = (n: number) => { readonly payload?: unknown; readonly group?: string };
+type JobOptions = (n: number) => { readonly payload?: unknown; readonly group?: string; readonly cost?: number };
 
 /** Starts Kron with `count` waiting `work` jobs and no handler for them. */
 export async function startWithBacklog({ directory }: Context, count: number, optionsOf: JobOptions): Promise<Kron> {
