@@ -24,7 +24,11 @@ const jobs = [
 ];
 
 async function useUpRate(caller: Caller, enqueue = (): Promise<unknown> => caller.enqueueMany(jobs)): Promise<void> {
-  await caller.queue("ask").update({ group: "acme", groupRate: "100/1h" });
+  // A new cluster spends about a minute on format 3 if a member connects after its first entry.
+  const update = () => caller.queue("ask").update({ group: "acme", groupRate: "100/1h" });
+  const unlessUpgraded = ({ code }: { code: string }) => void assert.equal(code, "KRON_DATA_VERSION");
+  await until(() => update().catch(unlessUpgraded), "the data is on format 4", 120_000);
+
   await enqueue();
   for (const id of ["derived", "own"]) await caller.jobs.finished(id);
 }
