@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import type * as Package from "../../src/index.ts";
-import { activeJobs, search } from "../support/inspect.ts";
+import { activeJobs, cancelHeldOccurrences, search } from "../support/inspect.ts";
 import { Seeded } from "../support/seeded.ts";
 import { onceRate, type ReplicaFact } from "../torture/replica-checker.ts";
 import { reportFact } from "../torture/report-fact.ts";
@@ -90,6 +90,7 @@ const methods = {
   },
 
   async isIdle() {
+    await Promise.all(tenants.map(cancelHeldOccurrences));
     const counts = await Promise.all(["mail", "reports", "once"].map((queue) => kron.queue(queue).counts()));
     const runs = await Promise.all(tenants.map((timers) => activeJobs(timers)));
     return runs.flat().length === 0 && counts.every(({ waiting, scheduled }) => waiting + scheduled === 0);

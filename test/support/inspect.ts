@@ -30,6 +30,12 @@ export async function liveRuns(kron: object, tenant: string | null = null): Prom
   return items.flatMap(({ run }) => run ?? []).sort((a, b) => a.runId.localeCompare(b.runId));
 }
 
+/** Cancels the occurrences that paused timers are holding, which would otherwise wait for a resume. */
+export async function cancelHeldOccurrences({ jobs }: { readonly jobs: Jobs }): Promise<void> {
+  const { items } = await jobs.list({ state: ["waiting", "paused"], limit: 1_000 });
+  for (const { id, delayedBy } of items) if (delayedBy === "the timer is paused") await jobs.cancel(id);
+}
+
 /** Returns the ID of the first run of a job that `timers.trigger` created for a recurring timer. */
 export function runIdOf({ id }: Pick<EnqueuedJob, "id">): string {
   return id.slice(id.lastIndexOf("@") + 1);

@@ -10,7 +10,7 @@ import { poolWith } from "../postgres/pools.ts";
 import { Ledger } from "../races/ledger.ts";
 import { Racer } from "../races/racer.ts";
 import { Sequencer } from "../races/sequencer.ts";
-import { liveRuns, search } from "../support/inspect.ts";
+import { cancelHeldOccurrences, liveRuns, search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
@@ -301,6 +301,7 @@ async function drain(): Promise<void> {
       (await scoped.jobs.count("scheduled waiting")) > 0
     ) {
       await resumeHeldJobs(tenant);
+      await cancelHeldOccurrences(scoped);
       await sleep(100);
     }
     const searchCounts = await countSearchResults(tenant);

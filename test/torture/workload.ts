@@ -148,12 +148,18 @@ async function drain(): Promise<void> {
   }
   const hasUnfinishedRuns = async (): Promise<boolean> => (await liveRuns(kron)).length > 0;
   for (;;) {
-    // A paused job starts no attempts, so its run would never finish.
-    for (const { timerId } of await liveRuns(kron)) {
+    // A paused job starts no attempts, and a paused timer holds its waiting occurrence, so those would never finish.
+    const runs = await liveRuns(kron);
+    for (const { timerId } of runs) {
       const { state, payload } = (await kron.status(timerId)) ?? {};
-      if (state === "paused" && (payload as Mark).rule.kind === "once")
+      if (state !== "paused") continue;
+
+      if ((payload as Mark).rule.kind === "once")
         await requester.change("resume", timerId, () => kron.timers.resume(timerId));
+      else if (runs.every((run) => run.timerId !== timerId || (run.state === "waiting" && !run.isManual)))
+        await requester.change("cancel", timerId, () => kron.timers.cancel(timerId));
     }
+
     // The log is ordered, so once this is durable, so is everything proposed before it.
     const wasBusy = requester.isBusy || (await hasUnfinishedRuns());
     await requester.schedule("fence", farFutureOptions(nextMark()), callback);
