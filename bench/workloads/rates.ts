@@ -11,16 +11,23 @@ const windowMs = 1_000;
 const timerWaitMs = 20_000;
 const leadMs = 3_000;
 
+interface Start {
+  readonly atMs: number;
+  readonly cost: number;
+}
+
 export const workload: Workload = {
   name: "rates",
   title: "Waiting for a rate",
   description: `Both rows have 2 KB payloads.
 
-- **Costs:** 400 jobs each cost up to 5% of \`rate: "${limit}/1s"\`. The busiest window is the most that started within any one second.
+- **Costs:** 400 jobs each cost up to 5% of \`rate: "${limit}/1s"\`. The busiest window is the most that started within any one second, by the
+  logged times. Handlers are called a little later, and not all equally late.
 - **Timers** come due together, and wait for ${timerWaitMs / 1_000} seconds, until the rate is raised. The bytes are what that wait adds to the heap and buffers.`,
   columns: {
     used: { title: "Rate used", unit: "%" },
     peak: { title: "Busiest window", unit: "%" },
+    handlerPeak: { title: "As handlers see it", unit: "%" },
     ran: { title: "Timers that ran", unit: "%" },
     bytes: { title: "Bytes per waiting timer", unit: "" },
     rss: { title: "Total RSS", unit: "MB" },
@@ -35,24 +42,33 @@ async function measureCosts(context: Context): Promise<Sample> {
   const costOf = (n: number): number => 1 + ((n * 7_561) % (0.05 * limit - 1));
   const kron = await startWithBacklog(context, count, (n) => ({ payload: createPayload(n, 2), cost: costOf(n) }));
 
-  const starts: { readonly atMs: number; readonly cost: number }[] = [];
+  const calls: (Start & { readonly jobId: string })[] = [];
   await new Promise<void>((resolve) => {
-    kron.task<Payload>("work", { rate: `${limit}/${windowMs}ms` }, ({ payload, startedAtMs }) => {
-      if (starts.push({ atMs: startedAtMs, cost: costOf(payload.number) }) === count) resolve();
+    kron.task<Payload>("work", { rate: `${limit}/${windowMs}ms` }, ({ jobId, payload }) => {
+      if (calls.push({ jobId, atMs: Date.now(), cost: costOf(payload.number) }) === count) resolve();
     });
   });
 
-  const percentUsed = (fromMs: number, toMs: number): number => {
-    const total = starts.reduce((sum, { atMs, cost }) => (atMs >= fromMs && atMs < toMs ? sum + cost : sum), 0);
-    return (100 * total * windowMs) / (limit * (toMs - fromMs));
-  };
-  const timesMs = starts.map(({ atMs }) => atMs);
+  const starts: Start[] = [];
+  for (const { jobId, cost } of calls) {
+    await kron.jobs.finished(jobId);
+    starts.push({ atMs: (await kron.jobs.get(jobId))?.startedAtMs ?? Number.NaN, cost });
+  }
+
   // The backlog runs out in the last burst, so that's left out.
+  const timesMs = starts.map(({ atMs }) => atMs);
   const lastBurstMs = Math.min(...timesMs.filter((atMs) => atMs > Math.max(...timesMs) - windowMs / 2));
-  return {
-    used: percentUsed(Math.min(...timesMs), lastBurstMs),
-    peak: Math.max(...timesMs.map((atMs) => percentUsed(atMs, atMs + windowMs))),
-  };
+  const used = percentUsed(starts, Math.min(...timesMs), lastBurstMs);
+  return { used, peak: peakOf(starts), handlerPeak: peakOf(calls) };
+}
+
+function percentUsed(starts: readonly Start[], fromMs: number, toMs: number): number {
+  const total = starts.reduce((sum, { atMs, cost }) => (atMs >= fromMs && atMs < toMs ? sum + cost : sum), 0);
+  return (100 * total * windowMs) / (limit * (toMs - fromMs));
+}
+
+function peakOf(starts: readonly Start[]): number {
+  return Math.max(...starts.map(({ atMs }) => percentUsed(starts, atMs, atMs + windowMs)));
 }
 
 async function measureTimers({ directory, scale }: Context): Promise<Sample> {
