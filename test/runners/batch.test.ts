@@ -279,4 +279,25 @@ test("a handler can't reorder its jobs in place, which would give them each othe
   assert.deepEqual(await app.states(), ["retrying", "retrying", "retrying", "retrying"]);
 });
 
+test("a call takes no more jobs once their payloads reach 4 MiB", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const sizes: number[] = [];
+  const task = kron.task<string>(
+    "track",
+    batch({ size: 10 }, (jobs) => void sizes.push(jobs.length)),
+  );
+
+  for (let n = 0; n < 6; n++) await task.enqueue("x".repeat(1024 * 1024));
+  await kron.runJobs();
+  assert.deepEqual(sizes, [4, 2]);
+});
+
+test("a more urgent job doesn't start the wait over", async () => {
+  await using app = await start(1, noop, { expireAfter: 1_500 });
+  await app.kron.clock.advance(900);
+  await app.task.enqueue(1, { priority: -1 });
+  await app.kron.clock.advance(100);
+  assert.deepEqual(app.calls, [[1, 0]]);
+});
+
 test.run();
