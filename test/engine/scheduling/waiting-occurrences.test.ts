@@ -232,4 +232,39 @@ test("jobs keep their IDs and order through an export, and a repeated import doe
   assertLogVerifies(target.store.entries());
 });
 
+for (const [limit, group] of [
+  ["rate", "a"],
+  ["rate", "b"],
+  ["groupRate", "a"],
+] as const) {
+  test(`a ${limit} keeps saving up for a job while it's logged, ahead of a cheap one in group ${group}`, async () => {
+    await using kron = await createTestKron({ logger: false });
+    const costs: number[] = [];
+    const options = { [limit]: "100/1m", cost: (cost: number) => cost };
+    const task = kron.task<number>("ask", options, ({ payload }) => void costs.push(payload));
+
+    await task.enqueue(50, { group: "a" });
+    await task.schedule("t", { every: "1s", times: 1, payload: 90, group: "a" });
+    await task.enqueue(20, { after: "2s", group });
+    await kron.clock.advance("3m");
+    assert.deepEqual(costs, [50, 90, 20]);
+  });
+}
+
+for (const groups of ["aaaaaaaa", "bcdefghi"]) {
+  test(`a job that replaces a waiting one takes its place among groups ${groups}`, async () => {
+    await using kron = await createTestKron({ clock: new VirtualClock("2027-03-01T00:00:00Z"), logger: false });
+    let runCount = 0;
+    const task = kron.task("report", { rate: "1/25m" }, async ({ payload, group }) => {
+      if (payload === "timer") runCount += 1;
+      else await kron.enqueue("report", "backlog", { group });
+    });
+
+    await task.enqueueMany(Array.from(groups, (group) => ({ payload: "backlog", group })));
+    await task.schedule("t", { cron: hourly, overlap: "replace", payload: "timer", group: "a" });
+    await kron.clock.advance("5h");
+    assert.equal(runCount, 1);
+  });
+}
+
 test.run();
