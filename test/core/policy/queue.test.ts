@@ -66,6 +66,11 @@ test("a tenant's declaration only applies to its own jobs, and can't escape shar
   equal(resolve("mail", "acme"), [queueKey("acme", "own"), 5, false]);
   equal(resolve("mail", "globex"), ["mail", 0, false]);
   equal(resolve("shared", "acme"), ["media", 1, false]);
+
+  table.setOverride("mail", "free", { limits: { groupConcurrency: 1 }, atMs: 1, by: undefined });
+  equal(resolve("mail", "acme"), ["mail", 0, false]);
+  table.groupOverrides.clear();
+
   table.pauses.set("mail", { sinceMs: 1 });
   equal(resolve("mail", "acme"), ["mail", 0, true]);
 });
