@@ -147,4 +147,15 @@ test.slow("jobs whose cursors don't all fit take turns, without using an attempt
   assert.ok(peakBytes < 1.8 * roomBytes, `runs took ${peakBytes} bytes`);
 });
 
+test("an imported timer needs room for its waiting jobs", async () => {
+  const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, heap: 20_000 } });
+  await rig.clock.settle();
+  const importTimer = (length: number) => {
+    const imported = { isPaused: true, waitingAtMs: Array.from({ length }, (_, n) => n + 1) };
+    return rig.settle(codeOf(() => rig.schedule("t", { cron: "0 * * * *" }, undefined, { imported })));
+  };
+
+  assert.equal([await importTimer(200), await importTimer(1)], ["KRON_QUEUE_FULL", "none"]);
+});
+
 test.run();
