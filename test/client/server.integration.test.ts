@@ -557,4 +557,14 @@ test("values keep their types between a client and a worker, and are plain JSON 
   assert.match(unstored.resultOmittedReason ?? "", "a Map");
 });
 
+test("a worker can't declare a batch whose wait ends beyond any date", async () => {
+  const queues = [{ name: "endless", batch: { size: 2, wait_ms: Number.MAX_SAFE_INTEGER } }];
+  const { status } = await fetch(`http://${rig.address}/v1/workers/register`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${adminToken}`, "content-type": "application/json" },
+    body: JSON.stringify({ worker_id: "endless", tasks: ["endless"], queues }),
+  });
+  assert.is(status, 422);
+});
+
 test.run();
