@@ -31,7 +31,6 @@ test("--group sets, reads, and removes the limits of a group that isn't among th
 
 test("a queue is listed if all it has is a group's limits", () => {
   const target = ["--data-dir", freshDirectory()];
-  kronJson(["enqueue", "other", ...target]);
   kronJson(["queue", "update", "ask", "--group", "acme", "--group-concurrency", "2", ...target]);
   match(kron(["queue", "list", ...target]).stdout, /^ask /m);
 });
