@@ -218,9 +218,9 @@ export class ClusterLog implements Log, ClusterControl {
     this.#admitApp = admit;
   }
 
-  /** Returns the newest format that every other member can read, or 0 if that's unknown. */
-  readableFormat(): number {
-    return this.#transport.readableFormat();
+  /** Returns the newest format that each other member can read, or 0 if that's unknown. */
+  readableFormats(): readonly number[] {
+    return this.#transport.readableFormats();
   }
 
   view(): ClusterView {

@@ -24,11 +24,7 @@ const jobs = [
 ];
 
 async function useUpRate(caller: Caller, enqueue = (): Promise<unknown> => caller.enqueueMany(jobs)): Promise<void> {
-  // A new cluster spends about a minute on format 3 if a member connects after its first entry.
-  const update = () => caller.queue("ask").update({ group: "acme", groupRate: "100/1h" });
-  const unlessUpgraded = ({ code }: { code: string }) => void assert.equal(code, "KRON_DATA_VERSION");
-  await until(() => update().catch(unlessUpgraded), "the data is on format 4", 120_000);
-
+  await caller.queue("ask").update({ group: "acme", groupRate: "100/1h" });
   await enqueue();
   for (const id of ["derived", "own"]) await caller.jobs.finished(id);
 }
@@ -44,8 +40,10 @@ test("a cluster's next leader picks up the costs", async () => {
   const nodes = Object.keys(peers).map((id) => createNode(id, peers));
   for (const node of nodes) node.task(ask, limits, noop);
   try {
-    await Promise.all(nodes.map((node) => node.start()));
+    // A member that has yet to start mustn't keep a new cluster on an older format.
+    await Promise.all(nodes.slice(0, 2).map((node) => node.start()));
     await useUpRate(nodes[0] as Kron);
+    await (nodes[2] as Kron).start();
 
     const leading = await Promise.all(nodes.map(isLeader));
     await (nodes[leading.indexOf(true)] as Kron).shutdown();

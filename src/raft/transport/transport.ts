@@ -121,13 +121,13 @@ export class Transport {
   }
 
   /**
-   * The newest format that every other member can read. Returns 0 while any is disconnected, since it could come back
-   * on a different version.
+   * The newest format that each other member can read. It's 0 for one that's disconnected, since it could come back on
+   * a different version.
    */
-  readableFormat(): number {
+  readableFormats(): readonly number[] {
     const { members, credentials } = this.#options;
     const others = memberIds(members().confState).filter((id) => id !== credentials.id);
-    return Math.min(...others.map((id) => this.#links.get(id)?.format ?? 0));
+    return others.map((id) => this.#links.get(id)?.format ?? 0);
   }
 
   /** Sends each message to its recipient, dropping any that can't be sent. */
