@@ -140,7 +140,7 @@ test("task() rejects invalid limits", () => {
   throws(define({ concurrency: 0 }), /concurrency to be an integer from 1 to 10000, got 0/);
   throws(define({ rate: 10 }), /rate to be a string such as "10\/1m", got 10/);
   throws(define({ rate: "10/soon" }), /rate/);
-  throws(define({ rate: "0/1m" }), /the count in rate to be an integer from 1 to 10000, got 0/);
+  throws(define({ rate: "0/1m" }), /the count in rate to be an integer from 1 to 1000000000, got 0/);
 });
 
 test("a handler that waits in finished() lends its slot to the job it's waiting for", async () => {
