@@ -62,7 +62,7 @@ test("timer add doesn't schedule a job again after it has run", async () => {
 });
 
 test("enqueue --unique waiting doesn't bring back a job that has since been cancelled", async () => {
-  const { location, crashDuring } = await startRuntime("action");
+  const { location, crashDuring } = await startRuntime("isDuplicate");
   const cancel = () => kronJson(["timer", "cancel", "job", ...location]);
   assert.is(await crashDuring(["enqueue", "mail", "--id", "job", "--unique", "waiting"], cancel), 0);
   assert.is((kronJson(["job", "status", "job", ...location]).job as { state: string }).state, "cancelled");
