@@ -13,7 +13,7 @@ import { isKronError, KronError, type KronErrorCode, messageOf } from "../primit
 import type { Snapshot } from "../raft/core/entry.ts";
 import type { Message } from "../raft/core/message.ts";
 import type { Members } from "../raft/log/members.ts";
-import type { ClusterNode } from "../raft/log/node.ts";
+import type { RaftNode } from "../raft/log/node.ts";
 import { ReplicatedLog, type RoleListener } from "../raft/log/replicated-log.ts";
 import { createDialQueue } from "../raft/transport/dial-queue.ts";
 import { type Credentials, validateClusterKey } from "../raft/transport/handshake.ts";
@@ -151,7 +151,7 @@ export class ClusterLog implements Log, ClusterControl {
 
     const credentials = createCredentials(settings, journal.identity);
     let log: ClusterLog | undefined;
-    let node: ClusterNode | undefined;
+    let node: RaftNode | undefined;
     const transport = await Transport.listen({
       clock,
       random,

@@ -10,7 +10,7 @@ import { ignoreErrors, KronError } from "../primitives/errors.ts";
 import { memberIds } from "../raft/core/membership.ts";
 import type { Status } from "../raft/core/raw-node.ts";
 import { type Member, type Members, packMembers } from "../raft/log/members.ts";
-import type { ClusterNode, Timing } from "../raft/log/node.ts";
+import type { RaftNode, Timing } from "../raft/log/node.ts";
 import { notLeaderError } from "../raft/log/replicated-log.ts";
 import type { Credentials } from "../raft/transport/handshake.ts";
 import { pollUntil, sleep } from "../system/waiting.ts";
@@ -25,7 +25,7 @@ const readTimeoutElections = 5;
 const pollMs = 10;
 
 interface MembershipContext {
-  readonly node: ClusterNode;
+  readonly node: RaftNode;
   readonly clock: Clock;
   readonly timing: Timing;
   readonly journal: Pick<ReplicaJournal, "firstIndex">;
@@ -40,7 +40,7 @@ interface MembershipContext {
 /** Handles joins, promotions, removals, and leadership transfers on one node. */
 export class Membership {
   readonly #context: MembershipContext;
-  readonly #node: ClusterNode;
+  readonly #node: RaftNode;
   readonly #clock: Clock;
   readonly #timing: Timing;
   #lastSeenMembers: Members;

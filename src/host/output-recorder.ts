@@ -4,7 +4,7 @@ import type { AppAttempts } from "../attach/app-attempts.ts";
 import { staleCursorError } from "../core/model/runs/cursor.ts";
 import { parseRunId, type Run } from "../core/model/runs/run.ts";
 import { toStoredLine } from "../core/model/runs/run-details.ts";
-import { Jobs } from "../engine/commands/jobs.ts";
+import { Enqueuer } from "../engine/commands/jobs.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ContextSpec } from "../ports.ts";
 import type { OutputSink } from "../runners/callback-context.ts";
@@ -31,7 +31,7 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
     },
     async enqueue(jobs) {
       const { unpackJobs } = await import("../api/workers/app-requests.ts");
-      return new Jobs(getEngine()).enqueue(unpackJobs({ jobs }, getEngine().clock.nowMs()));
+      return new Enqueuer(getEngine()).enqueue(unpackJobs({ jobs }, getEngine().clock.nowMs()));
     },
     async saveCursor(spec, cursor) {
       try {

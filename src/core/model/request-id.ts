@@ -20,7 +20,7 @@ export const maxRequestIdLength = 200;
 export const clientIdBytes = 10;
 
 /** A client's end of its session. */
-export class ClientSession {
+export class RequestSequence {
   readonly #client: string;
   readonly #clock: { monotonicMs(): number };
   readonly #pending = new ChurnSet<number>();

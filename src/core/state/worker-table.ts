@@ -21,7 +21,7 @@ export function isAppId(id: string): boolean {
 }
 
 /** A registered worker. Only `apply` modifies it. */
-export interface Worker {
+export interface RegisteredWorker {
   /** The number of the record that first registered it. Runs and records refer to the worker by this number. */
   readonly number: number;
   /** Includes the tenant. See `ids.ts`. */
@@ -55,10 +55,10 @@ export const defaultWorkerLimits: WorkerLimits = { maxAlive: 10_000, maxLost: 1_
 /** Workers, indexed by number and by ID. Only `apply` modifies this. */
 export class WorkerTable {
   readonly #limits: WorkerLimits;
-  readonly #byNumber = new Map<number, Worker>();
-  readonly #byId = new Map<string, Worker>();
+  readonly #byNumber = new Map<number, RegisteredWorker>();
+  readonly #byId = new Map<string, RegisteredWorker>();
   /** In the order they were lost, which is also the eviction order. */
-  readonly #lost = new Set<Worker>();
+  readonly #lost = new Set<RegisteredWorker>();
   readonly #apps = new Set<number>();
 
   constructor(limits: WorkerLimits = defaultWorkerLimits) {
@@ -94,16 +94,16 @@ export class WorkerTable {
     return number === 0 || this.#apps.has(number) ? undefined : this.#byNumber.get(number)?.id;
   }
 
-  get(number: number): Worker | undefined {
+  get(number: number): RegisteredWorker | undefined {
     return this.#byNumber.get(number);
   }
 
-  withId(id: string): Worker | undefined {
+  withId(id: string): RegisteredWorker | undefined {
     return this.#byId.get(id);
   }
 
   /** Iterates over the live workers by number, then the lost ones in the order they were lost. */
-  *values(): Generator<Worker> {
+  *values(): Generator<RegisteredWorker> {
     for (const worker of this.#byNumber.values()) if (!worker.isLost) yield worker;
     yield* this.#lost;
   }
@@ -112,7 +112,7 @@ export class WorkerTable {
    * Iterates over the live workers that registered `task`. With `tenant`, only includes that tenant's workers and those
    * without a tenant.
    */
-  *withTask(task: string, tenant?: Tenant): Generator<Worker> {
+  *withTask(task: string, tenant?: Tenant): Generator<RegisteredWorker> {
     for (const worker of this.#byNumber.values()) {
       if (worker.isLost || !worker.tasks.includes(task)) continue;
       const workerTenant = tenantOf(worker.id);
@@ -121,7 +121,7 @@ export class WorkerTable {
   }
 
   /** Registers or re-registers a worker. Returns undefined if there are too many. */
-  register(worker: Omit<Worker, "isLost" | "runningCount">): Worker | undefined {
+  register(worker: Omit<RegisteredWorker, "isLost" | "runningCount">): RegisteredWorker | undefined {
     const existing = this.#byId.get(worker.id);
     const isNew = existing === undefined || existing.isLost;
     if (isNew && !isAppId(worker.id) && !this.#hasRoomFor(tenantOf(worker.id))) return undefined;
@@ -138,7 +138,7 @@ export class WorkerTable {
     return existing;
   }
 
-  markLost(worker: Worker): void {
+  markLost(worker: RegisteredWorker): void {
     worker.isLost = true;
     this.#lost.add(worker);
     if (this.#apps.has(worker.number) && worker.runningCount === 0) this.#evict(worker);
@@ -152,7 +152,7 @@ export class WorkerTable {
   }
 
   /** Restores the result of `values`, in the same order. */
-  restore(workers: readonly Worker[]): void {
+  restore(workers: readonly RegisteredWorker[]): void {
     // Insert by number, so that a lost worker that comes back is in the right position.
     for (const worker of [...workers].sort((a, b) => a.number - b.number)) this.#insert(worker);
     for (const worker of workers) if (worker.isLost) this.#lost.add(worker);
@@ -169,14 +169,14 @@ export class WorkerTable {
     return isWithinQuota(tenant, held, free);
   }
 
-  #insert(worker: Worker): Worker {
+  #insert(worker: RegisteredWorker): RegisteredWorker {
     this.#byNumber.set(worker.number, worker);
     this.#byId.set(worker.id, worker);
     if (isAppId(worker.id)) this.#apps.add(worker.number);
     return worker;
   }
 
-  #evict(worker: Worker): void {
+  #evict(worker: RegisteredWorker): void {
     this.#lost.delete(worker);
     this.#byNumber.delete(worker.number);
     this.#byId.delete(worker.id);

@@ -13,7 +13,7 @@ import { definitionKey, encodeDefinition } from "../../core/model/timers/definit
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { withTaskOptions } from "../../core/options/options.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Worker } from "../../core/state/worker-table.ts";
+import type { RegisteredWorker } from "../../core/state/worker-table.ts";
 import type { RawOptions } from "../../primitives/guards.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
@@ -134,7 +134,7 @@ export class TaskDefaults {
    * tenant's worker never affects other tenants' timers.
    */
   #withTags(definition: TimerDefinition, task: string, tenant: Tenant): TimerDefinition {
-    let newest: Worker | undefined;
+    let newest: RegisteredWorker | undefined;
     for (const worker of this.#state.workers.values()) {
       const isEligible = worker.tasks.includes(task) && (tenantOf(worker.id) ?? tenant) === tenant;
       if (isEligible && (!worker.isLost || newest?.isLost !== false)) newest = worker;

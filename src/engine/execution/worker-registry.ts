@@ -15,7 +15,7 @@ import { type AbortReason, abortError } from "../../core/model/runs/abort-reason
 import type { Run } from "../../core/model/runs/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
-import { isAppId, type Worker } from "../../core/state/worker-table.ts";
+import { isAppId, type RegisteredWorker } from "../../core/state/worker-table.ts";
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { StallAllowance } from "../../primitives/event-loop-stall.ts";
@@ -213,7 +213,7 @@ class WorkerMonitor {
   }
 
   /** Starts monitoring a worker, or restarts if it has registered again. */
-  track(worker: Worker): void {
+  track(worker: RegisteredWorker): void {
     const nowMs = this.#clock.monotonicMs();
     const existing = this.#byNumber.get(worker.number);
     if (existing !== undefined) this.#deadlines.remove(existing.deadline);

@@ -10,7 +10,7 @@
 import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import { bypassesConcurrencyLimit } from "../../core/model/timers/timer-definition.ts";
-import type { Queue, QueuePause } from "../../core/policy/queue.ts";
+import type { QueuePause, ResolvedQueue } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
 import type { AppRegistry } from "../apps/app-registry.ts";
@@ -23,7 +23,7 @@ export const localRoute = "\0local";
 /** The route and queue key for notifications that need no slot. See `bypassesConcurrencyLimit`. */
 export const slotlessRoute = "\0slotless";
 
-const unnamedQueue: Queue = {
+const unnamedQueue: ResolvedQueue = {
   key: localRoute,
   name: "",
   names: [],
@@ -34,7 +34,7 @@ const unnamedQueue: Queue = {
   groupRate: undefined,
   pause: undefined,
 };
-const slotlessQueue: Queue = { ...unnamedQueue, key: slotlessRoute };
+const slotlessQueue: ResolvedQueue = { ...unnamedQueue, key: slotlessRoute };
 
 /** Whether a route is a task's name. */
 export function isTaskRoute(route: string): boolean {
@@ -42,7 +42,7 @@ export function isTaskRoute(route: string): boolean {
 }
 
 /** Whether a task's queue is paused, or may be once the task's move has been logged. */
-export function isHeld({ pause, isMoving }: Queue): boolean {
+export function isHeld({ pause, isMoving }: ResolvedQueue): boolean {
   return pause !== undefined || isMoving === true;
 }
 
@@ -121,13 +121,13 @@ export class TaskRouter {
     return this.#deps.defaults.priorityOf(route);
   }
 
-  queueOf(route: string, tenant: Tenant): Queue {
+  queueOf(route: string, tenant: Tenant): ResolvedQueue {
     if (isTaskRoute(route)) return this.#deps.queues.of(route, tenant);
     return route === slotlessRoute ? slotlessQueue : unnamedQueue;
   }
 
   /** Returns how many slots of its own a queue has in a worker (or this process, for 0), or 0 if it has none. */
-  concurrencyOf(queue: Queue, worker: number): number {
+  concurrencyOf(queue: ResolvedQueue, worker: number): number {
     return queue.name === "" ? 0 : this.#deps.queues.concurrencyOf(queue, worker);
   }
 
@@ -135,12 +135,12 @@ export class TaskRouter {
    * Returns how many of a task's jobs a worker (or this process, for 0) takes in one call. It's undefined if its
    * handler isn't a batch, which can differ between processes during a deploy.
    */
-  batchSizeOf(queue: Queue, task: string, worker: number): number | undefined {
+  batchSizeOf(queue: ResolvedQueue, task: string, worker: number): number | undefined {
     return queue.batch && this.#deps.queues.limitsIn(worker, task)?.batch?.size;
   }
 
   /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
-  isPaused(queue: Queue, tenant: Tenant): boolean {
+  isPaused(queue: ResolvedQueue, tenant: Tenant): boolean {
     return isHeld(queue) || this.#state.pauses.of(tenant) !== undefined;
   }
 

@@ -91,7 +91,7 @@ const maxInflightBytes = 512 * 1024;
 const maxMessageBytes = maxInflightBytes / 4;
 
 /** One running Raft node. */
-export class ClusterNode {
+export class RaftNode {
   readonly peers: Peers;
   readonly #options: NodeOptions;
   readonly #raw: RawNode;

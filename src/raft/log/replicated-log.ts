@@ -14,7 +14,7 @@ import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { Entry as RaftEntry, Snapshot } from "../core/entry.ts";
 import { type Member, packMembers } from "./members.ts";
-import { ClusterNode, decodeCommitted, type NodeListener, type NodeOptions } from "./node.ts";
+import { decodeCommitted, type NodeListener, type NodeOptions, RaftNode } from "./node.ts";
 
 export interface RoleListener {
   /** Proposals are now accepted. All earlier entries have reached the sink. */
@@ -39,7 +39,7 @@ const outcomeTimeoutMs = 5_000;
 
 /** One node's view of the replicated log. */
 export class ReplicatedLog implements Log, NodeListener {
-  readonly node: ClusterNode;
+  readonly node: RaftNode;
   readonly #options: ReplicatedLogOptions;
   readonly #proposals = new PendingProposals();
   #queue: Proposal[] = [];
@@ -51,7 +51,7 @@ export class ReplicatedLog implements Log, NodeListener {
 
   constructor(options: ReplicatedLogOptions) {
     this.#options = options;
-    this.node = new ClusterNode({ ...options, id: options.self.id, listener: this });
+    this.node = new RaftNode({ ...options, id: options.self.id, listener: this });
   }
 
   /** Starts participating in the cluster. */
@@ -213,7 +213,7 @@ export class ReplicatedLog implements Log, NodeListener {
 }
 
 /** Creates the error for a leader-only operation, naming the leader if it's known. */
-export function notLeaderError({ members, leader: id }: ClusterNode): KronError {
+export function notLeaderError({ members, leader: id }: RaftNode): KronError {
   const leader = members.nodes.get(id);
   if (leader === undefined) {
     return new KronError("KRON_NOT_LEADER", "The cluster has no known leader", {

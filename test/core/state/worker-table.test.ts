@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
 import { scopedId } from "../../../src/core/model/ids.ts";
-import { type Worker, WorkerTable } from "../../../src/core/state/worker-table.ts";
+import { type RegisteredWorker, WorkerTable } from "../../../src/core/state/worker-table.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("worker table");
 
-function add(table: WorkerTable, id: string, number: number): Worker | undefined {
+function add(table: WorkerTable, id: string, number: number): RegisteredWorker | undefined {
   return table.register({ number, id, tasks: [], leaseMs: 1_000, registeredAtMs: number, seenAtMs: number });
 }
 
@@ -25,7 +25,7 @@ test("register() rejects new and returning workers at the limit", () => {
 
 test("markLost() evicts the oldest lost worker that has no runs", () => {
   const table = new WorkerTable({ maxAlive: 9, maxLost: 1 });
-  const [a, b, c] = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
+  const [a, b, c] = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as RegisteredWorker);
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
   a.runningCount = 1;
   table.markLost(a);
@@ -37,15 +37,15 @@ test("markLost() evicts the oldest lost worker that has no runs", () => {
   assert.equal(idsOf(table), ["a", "c"]);
 
   const idle = new WorkerTable({ maxAlive: 9, maxLost: 1 });
-  for (const [index, id] of ["a", "b"].entries()) idle.markLost(add(idle, id, index + 1) as Worker);
+  for (const [index, id] of ["a", "b"].entries()) idle.markLost(add(idle, id, index + 1) as RegisteredWorker);
   assert.equal(idsOf(idle), ["b"]);
 });
 
 test("restore() preserves the order of values()", () => {
   const table = new WorkerTable();
-  const workers = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
-  table.markLost(workers[2] as Worker);
-  table.markLost(workers[0] as Worker);
+  const workers = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as RegisteredWorker);
+  table.markLost(workers[2] as RegisteredWorker);
+  table.markLost(workers[0] as RegisteredWorker);
   const restored = new WorkerTable();
   restored.restore(Array.from(table.values(), (worker) => ({ ...worker })));
   assert.equal(idsOf(restored), ["b", "c", "a"]);
@@ -59,7 +59,7 @@ test("register() leaves room for other tenants' workers", () => {
   const addFor = (tenant: string, number: number) => add(table, scopedId(tenant, `w${number}`), number);
   const [first, ...others] = [1, 2, 3, 4].map((number) => addFor("a", number));
   assert.equal(others.map(Boolean), [true, true, false]);
-  table.markLost(first as Worker);
+  table.markLost(first as RegisteredWorker);
   assert.equal([addFor("a", 5), addFor("b", 6), addFor("b", 7), addFor("a", 8)].map(Boolean), [
     true,
     true,

@@ -8,7 +8,7 @@ import type { NotifyOptions } from "../../../src/core/options/notify-options.ts"
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig, type RigOptions, rigStart } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";
@@ -56,7 +56,7 @@ class Rig extends EngineRig {
 
   async enqueue(id: string, options: object): Promise<void> {
     const job = { ...parseJobRegistration("job", options, this.engine.recurrences, this.clock.nowMs()), id };
-    await this.settle(new Jobs(this.engine).enqueue([job]));
+    await this.settle(new Enqueuer(this.engine).enqueue([job]));
   }
 
   /** Enqueues a `mail` job. If it has a payload, the handler throws it as an error message. */

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -11,7 +11,7 @@ const test = suite("racing changes");
 
 function enqueue({ engine, clock }: EngineRig, id: string, options: object, intent?: "coalesce") {
   const job = parseJobRegistration(id, { task: "t", ...options }, engine.recurrences, clock.nowMs());
-  return new Jobs(engine).enqueue([{ ...job, intent }]);
+  return new Enqueuer(engine).enqueue([{ ...job, intent }]);
 }
 
 /** Like the `update` handler, this keeps the current payload unless `options` has one. */

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -242,7 +242,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
   const rig = new EngineRig();
   const enqueue = (...jobs: readonly (readonly [id: string, task: string])[]) =>
     rig.settle(
-      new Jobs(rig.engine).enqueue(
+      new Enqueuer(rig.engine).enqueue(
         jobs.map(([id, task]) => parseJobRegistration(id, { task }, rig.engine.recurrences, rig.clock.nowMs())),
       ),
     );

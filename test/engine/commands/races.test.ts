@@ -2,7 +2,7 @@
 
 import { equal, is } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import { Jobs } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -14,7 +14,7 @@ test("a resent unique enqueue runs once, whether it arrives with the original or
   const work = new Work(rig, 10);
   const enqueue = (requestId: string) => {
     const job = rig.registrationOf("t", { task: "index", after: 0 });
-    return new Jobs(rig.engine).enqueueOnce([{ ...job, intent: "coalesce" }], false, requestId);
+    return new Enqueuer(rig.engine).enqueueOnce([{ ...job, intent: "coalesce" }], false, requestId);
   };
   const runCounts: number[] = [];
   for (const requestIds of [["a", "a"], ["a"], ["b", "b"], ["b"]]) {

@@ -3,7 +3,7 @@
 import { equal, is, match, ok } from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { FromApp, ToApp } from "../../../src/engine/apps/app-protocol.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import type { RunContext } from "../../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -552,7 +552,7 @@ test("no run starts until the engine's own start is committed, or it would be as
   await rig.add("t", { every: "1d" }, work.run);
   rig.log.isFull = false;
   const job = parseJobRegistration("job", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs());
-  await rig.settle(Promise.all([new Jobs(rig.engine).enqueue([job]), rig.commands.trigger("t", undefined)]));
+  await rig.settle(Promise.all([new Enqueuer(rig.engine).enqueue([job]), rig.commands.trigger("t", undefined)]));
   await rig.clock.advance("1m");
   equal([work.startedAt.length, rig.engine.runningCount], [2, 0]);
 });

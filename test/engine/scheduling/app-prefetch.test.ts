@@ -5,7 +5,7 @@ import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -68,7 +68,7 @@ function queryContextOf({ engine, commands, runHistory }: EngineRig) {
 
 function enqueue({ engine, clock }: EngineRig, id: string, options: object = {}) {
   const job = parseJobRegistration(id, { task: "work", ...options }, engine.recurrences, clock.nowMs());
-  return new Jobs(engine).enqueue([job]);
+  return new Enqueuer(engine).enqueue([job]);
 }
 
 /** Lets the backlog finish, and checks that every job ran once, in order, and on its first attempt. */

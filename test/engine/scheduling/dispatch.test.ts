@@ -3,7 +3,7 @@
 import { equal, is, ok } from "uvu/assert";
 import type { Claim } from "../../../src/api/contract/handles/work-api.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { findDeadlocks } from "../../../src/engine/scheduling/delay-reasons.ts";
 import { lendSlotUntil } from "../../../src/runners/callback.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
@@ -32,7 +32,7 @@ function enqueue(rig: EngineRig, ...jobs: readonly JobSpec[]): Promise<unknown> 
   const { engine } = rig;
   const parse = ({ id, ...options }: JobSpec) =>
     parseJobRegistration(id, options, engine.recurrences, rig.clock.nowMs());
-  return rig.settle(new Jobs(engine).enqueue(jobs.map(parse)));
+  return rig.settle(new Enqueuer(engine).enqueue(jobs.map(parse)));
 }
 
 /** Builds jobs of the task `work` whose group is the first letter of their ID. */

@@ -6,7 +6,7 @@
 import { equal, ok } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import { choose } from "../../lifecycle/sequence.ts";
@@ -44,7 +44,7 @@ async function checkOrder(seed: number, isAttached: boolean, oneAtATime?: QueueL
   const enqueue = (options: object): string => {
     const id = `job-${calls.length}`;
     const job = parseJobRegistration(id, { task: "work", ...options }, rig.engine.recurrences, rig.clock.nowMs());
-    calls.push(new Jobs(rig.engine).enqueue([job]));
+    calls.push(new Enqueuer(rig.engine).enqueue([job]));
     if ("heartbeat" in options) monitored.push(id);
     if ("retry" in options || "heartbeat" in options) unprefetchable.push(id);
     return id;

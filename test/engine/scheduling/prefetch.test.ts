@@ -5,7 +5,7 @@ import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/runs/run.ts";
 import type { AppLeases } from "../../../src/engine/apps/app-leases.ts";
-import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import {
@@ -124,7 +124,7 @@ for (const isMovedNext of [false, true]) {
     const { rig, work } = await rigWithJobs(30);
     const options = { task: "work", unique: "waiting", after: "1h", payload: "new" };
     const job = parseJobRegistration("job-5", options, rig.engine.recurrences, rig.clock.nowMs());
-    const calls: Promise<unknown>[] = [new Jobs(rig.engine).enqueue([job])];
+    const calls: Promise<unknown>[] = [new Enqueuer(rig.engine).enqueue([job])];
     if (isMovedNext) calls.push(rig.schedule("job-5", { task: "work", after: "1h" }));
     rig.log.release();
     await rig.settle(Promise.all(calls));
@@ -445,7 +445,7 @@ test("a job starts in the entry that creates it, unless there's no free slot or 
     await rig.sleep(1_000);
   });
   const enqueue = (...ids: string[]) =>
-    new Jobs(rig.engine).enqueue(
+    new Enqueuer(rig.engine).enqueue(
       ids.map((id) => parseJobRegistration(id, { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())),
     );
   await rig.clock.settle();
@@ -472,7 +472,7 @@ test("concurrent enqueues of the same job start one run", async () => {
   const work = new Work(rig, 1);
   rig.task("work", work.run);
   const enqueue = () =>
-    new Jobs(rig.engine).enqueue([
+    new Enqueuer(rig.engine).enqueue([
       parseJobRegistration("a", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs()),
     ]);
   const results = await rig.settle(Promise.all([enqueue(), enqueue()]));
@@ -530,7 +530,7 @@ test("a job that arrives after its misfire window is missed, even with a free sl
     rig.clock.nowMs(),
   );
   await rig.clock.advance("6s");
-  await rig.settle(new Jobs(rig.engine).enqueue([job]));
+  await rig.settle(new Enqueuer(rig.engine).enqueue([job]));
   await rig.clock.advance("1s");
   assert.equal([work.startedAt, rig.historySummary("a")], [[], ["MISSED(late) @0"]]);
 });

@@ -4,7 +4,7 @@ import { equal } from "uvu/assert";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../../src/ports.ts";
 import { createMessage, type MessageFields } from "../../../src/raft/core/message.ts";
 import { initialMembers } from "../../../src/raft/log/members.ts";
-import { ClusterNode, timings } from "../../../src/raft/log/node.ts";
+import { RaftNode, timings } from "../../../src/raft/log/node.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -28,7 +28,7 @@ test("bug 27: writes for a new term or entry, but not for the commit index alone
     },
   };
   const ignore = (): void => undefined;
-  const node = new ClusterNode({
+  const node = new RaftNode({
     id: 2,
     journal,
     clock: new VirtualClock(),
