@@ -107,7 +107,7 @@ async function lookUpCandidates(
         (await storedTimers(context))
       );
     case "logs": {
-      const { listRunLogs } = await import("../../src/logs/run-log-reader.ts");
+      const { listRunLogs } = await import("../../src/output/run-log-reader.ts");
       return listRunLogs(context.dataDir, timerId).map(({ runId, modifiedMs }) => [
         runId,
         new Date(modifiedMs).toISOString(),

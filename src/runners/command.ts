@@ -11,7 +11,7 @@ import { formatInstant } from "../core/time/instant.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import { commandName } from "../core/views/command-name.ts";
 import { redactCommandLine, redactedPlaceholder } from "../core/views/redact-text.ts";
-import { RunLogWriter } from "../logs/run-log-writer.ts";
+import { RunLogWriter } from "../output/run-log-writer.ts";
 import type {
   AttemptHandle,
   AttemptResult,

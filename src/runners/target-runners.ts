@@ -4,7 +4,7 @@
  */
 
 import { isHandlerTarget, type TargetSpec } from "../core/model/timers/definition.ts";
-import type { RunLogs } from "../logs/run-logs.ts";
+import type { RunLogs } from "../output/run-logs.ts";
 import type {
   AttemptHandle,
   AttemptResult,
@@ -35,7 +35,7 @@ const importCommand = lazily(() => import("./command.ts"));
 const importHttp = lazily(() => import("./http.ts"));
 const importHooks = lazily(() => import("./hooks.ts"));
 const importHosts = lazily(() => import("./module/module-hosts.ts"));
-const importRunLogs = lazily(() => import("../logs/run-logs.ts"));
+const importRunLogs = lazily(() => import("../output/run-logs.ts"));
 const importReaper = lazily(() => import("../system/process/reaper.ts"));
 
 export interface TargetDeps {

@@ -7,7 +7,7 @@ import { encodePayload } from "../../src/core/model/payload.ts";
 import { toLoggedError } from "../../src/core/model/runs/logged-error.ts";
 import type { ModuleTarget } from "../../src/core/model/timers/definition.ts";
 import { decodeValue } from "../../src/core/values/encoded-value.ts";
-import { markerByte } from "../../src/logs/run-log-format.ts";
+import { markerByte } from "../../src/output/run-log-format.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { ModulePool, type PoolDeps } from "../../src/runners/module/module-pool.ts";

@@ -25,7 +25,7 @@ import { optionError, parseChoice, parseInteger, validateOptions } from "../../.
 import { builtInTargets } from "../../../src/core/options/target-options.ts";
 import { applicationTargets } from "../../../src/core/policy/privileges.ts";
 import type { TimerRow } from "../../../src/core/views/views.ts";
-import { RunLogSplitter } from "../../../src/logs/run-log-format.ts";
+import { RunLogSplitter } from "../../../src/output/run-log-format.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError, messageOf } from "../../../src/primitives/errors.ts";
 import type { RawOptions } from "../../../src/primitives/guards.ts";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import { waitForChange } from "../../../src/logs/run-log-reader.ts";
+import { waitForChange } from "../../../src/output/run-log-reader.ts";
 import type { Disk } from "../../../src/ports.ts";
 import {
   type AuditRecord,

@@ -5,8 +5,8 @@
 
 import { formatRunId, parseRunId } from "../../core/model/runs/run.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
-import { runLogPath } from "../../logs/run-log-paths.ts";
-import { followLog, listRunLogs, readLastLines, readLogAt, readRunLog } from "../../logs/run-log-reader.ts";
+import { runLogPath } from "../../output/run-log-paths.ts";
+import { followLog, listRunLogs, readLastLines, readLogAt, readRunLog } from "../../output/run-log-reader.ts";
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";

@@ -15,7 +15,7 @@ import type { IpcMethod } from "../../ipc/methods.ts";
 import type { IpcServer } from "../../ipc/server.ts";
 import { lockName } from "../../journal/fs/files.ts";
 import { readHolder } from "../../journal/fs/lock.ts";
-import { RotatingLog } from "../../logs/rotating-log.ts";
+import { RotatingLog } from "../../output/rotating-log.ts";
 import type { Logger } from "../../ports.ts";
 import { messageOf } from "../../primitives/errors.ts";
 import { AppChannel } from "../../supervisor/app-channel.ts";

@@ -17,7 +17,7 @@ import { staleCursorError } from "../../core/model/runs/cursor.ts";
 import type { DependencyPage } from "../../core/model/runs/dependency-result.ts";
 import { fromLoggedError, isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
-import { RunLogWriter } from "../../logs/run-log-writer.ts";
+import { RunLogWriter } from "../../output/run-log-writer.ts";
 import type { ContextSpec } from "../../ports.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";

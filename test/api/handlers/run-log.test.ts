@@ -1,11 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
-import { RunLogWriter } from "../../../src/logs/run-log-writer.ts";
-import { RunLogs } from "../../../src/logs/run-logs.ts";
+import { RunLogWriter } from "../../../src/output/run-log-writer.ts";
+import { RunLogs } from "../../../src/output/run-logs.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { createLogDirectory } from "../../logs/log-directory.ts";
+import { createLogDirectory } from "../../output/log-directory.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 

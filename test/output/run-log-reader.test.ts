@@ -8,9 +8,9 @@ import {
   type RunLogMarker,
   type RunLogPiece,
   RunLogSplitter,
-} from "../../src/logs/run-log-format.ts";
-import { followLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reader.ts";
-import { RunLogWriter } from "../../src/logs/run-log-writer.ts";
+} from "../../src/output/run-log-format.ts";
+import { followLog, listRunLogs, readRunLog } from "../../src/output/run-log-reader.ts";
+import { RunLogWriter } from "../../src/output/run-log-writer.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
 import { createLogDirectory, runId, writeRunLog } from "./log-directory.ts";

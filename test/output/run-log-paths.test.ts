@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { runIdOfFile, runLogPath, timerDirectoryName } from "../../src/logs/run-log-paths.ts";
+import { runIdOfFile, runLogPath, timerDirectoryName } from "../../src/output/run-log-paths.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("logs/run-log-paths");

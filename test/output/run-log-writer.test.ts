@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { type AppendFiles, appendFiles, RunLogWriter } from "../../src/logs/run-log-writer.ts";
+import { type AppendFiles, appendFiles, RunLogWriter } from "../../src/output/run-log-writer.ts";
 import { suite } from "../support/suite.ts";
 import { createLogDirectory } from "./log-directory.ts";
 

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { RunLogs } from "../../src/logs/run-logs.ts";
+import { RunLogs } from "../../src/output/run-logs.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 import { createLogDirectory, runId, runsIn, writeRunLog } from "./log-directory.ts";

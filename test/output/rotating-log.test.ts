@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { RotatingLog } from "../../src/logs/rotating-log.ts";
+import { RotatingLog } from "../../src/output/rotating-log.ts";
 import { TestClock } from "../journal/harness.ts";
 import { suite } from "../support/suite.ts";
 import { createLogDirectory } from "./log-directory.ts";
