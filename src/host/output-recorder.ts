@@ -4,7 +4,7 @@ import type { AppAttempts } from "../attach/app-attempts.ts";
 import { staleCursorError } from "../core/model/runs/cursor.ts";
 import { parseRunId, type Run } from "../core/model/runs/run.ts";
 import { toStoredLine } from "../core/model/runs/run-details.ts";
-import { Enqueuer } from "../engine/commands/jobs.ts";
+import { Enqueuer } from "../engine/commands/enqueuer.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ContextSpec } from "../ports.ts";
 import type { OutputSink } from "../runners/callback-context.ts";

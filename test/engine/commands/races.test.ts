@@ -2,7 +2,7 @@
 
 import { equal, is } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import { Enqueuer } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";

@@ -5,7 +5,7 @@ import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";

@@ -105,7 +105,7 @@ export class SimNode implements ObservedNode {
     if (this.appliedIndex >= this.disk.storage.firstIndex()) this.disk.compact(this.state, retained);
   }
 
-  /** As in `ClusterNode`, the election timer is paused while a vote may still be on its way to disk. */
+  /** As in `RaftNode`, the election timer is paused while a vote may still be on its way to disk. */
   tick(): void {
     const isVoting = this.#appends.length > 0 && this.lead === 0;
     if (!isVoting) this.core.tick();
@@ -165,7 +165,7 @@ export class SimNode implements ObservedNode {
   }
 
   /**
-   * Writes all queued appends with one sync. As in `ClusterNode`, the sync is skipped if there's no new term, vote,
+   * Writes all queued appends with one sync. As in `RaftNode`, the sync is skipped if there's no new term, vote,
    * entry, or snapshot.
    */
   #appendNext(): void {
