@@ -138,7 +138,7 @@ test("an embedded data directory can seed a cluster, which continues without the
     parseRegistration("old", { every: "1h" }, recurrences, context.clock.nowMs()),
     () => undefined,
   );
-  await standalone.commands.trigger("old", undefined);
+  await standalone.commands.trigger("old");
   await until(() => standalone.history.count === 1, "the timer has run");
   // Compact, so the first entries exist only in a snapshot.
   await standalone.snapshots.compact();

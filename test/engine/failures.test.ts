@@ -26,7 +26,7 @@ test("disk full: rejects changes, lets running attempts finish, and recovers whe
     () => rig.schedule("v", { every: "1s" }),
     () => rig.commands.pause("t"),
     () => rig.commands.cancel("u", false),
-    () => rig.commands.trigger("u", undefined),
+    () => rig.commands.trigger("u"),
   ]) {
     assert.is(await rig.settle(codeOf(call())), "KRON_DISK_FULL");
   }
@@ -39,7 +39,7 @@ test("disk full: rejects changes, lets running attempts finish, and recovers whe
   assert.equal(rig.eventsOf("writable"), [false, true]);
   assert.equal(rig.historySummary("t").slice(0, 2), ["SUCCEEDED @1", "SKIPPED_OVERLAP 11x@2"]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
-  assert.is((await rig.settle(rig.commands.trigger("u", undefined))).state, "running");
+  assert.is((await rig.settle(rig.commands.trigger("u"))).state, "running");
 });
 
 test.slow("disk full: the engine backs off instead of spinning", async () => {
@@ -60,7 +60,7 @@ test("disk full: a rejected cancel() doesn't take effect later", async () => {
   await rig.add("t", { every: "1h", retry: { base: "10s" } }, ({ attempt }) => {
     if (attempt === 1) throw new Error("no");
   });
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   rig.log.isFull = true;
   assert.is(await rig.settle(codeOf(rig.commands.cancel("t", true))), "KRON_DISK_FULL");
   rig.log.isFull = false;
@@ -250,7 +250,7 @@ test("drain waits for an uncommitted start, and for that attempt's result", asyn
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "1h" }, work.run);
   rig.log.isHeld = true;
-  const triggered = rig.commands.trigger("t", undefined);
+  const triggered = rig.commands.trigger("t");
   await rig.clock.settle();
   let isIdle = false;
   rig.engine.step("drain", () => {
@@ -270,7 +270,7 @@ test("a start that commits after stop doesn't execute, and the next runtime reco
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1h", retry: { base: "1s" } }, work.run);
   rig.log.isHeld = true;
-  const triggered = rig.commands.trigger("t", undefined);
+  const triggered = rig.commands.trigger("t");
   await rig.clock.settle();
   rig.engine.step("stop");
   await rig.log.close();

@@ -135,7 +135,7 @@ class Simulation implements WorkersHost {
         return;
       case 7:
       case 8:
-        for (let n = random.int(1, 3); n > 0; n--) void rig.commands.trigger(id, undefined).catch(ignore);
+        for (let n = random.int(1, 3); n > 0; n--) void rig.commands.trigger(id).catch(ignore);
         return;
       case 9:
         rig.clock.stepWallClock(random.int(-8_000, 20_000));

@@ -65,7 +65,7 @@ test.slow("a timer's failure is unresolved until it succeeds, even days later", 
   }
   assert.is((await shop.query("failure.list")).count, 0);
   shop.errors.clear();
-  await shop.rig.settle(shop.rig.commands.trigger("weekly", undefined, undefined));
+  await shop.rig.settle(shop.rig.commands.trigger("weekly"));
   await shop.rig.clock.settle();
   assert.equal((await shop.query("failure.list")).groups, []);
 });
@@ -110,7 +110,7 @@ test("a recovered job doesn't hide other jobs that are still dead", async () => 
   const first = await shop.mail("mailbox 1 is full");
   await shop.rig.clock.advance("1m");
   const second = await shop.mail("mailbox 2 is full");
-  await shop.rig.settle(shop.rig.commands.trigger(second, encodePayload(""), undefined));
+  await shop.rig.settle(shop.rig.commands.trigger(second, { payload: encodePayload("") }));
   await shop.rig.clock.settle();
   const [timerGroup] = (await shop.group()).timerGroups;
   assert.equal([timerGroup?.openCount, timerGroup?.last.timerId, timerGroup?.lastOpen?.timerId], [1, second, first]);

@@ -89,7 +89,7 @@ test("a retry makes the run due even if every slot is busy", async () => {
 test("job.wait returns the result whether it's called before or after the run finishes", async () => {
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1h" }, () => service.rig.sleep(5_000).then(() => "done"));
-  const { jobId, runId } = await service.rig.settle(service.rig.commands.trigger("slow", undefined));
+  const { jobId, runId } = await service.rig.settle(service.rig.commands.trigger("slow"));
   const waiting = service.call("job.wait", { id: jobId });
   await service.rig.clock.advance("6s");
   const entry = (await waiting) as HistoryEntry;
@@ -101,7 +101,7 @@ test("job.wait returns the result whether it's called before or after the run fi
 test("job.wait aborts when the caller disconnects", async () => {
   const service = new ServiceRig();
   await service.rig.add("endless", { every: "1h" }, () => new Promise(() => undefined));
-  const { jobId } = await service.rig.settle(service.rig.commands.trigger("endless", undefined));
+  const { jobId } = await service.rig.settle(service.rig.commands.trigger("endless"));
   const controller = new AbortController();
   const waiting = service.call("job.wait", { id: jobId }, controller.signal);
   controller.abort(new KronError("KRON_CANCELLED", "The caller disconnected"));

@@ -25,7 +25,7 @@ async function withActiveRun() {
   const service = new ServiceRig({ dataDir });
   let finish = (): void => undefined;
   await service.rig.add("t", { every: "1h" }, () => new Promise<void>((resolve) => (finish = resolve)));
-  const triggered = await service.rig.settle(service.rig.commands.trigger("t", undefined));
+  const triggered = await service.rig.settle(service.rig.commands.trigger("t"));
   const { runId } = triggered;
   const file = logs.fileFor("t", runId);
   const writer = new RunLogWriter(file, { attempt: 1, startedAtMs: 0, onError: () => undefined });

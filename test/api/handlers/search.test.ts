@@ -173,7 +173,7 @@ test("cursor pagination returns each item once", async () => {
   const shop = new Shop();
   for (let n = 0; n < 9; n++) await shop.job(`j${n}`, { after: n % 3 === 0 ? 0 : "1h" });
   await shop.rig.add("many", { every: "1h", overlap: "allow" }, () => shop.rig.sleep(60_000));
-  for (let n = 0; n < 3; n++) await shop.rig.settle(shop.rig.commands.trigger("many", undefined));
+  for (let n = 0; n < 3; n++) await shop.rig.settle(shop.rig.commands.trigger("many"));
   const { items: all } = await shop.page({});
   assert.is(all.map(({ timerId }) => timerId).join(" "), "many many many j8 j7 j5 j4 j2 j1 j6 j3 j0");
   for (const limit of [1, 2, 5]) {

@@ -85,7 +85,7 @@ test("lateness covers the last minute and excludes manually triggered runs", asy
   equal([count, p50Ms], [2, 0]);
   is((p99Ms ?? 0) >= 3_000 && (p99Ms ?? 0) < 3_600, true, `${p99Ms}`);
   await service.rig.add("manual", { every: "1d" });
-  await service.rig.settle(service.rig.commands.trigger("manual", undefined));
+  await service.rig.settle(service.rig.commands.trigger("manual"));
   await service.rig.clock.advance("1s");
   is(last(stream).lateness.count, 2);
   await service.rig.clock.advance("70s");

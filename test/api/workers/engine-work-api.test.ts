@@ -414,7 +414,7 @@ test("a worker's attempt keeps the timeout it was claimed with when its timer is
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "1d", task: "mail", timeout: "1h" });
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   const claim = await work.claimOne("w");
   await rig.add("t", { every: "1d", task: "mail", timeout: "1s" });
   await rig.clock.advance("20s");
@@ -460,7 +460,7 @@ test("an attempt keeps its timeout through updates and a restart, and the next a
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "1d", task: "mail", timeout: "1h" });
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   const claim = await work.claimOne("w");
   for (const timeout of ["2s", "1s"]) await rig.add("t", { every: "1d", task: "mail", timeout });
 

@@ -310,7 +310,7 @@ async function manualTimers(rig: Rig, ...ids: string[]) {
   for (const id of ids) await rig.add(id, { every: "30d", retry: false }, () => isFailing && failWith("down")());
   return async (id: string, outcome: "fails" | "succeeds", wait: string): Promise<void> => {
     isFailing = outcome === "fails";
-    await rig.settle(rig.commands.trigger(id, undefined));
+    await rig.settle(rig.commands.trigger(id));
     await rig.clock.advance(wait);
   };
 }

@@ -18,7 +18,7 @@ test("enqueues, triggers, and bulk changes share the limit on waiters", async ()
   for (let left = 100_000; left > 0; left -= 1) void admission.run({ keys: ["a"] }, async () => undefined);
   const codes = Promise.all([
     codeOf(enqueue),
-    codeOf(() => commands.trigger("a", undefined)),
+    codeOf(() => commands.trigger("a")),
     codeOf(() => commands.changeMany(new Map([["a", () => []]]))),
     codeOf(() => commands.pause("a")),
   ]);

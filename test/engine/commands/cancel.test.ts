@@ -72,9 +72,7 @@ test("cancel() also cancels waiting and retrying runs", async () => {
     throw new Error("no");
   });
   await rig.add("waiting", { every: "1h" }, () => rig.sleep(1_000));
-  await rig.settle(
-    Promise.all([rig.commands.trigger("waiting", undefined), rig.commands.trigger("waiting", undefined)]),
-  );
+  await rig.settle(Promise.all([rig.commands.trigger("waiting"), rig.commands.trigger("waiting")]));
   await rig.settle(Promise.all([rig.commands.cancel("retrying", false), rig.commands.cancel("waiting", false)]));
   await rig.clock.advance("2m");
   assert.equal(rig.runEvents("retrying").slice(-1), ["RUN_CANCELLED 1"]);
@@ -98,10 +96,10 @@ test("cancels a run that starts waiting or retrying while the cancellation is in
       fail = () => reject(new Error("no"));
     });
   });
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   rig.log.isHeld = true;
   fail();
-  const waiting = rig.commands.trigger("t", undefined);
+  const waiting = rig.commands.trigger("t");
   await rig.clock.settle();
   const cancelled = rig.commands.cancel("t", false);
   await rig.clock.settle();

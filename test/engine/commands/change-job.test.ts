@@ -18,7 +18,7 @@ async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: Kr
 test("cancel() kills an attempt that doesn't stop, and records the termination method", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
-  const { jobId } = await rig.settle(rig.commands.trigger("t", undefined));
+  const { jobId } = await rig.settle(rig.commands.trigger("t"));
   assert.equal(await rig.settle(abort(rig, jobId)), { id: jobId, changed: true });
   const attempt = rig.targets.last;
   attempt.onTerminate = () => attempt.end({ kind: "lost", error: new Error("killed"), termination: "process-killed" });
@@ -42,7 +42,7 @@ test("cancelling a job's run marks the job cancelled until a manual run succeeds
   await rig.settle(abort(rig, "t"));
   assert.is(rig.view("t").state, "cancelled");
   isDown = false;
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");
 });
@@ -52,8 +52,8 @@ test("cancel() stops a run whose start is being written", async () => {
   const work = new Work(rig, 10_000);
   await rig.add("first", { every: "1h" }, work.run);
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
-  await rig.settle(rig.commands.trigger("first", undefined));
-  const { jobId, state } = await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("first"));
+  const { jobId, state } = await rig.settle(rig.commands.trigger("t"));
   assert.is(state, "waiting");
   await rig.clock.advance("9s");
   rig.log.isHeld = true;
@@ -76,7 +76,7 @@ test("cancel() stops a run whose start is being written", async () => {
 test("cancel() prevents a retry when the failure is still being written", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", retry: { base: "1s" } });
-  const { jobId, runId } = await rig.settle(rig.commands.trigger("t", undefined));
+  const { jobId, runId } = await rig.settle(rig.commands.trigger("t"));
   rig.log.isHeld = true;
   rig.targets.last.end({ kind: "failed", error: new Error("no") });
   await rig.clock.settle();
@@ -95,7 +95,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     payloads.push([payload, isManual]);
     if (payloads.length === 1) throw new Error("no");
   });
-  const deadRun = await rig.settle(rig.commands.trigger("t", encodePayload("override")));
+  const deadRun = await rig.settle(rig.commands.trigger("t", { payload: encodePayload("override") }));
   await rig.clock.advance(0);
   await rig.settle(rig.changeJob(deadRun.jobId, "retry"));
   await rig.clock.advance(0);
@@ -132,7 +132,7 @@ test("retry() preserves a dead run's null payload when the timer has another", a
     payloads.push(payload);
     throw new Error("no");
   });
-  const { jobId } = await rig.settle(rig.commands.trigger("t", encodePayload(null)));
+  const { jobId } = await rig.settle(rig.commands.trigger("t", { payload: encodePayload(null) }));
   await rig.settle(rig.changeJob(jobId, "retry"));
   await rig.clock.advance(0);
   assert.equal(payloads, [null, null]);
@@ -147,7 +147,7 @@ test("retry() uses each of a timer's dead jobs' own payload", async () => {
   });
   const jobIds: string[] = [];
   for (const payload of [encodePayload("old"), undefined, encodePayload("new")])
-    jobIds.push((await rig.settle(rig.commands.trigger("t", payload))).jobId);
+    jobIds.push((await rig.settle(rig.commands.trigger("t", { payload }))).jobId);
 
   for (const jobId of jobIds) await rig.settle(rig.changeJob(jobId, "retry"));
   await rig.clock.advance(0);
@@ -157,8 +157,8 @@ test("retry() uses each of a timer's dead jobs' own payload", async () => {
 test("retry() doesn't run a timer's dead job if its payload can't be read", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await rig.settle(rig.commands.trigger("t", encodePayload("old")));
-  const { jobId } = await rig.settle(rig.commands.trigger("t", encodePayload("new")));
+  await rig.settle(rig.commands.trigger("t", { payload: encodePayload("old") }));
+  const { jobId } = await rig.settle(rig.commands.trigger("t", { payload: encodePayload("new") }));
   const read = rig.runHistory.read.bind(rig.runHistory);
   Object.assign(rig.runHistory, { missingRows: 1, read: (filter: HistoryFilter) => read({ ...filter, below: 2 }) });
 
@@ -187,7 +187,7 @@ test("retry() rejects a dead job after any later success, to avoid repeating its
     if (payload === 1) throw new Error("The bank is unreachable");
   });
   await rig.clock.advance("1s");
-  await rig.settle(rig.commands.trigger("t", encodePayload(2)));
+  await rig.settle(rig.commands.trigger("t", { payload: encodePayload(2) }));
   await rig.clock.advance("1s");
   await assertRejects(rig, rig.changeJob("t", "retry"), "KRON_JOB_STATE");
   assert.equal([rig.view("t").state, rig.view("t").payload], ["completed", 2]);

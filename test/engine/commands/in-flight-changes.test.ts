@@ -59,7 +59,7 @@ test("cancel doesn't overtake a trigger that's waiting for an earlier change", a
   const { commands } = rig;
   const payloads = recordPayloads(rig);
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
-  await rig.settle(Promise.all([commands.pause("a"), commands.trigger("a", undefined), commands.cancel("a", false)]));
+  await rig.settle(Promise.all([commands.pause("a"), commands.trigger("a"), commands.cancel("a", false)]));
   await rig.clock.advance("2m");
   assert.equal(payloads, []);
 });
@@ -188,7 +188,7 @@ test("a resent trigger that waits behind another change returns the original run
       await rig.sleep(1_000);
       signal.throwIfAborted();
     });
-    const trigger = () => rig.once("request", (call) => rig.commands.trigger("a", undefined, call));
+    const trigger = () => rig.once("request", (call) => rig.commands.trigger("a", { call }));
     const [original, , resent] = await rig.settle(Promise.all([trigger(), rig.commands.pause("a"), trigger()]));
     await rig.clock.advance("1m");
     assert.is(resent.runId, original.runId);

@@ -40,7 +40,7 @@ test("no attempt starts during a pause, and waiting work starts when it ends", a
   is((await pause(rig, { for: "1m", reason: "migration" })).runningCount, 2);
   await rig.clock.advance("20s");
   await enqueue(rig, undefined, "new");
-  is((await rig.settle(rig.commands.trigger("manual", undefined))).state, "waiting");
+  is((await rig.settle(rig.commands.trigger("manual"))).state, "waiting");
   is((await rig.settle(rig.changeJob("fails", "retry"))).changed, true);
   await rig.clock.advance("39s");
   equal([rig.historySummary("long"), mail.startedAt, manual.startedAt, attempts], [["SUCCEEDED @0"], [0], [], [1]]);

@@ -120,7 +120,7 @@ test("trigger() waits for earlier changes to the timer", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s" });
   const changes = [rig.commands.pause("t"), rig.commands.cancel("t", false)];
-  const trigger = rig.commands.trigger("t", undefined).catch((error: Error) => error);
+  const trigger = rig.commands.trigger("t").catch((error: Error) => error);
   await rig.settle(Promise.all(changes));
   assert.match(String(await trigger), /the timer is cancelled/);
 });

@@ -204,7 +204,7 @@ test("after retries are disabled, a pending retry runs once more and then stops"
     throw new Error("no");
   };
   await rig.add("t", { every: "1h", retry: { maxAttempts: 5, base: "10s" } }, fail);
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   await rig.add("t", { every: "1h", retry: false }, fail);
   const before = rig.store.length;
   await rig.clock.advance("20s");
@@ -377,7 +377,7 @@ test("rejects unknown timers and invalid state transitions with an error code", 
     () => rig.commands.pause("t"),
     () => rig.commands.resume("t"),
     () => rig.commands.cancel("t", true),
-    () => rig.commands.trigger("t", undefined),
+    () => rig.commands.trigger("t"),
   ])
     await rig.settle(call().then(() => undefined, recordCode));
   await rig.add("t", { after: "1s" });
@@ -385,7 +385,7 @@ test("rejects unknown timers and invalid state transitions with an error code", 
   await rig.settle(rig.commands.pause("t").then(() => undefined, recordCode));
   await rig.add("t", { every: "1h" });
   await rig.settle(rig.commands.cancel("t", false));
-  await rig.settle(rig.commands.trigger("t", undefined).then(() => undefined, recordCode));
+  await rig.settle(rig.commands.trigger("t").then(() => undefined, recordCode));
   assert.equal(codes, [...Array(4).fill("KRON_TIMER_NOT_FOUND"), "KRON_TIMER_STATE", "KRON_TIMER_STATE"]);
 });
 

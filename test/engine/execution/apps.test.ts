@@ -88,7 +88,7 @@ test("an app's error keeps all its fields, and an idle app receives retries and 
   equal(rig.eventsOf("run").find(({ error }) => error)?.error, { name, message, stack, code, details });
   await rig.clock.advance("1m");
   is(lastEvent(rig), "RUN_SUCCEEDED 2");
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
   is(lastEvent(rig), "RUN_SUCCEEDED 1");
 });
 
@@ -101,7 +101,7 @@ test("routes each run to the process with the most free slots, taking turns on a
   await (await RigApp.start(rig, { concurrency: 3 })).add("t", options, workloads[2].run);
   const shares: string[] = [];
   for (let run = 0; run < 9; run++) {
-    await rig.settle(rig.commands.trigger("t", undefined));
+    await rig.settle(rig.commands.trigger("t"));
     shares.push(workloads.map(({ executing }) => executing).join(""));
   }
   equal(shares, ["001", "101", "111", "112", "212", "222", "223", "223", "223"]);
@@ -552,7 +552,7 @@ test("no run starts until the engine's own start is committed, or it would be as
   await rig.add("t", { every: "1d" }, work.run);
   rig.log.isFull = false;
   const job = parseJobRegistration("job", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs());
-  await rig.settle(Promise.all([new Enqueuer(rig.engine).enqueue([job]), rig.commands.trigger("t", undefined)]));
+  await rig.settle(Promise.all([new Enqueuer(rig.engine).enqueue([job]), rig.commands.trigger("t")]));
   await rig.clock.advance("1m");
   equal([work.startedAt.length, rig.engine.runningCount], [2, 0]);
 });

@@ -18,7 +18,7 @@ async function startBlockedAttempts(finish: () => unknown): Promise<{ rig: Engin
     go = resolve;
   });
   await rig.add("t", { every: "1h", overlap: "allow", retry: false }, () => released.then(finish));
-  await rig.settle(Promise.all(Array.from({ length: attempts }, () => rig.commands.trigger("t", undefined))));
+  await rig.settle(Promise.all(Array.from({ length: attempts }, () => rig.commands.trigger("t"))));
   return { rig, go };
 }
 

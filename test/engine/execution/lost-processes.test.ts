@@ -132,8 +132,8 @@ test("a retry blocked by another run of its timer also starts when the handler i
     if (starts.length === 1) throw new Error("no");
     await rig.sleep(10_000);
   });
-  await rig.settle(rig.commands.trigger("t", undefined));
-  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t"));
+  await rig.settle(rig.commands.trigger("t"));
   await rig.clock.advance("2s");
   assert.is(starts.length, 2, "the retry is due but blocked by the other run");
   rig.leave("t");
@@ -150,12 +150,12 @@ test("a waiting run starts when its handler is back", async () => {
   const work = new Work(rig, 5_000);
   await rig.add("hog", { every: "1h" }, work.run);
   await rig.add("t", { every: "1h" }, work.run);
-  await rig.settle(rig.commands.trigger("hog", undefined));
-  assert.is((await rig.settle(rig.commands.trigger("t", undefined))).state, "waiting");
+  await rig.settle(rig.commands.trigger("hog"));
+  assert.is((await rig.settle(rig.commands.trigger("t"))).state, "waiting");
   rig.leave("t");
   await rig.clock.advance("1m");
   assert.equal(work.startedAt, [0], "a run with no handler doesn't take the free slot");
-  assert.is((await rig.settle(rig.commands.trigger("hog", undefined))).state, "running");
+  assert.is((await rig.settle(rig.commands.trigger("hog"))).state, "running");
   await rig.clock.advance("10s");
   rig.rejoin("t");
   await rig.clock.advance("1s");

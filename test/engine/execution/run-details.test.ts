@@ -26,7 +26,7 @@ test("a late run records whether it waited for a slot, an earlier run, or a limi
   await rig.clock.advance("1m");
   assert.equal(waitsOf(rig, "a", "b"), ["0 s for nothing", "5 s for slot"]);
   await rig.add("queue", { every: "1d", overlap: "queue" }, () => rig.sleep(7_000));
-  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("queue", undefined));
+  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("queue"));
   await rig.clock.advance("1m");
   rig.task("mail", () => undefined, { rate: "1/10s" });
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
@@ -80,7 +80,7 @@ test("records who started a run and which process ran each attempt", async () =>
     log.info("started");
     return rig.sleep(60_000);
   });
-  await rig.settle(rig.commands.trigger("t", undefined, undefined, "ada@laptop"));
+  await rig.settle(rig.commands.trigger("t", { by: "ada@laptop" }));
   assert.equal([liveRun(rig)?.startedBy, liveRun(rig)?.process], ["ada@laptop", { name: "rig", host: "host", pid: 1 }]);
   await rig.clock.advance("1s");
   rig.restart();

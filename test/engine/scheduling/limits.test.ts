@@ -90,7 +90,7 @@ test("runs for a full process wait in order, including retries, without blocking
   const localWork = new Work(rig, 0);
   await rig.add("free", { every: "1s" }, localWork.run);
   await rig.clock.advance("6s");
-  for (let n = 0; n < 3; n++) await rig.settle(rig.commands.trigger("often", undefined));
+  for (let n = 0; n < 3; n++) await rig.settle(rig.commands.trigger("often"));
   await rig.clock.advance("5s");
   assert.equal(order, ["failing", "hog"]);
   assert.is(localWork.startedAt.length, 11);
@@ -126,8 +126,8 @@ test("a manual run waits for a slot when all are taken", async () => {
   const work = new Work(rig, 1_000);
   await rig.add("a", { every: "1h" }, work.run);
   await rig.add("b", { every: "1h" }, work.run);
-  const first = await rig.settle(rig.commands.trigger("a", undefined));
-  const second = await rig.settle(rig.commands.trigger("b", undefined));
+  const first = await rig.settle(rig.commands.trigger("a"));
+  const second = await rig.settle(rig.commands.trigger("b"));
   assert.equal([first.state, second.state], ["running", "waiting"]);
   assert.is(rig.view("b").state, "waiting");
   assert.is(rig.engine.scheduler.waitingCount, 1);
@@ -144,7 +144,7 @@ test.slow("rejects a long backlog only under memory pressure, and processes it i
     if (payload === 0) await rig.sleep(1_000);
   });
   const trigger = (n: number) =>
-    rig.commands.trigger("t", encodePayload(n)).then(
+    rig.commands.trigger("t", { payload: encodePayload(n) }).then(
       ({ state }) => state,
       ({ code }) => code,
     );
@@ -175,7 +175,7 @@ test("a full write backlog rejects changes and releases their reservations", asy
   await rig.add("t", { every: "1h" }, work.run);
   rig.log.extraBytes = 2 ** 30;
   for (const call of [
-    () => rig.commands.trigger("t", undefined),
+    () => rig.commands.trigger("t"),
     () => rig.commands.pause("t"),
     () => rig.commands.cancel("t", true),
     () => rig.schedule("u", { every: "1h" }),
@@ -191,7 +191,7 @@ test("a full write backlog rejects changes and releases their reservations", asy
     );
   }
   rig.log.extraBytes = 0;
-  assert.is((await rig.settle(rig.commands.trigger("t", undefined))).state, "running");
+  assert.is((await rig.settle(rig.commands.trigger("t"))).state, "running");
 });
 
 test("a timer without a handler isn't orphaned before `orphanAfter`, and its occurrences wait", async () => {
@@ -244,7 +244,7 @@ test("a manual run waits until its timer has a handler", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" });
   rig.restart();
-  assert.is((await rig.settle(rig.commands.trigger("t", undefined))).state, "waiting");
+  assert.is((await rig.settle(rig.commands.trigger("t"))).state, "waiting");
   await rig.clock.advance("1m");
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1h" }, work.run);
@@ -281,7 +281,7 @@ test("a backlog keeps all of a timer's slots busy, even when several runs finish
   const rig = new EngineRig({ concurrency: 16 });
   const work = new Work(rig, 10);
   await rig.add("resize", { every: "1000d", overlap: "allow", concurrency: 8 }, work.run);
-  for (let job = 0; job < 80; job++) void rig.commands.trigger("resize", encodePayload({ job }));
+  for (let job = 0; job < 80; job++) void rig.commands.trigger("resize", { payload: encodePayload({ job }) });
   await rig.clock.advance(100);
   assert.is(work.startedAt.length, 80, "ten consecutive batches of eight");
   assert.is(work.peakExecuting, 8);

@@ -190,7 +190,7 @@ test("logs missed runs, and a manual run then decides a missed job's state", asy
     ["fail", "dead"],
     ["work", "completed"],
   ]) {
-    await rig.settle(rig.commands.trigger("once", encodePayload(payload)));
+    await rig.settle(rig.commands.trigger("once", { payload: encodePayload(payload) }));
     await rig.clock.advance("1s");
     assert.is(rig.view("once").state, state);
   }

@@ -123,10 +123,10 @@ for (const [overlap, outcome] of [
     const rig = new EngineRig();
     const work = new Work(rig, 2_500);
     await rig.add("t", { every: "1h", overlap }, work.run);
-    const first = await rig.settle(rig.commands.trigger("t", undefined));
+    const first = await rig.settle(rig.commands.trigger("t"));
     assert.is(first.state, "running");
     await rig.clock.advance(1_000);
-    const second = rig.commands.trigger("t", undefined);
+    const second = rig.commands.trigger("t");
     if (outcome.startsWith("KRON")) assert.is(await codeOf(rig.settle(second)), outcome);
     else assert.is((await rig.settle(second)).state, outcome);
     await rig.clock.advance(10_000);
@@ -140,7 +140,7 @@ test("rejects a second waiting trigger by default", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" }, () => rig.sleep(1_000));
   for (const expected of ["none", "none", "KRON_QUEUE_FULL"]) {
-    assert.is(await codeOf(rig.settle(rig.commands.trigger("t", undefined))), expected);
+    assert.is(await codeOf(rig.settle(rig.commands.trigger("t"))), expected);
   }
 });
 
@@ -148,7 +148,10 @@ test("of two concurrent triggers, one runs and the other waits", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "1h" }, work.run);
-  const both = Promise.all([rig.commands.trigger("t", undefined), rig.commands.trigger("t", encodePayload({ a: 1 }))]);
+  const both = Promise.all([
+    rig.commands.trigger("t"),
+    rig.commands.trigger("t", { payload: encodePayload({ a: 1 }) }),
+  ]);
   assert.equal(
     (await rig.settle(both)).map(({ state }) => state),
     ["running", "waiting"],

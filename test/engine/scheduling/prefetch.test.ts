@@ -411,7 +411,7 @@ for (const concurrency of [4, 64]) {
     const rig = new EngineRig({ concurrency });
     const work = new Work(rig, 5);
     await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);
-    for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", undefined);
+    for (let n = 0; n < 400; n++) void rig.commands.trigger("resize");
     await writeSlowly(rig, 2, 250);
     // Four slots can execute 200 runs in this time, or at most 143 if each run waited for a write.
     assert.ok(work.startedAt.length > 180, `${work.startedAt.length} started`);
@@ -429,7 +429,7 @@ test("released triggers keep their place in the queue", async () => {
     await rig.sleep(started.length === 11 || started.length === 12 ? 1_000 : 1);
   });
   const numbers = Array.from({ length: 30 }, (_, n) => n);
-  for (const n of numbers) void rig.commands.trigger("t", encodePayload(n));
+  for (const n of numbers) void rig.commands.trigger("t", { payload: encodePayload(n) });
   await writeSlowly(rig, 2, 200);
   rig.log.release();
   await rig.clock.advance("2s");
@@ -487,13 +487,13 @@ test("concurrent enqueues of the same job start one run", async () => {
 test.slow("a run blocked by its timer's concurrency limit doesn't hold up other jobs", async () => {
   const rig = new EngineRig({ concurrency: 6 });
   await rig.add("full", { every: "1d", overlap: "allow", concurrency: 2 }, new Work(rig, 60_000).run);
-  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", undefined));
+  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full"));
   const work = new Work(rig, 1);
   for (let n = 0; n < 600; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
   await rig.clock.advance("995ms");
   await writeSlowly(rig, 2, 30);
   const before = work.startedAt.length;
-  void rig.commands.trigger("full", undefined);
+  void rig.commands.trigger("full");
   await writeSlowly(rig, 2, 80);
   // Four slots can execute 320 runs in this time.
   assert.ok(work.startedAt.length - before > 200, `${work.startedAt.length - before} started`);
@@ -508,7 +508,7 @@ for (const change of ["cancelled", "changed"]) {
       await rig.sleep(startCount > 30 ? 60 : 1);
     };
     await rig.add("t", { every: "1d", overlap: "allow" }, run);
-    for (let n = 0; n < 100; n++) void rig.commands.trigger("t", undefined);
+    for (let n = 0; n < 100; n++) void rig.commands.trigger("t");
     while (startCount < 32) await writeSlowly(rig, 2, 1);
     rig.log.release();
     assert.ok(rig.engine.dispatcher.prefetch.size > 1);

@@ -65,7 +65,7 @@ test("a timer's manual runs start in call order", async () => {
   await rig.add("a", { task: "mail", every: "1h", overlap: "allow" });
   const numbers = [1, 2, 3, 4, 5, 6, 7, 8, 9];
   for (let round = 0; round < 2; round++) {
-    for (const number of numbers) void rig.commands.trigger("a", encodePayload(number));
+    for (const number of numbers) void rig.commands.trigger("a", { payload: encodePayload(number) });
     await rig.clock.advance("1s");
   }
   assert.equal(received, [...numbers, ...numbers]);
@@ -77,8 +77,8 @@ test("a waiting task run starts promptly even after a backward clock step", asyn
   rig.task("mail", work.run);
   rig.clock.stepWallClock(600_000);
   await rig.add("a", { task: "mail", every: "1h", overlap: "queue" });
-  await rig.settle(rig.commands.trigger("a", undefined));
-  await rig.settle(rig.commands.trigger("a", undefined));
+  await rig.settle(rig.commands.trigger("a"));
+  await rig.settle(rig.commands.trigger("a"));
   rig.clock.stepWallClock(-600_000);
   await rig.clock.advance("6s");
   assert.is(work.startedAt.length, 2);

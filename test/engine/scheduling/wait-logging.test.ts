@@ -10,13 +10,13 @@ test("logs why a due timer is waiting, but only at debug level", async () => {
     const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));
     const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isDebugEnabled } });
     await rig.add("busy", { every: "1h", overlap: "queue" }, () => rig.sleep(60_000));
-    await rig.settle(rig.commands.trigger("busy", undefined));
+    await rig.settle(rig.commands.trigger("busy"));
     await rig.add("second", { after: "2s" });
     await rig.add("idle", { after: "1h" });
     await rig.add("alone", { after: "3s" });
     rig.leave("alone");
     await rig.clock.advance("4s");
-    await rig.settle(rig.commands.trigger("busy", undefined));
+    await rig.settle(rig.commands.trigger("busy"));
     await rig.clock.advance("5s");
     const expected = [
       "second: all slots are busy",
