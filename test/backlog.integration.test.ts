@@ -22,7 +22,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
 
   const enqueue = (n: number) => kron.enqueue("upload", payload, { id: `job-${n}` });
   const codes = await Promise.all(Array.from({ length: 20 }, (_, n) => codeOf(() => enqueue(n))));
-  assert.deepEqual(codes, [...Array(10).fill("none"), ...Array(10).fill("KRON_QUEUE_FULL")]);
+  assert.deepEqual(codes, [...Array(10).fill("none"), ...Array(10).fill("KRON_BACKLOG_FULL")]);
 
   for (const call of [
     () => kron.enqueueMany([{ task: "upload" }, { task: "upload", payload }]),
@@ -32,7 +32,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
     () => kron.timers.trigger("cancelled"),
     () => kron.jobs.retry("cancelled"),
   ]) {
-    assert.equal(await codeOf(call), "KRON_QUEUE_FULL", String(call));
+    assert.equal(await codeOf(call), "KRON_BACKLOG_FULL", String(call));
   }
   const retried = await kron.jobs.retry({ queue: "upload", state: "cancelled" });
   assert.deepEqual([retried.matchedCount, retried.changedCount], [1, 0]);
@@ -72,7 +72,7 @@ test("rejects new work while there's still room to checkpoint, restart, and drai
   const enqueue = () => producer.enqueue("upload", randomBytes(100_000), { id: `job-${count}` });
   while ((await codeOf(enqueue)) === "none") count += 1;
   assert.ok(count > 0);
-  assert.equal(await codeOf(enqueue), "KRON_QUEUE_FULL");
+  assert.equal(await codeOf(enqueue), "KRON_BACKLOG_FULL");
   await producer.checkpoint();
   await producer.shutdown();
 

@@ -71,7 +71,7 @@ test("before start(), timers can only be defined, and after shutdown(), timer ca
   ]) {
     assert.is(await codeOf(call), "KRON_STOPPED");
   }
-  assert.is(await codeOf(() => kron.start()), "KRON_ALREADY_STARTED");
+  assert.is(await codeOf(() => kron.start()), "KRON_STOPPED");
   assert.is(kron.state, "stopped");
 });
 

@@ -26,7 +26,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   const codes = await Promise.all(ids.map((id) => codeOf(() => enqueue(id))));
   for (const [at, id] of ids.entries()) {
     if (codes[at] === "none") continue;
-    assert.equal(codes[at], "KRON_BACKLOG_FULL");
+    assert.equal(codes[at], "KRON_TOO_MANY_WRITES");
     assert.equal((await enqueue(id)).isDuplicate, false);
   }
 

@@ -177,7 +177,7 @@ export async function tryRuntime<T>(
 }
 
 /**
- * Polls until a runtime responds. `onAbsent` is called after each failed attempt. Rejects with `KRON_DEADLINE` after
+ * Polls until a runtime responds. `onAbsent` is called after each failed attempt. Rejects with `KRON_REQUEST_TIMEOUT` after
  * `timeoutMs`.
  */
 export async function waitForRuntime(
@@ -199,7 +199,7 @@ export async function waitForRuntime(
       }
 
       if (clock.monotonicMs() >= deadlineMs)
-        throw new KronError("KRON_DEADLINE", "Timed out waiting for Kron to start");
+        throw new KronError("KRON_REQUEST_TIMEOUT", "Timed out waiting for Kron to start");
       onAbsent?.();
       await sleep(clock, pollMs);
     }

@@ -70,7 +70,7 @@ export const dialTimeoutMs = 3_000;
 
 /** Whether a call failed because the runtime has exited or become unresponsive. */
 export function isGone(error: unknown): error is KronError {
-  return isKronError(error) && ["KRON_DISCONNECTED", "KRON_STOPPED", "KRON_DEADLINE"].includes(error.code);
+  return isKronError(error) && ["KRON_DISCONNECTED", "KRON_STOPPED", "KRON_REQUEST_TIMEOUT"].includes(error.code);
 }
 
 /** Adds the runtime's status to a new connection, which is closed if that fails. */

@@ -75,7 +75,10 @@ export interface ApiResponse extends Pick<HttpResponse, "status" | "headers" | "
 /** Statuses that mean the server, or a proxy in front of it, is temporarily unavailable or never read the request. */
 const transientStatuses: ReadonlySet<number> = new Set([408, 429, 502, 503, 504]);
 /** Errors from a node that lost its quorum and doesn't know the outcome. They're treated like a lost response. */
-const unknownOutcomeCodes: ReadonlySet<unknown> = new Set<KronErrorCode>(["KRON_OUTCOME_UNKNOWN", "KRON_DEADLINE"]);
+const unknownOutcomeCodes: ReadonlySet<unknown> = new Set<KronErrorCode>([
+  "KRON_OUTCOME_UNKNOWN",
+  "KRON_REQUEST_TIMEOUT",
+]);
 /** The error from a node that temporarily can't serve requests. */
 const nodeBehindCode: KronErrorCode = "KRON_NODE_BEHIND";
 /** How many redirects to follow before backing off. During an election, two nodes may redirect to each other. */
@@ -110,7 +113,7 @@ export class HttpLink {
    *
    * - `KRON_UNREACHABLE` if no server is listening
    * - `KRON_OUTCOME_UNKNOWN` if a write got no response
-   * - `KRON_DISCONNECTED` or `KRON_DEADLINE` if a read got no response
+   * - `KRON_DISCONNECTED` or `KRON_REQUEST_TIMEOUT` if a read got no response
    * - `KRON_CANCELLED` if the signal was aborted
    */
   async exchange(request: ApiRequest): Promise<ApiResponse> {
@@ -247,7 +250,7 @@ class RetryLoop {
     } catch (error) {
       const isLost = error instanceof ExchangeError;
       // Keep later requests from waiting on this server.
-      if (isLost || isKronError(error, "KRON_DEADLINE")) {
+      if (isLost || isKronError(error, "KRON_REQUEST_TIMEOUT")) {
         this.#link.moveOnFrom(to);
         this.#link.avoid(to);
         if (method !== "GET" && (!isLost || error.wasSent)) this.mayHaveApplied = true;
@@ -403,7 +406,7 @@ function isTransientCode(code: unknown): boolean {
 }
 
 function deadlineError({ method, path, deadlineMs }: ApiRequest, hint: string | undefined): KronError {
-  return new KronError("KRON_DEADLINE", `${method} ${path} timed out after ${deadlineMs} ms`, {
+  return new KronError("KRON_REQUEST_TIMEOUT", `${method} ${path} timed out after ${deadlineMs} ms`, {
     hint,
     details: { deadlineMs },
   });

@@ -289,7 +289,7 @@ export class Membership {
     for (let attempt = 1; !isDone(); attempt += 1) {
       this.#requireLeadership();
       if (attempt > maxAttempts)
-        throw new KronError("KRON_DEADLINE", "Timed out waiting for a majority to commit the membership change");
+        throw new KronError("KRON_REQUEST_TIMEOUT", "Timed out waiting for a majority to commit the membership change");
 
       // Check on every attempt, since another node may have left in the meantime.
       if (this.members.confState.voters.includes(id)) await this.#waitForQuorumWithout(id);

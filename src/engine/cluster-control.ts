@@ -14,7 +14,7 @@ export interface ClusterControl {
   leaderView(): Promise<ClusterView>;
   /**
    * Resolves once this node has applied everything that was committed at the time of the call. Rejects with
-   * `KRON_DEADLINE`.
+   * `KRON_REQUEST_TIMEOUT`.
    */
   catchUp(timeoutMs: number): Promise<void>;
   /** Transfers leadership to `to`, or to the most up-to-date healthy voter. Returns the new leader's ID. */

@@ -408,7 +408,7 @@ class ClientRequests implements LinkCarrier {
 }
 
 function deadlineError({ method, deadlineMs }: AnyExchange): KronError {
-  return new KronError("KRON_DEADLINE", `${method} timed out after ${deadlineMs} ms`, {
+  return new KronError("KRON_REQUEST_TIMEOUT", `${method} timed out after ${deadlineMs} ms`, {
     details: { method, deadlineMs },
   });
 }

@@ -101,7 +101,7 @@ export class IpcClient {
   }
 
   /**
-   * Calls a method and returns its response. Rejects with the method's own `KronError`, `KRON_DEADLINE`,
+   * Calls a method and returns its response. Rejects with the method's own `KronError`, `KRON_REQUEST_TIMEOUT`,
    * `KRON_CANCELLED`, `KRON_IPC_METHOD_UNKNOWN`, `KRON_IPC_OVERLOADED`, `KRON_DISCONNECTED` if the connection closes
    * first, or `KRON_PAYLOAD_INVALID` if the parameters can't be encoded.
    */

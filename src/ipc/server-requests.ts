@@ -132,7 +132,8 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     let earliest = never;
     for (const [seq, open] of this.#open) {
       const at = open.channel === CHANNEL.link && !open.isOpening ? never : open.call.deadlineAtMs;
-      if (at <= now) this.#cancel(seq, open, new KronError("KRON_DEADLINE", "The request's deadline has passed"));
+      if (at <= now)
+        this.#cancel(seq, open, new KronError("KRON_REQUEST_TIMEOUT", "The request's deadline has passed"));
       else if (at < earliest) earliest = at;
     }
     this.#deadlineMs = earliest;

@@ -96,13 +96,13 @@ export class GroupCommit {
     return this.#failure;
   }
 
-  /** Queues an entry. Throws `KRON_BACKLOG_FULL` or `KRON_PAYLOAD_INVALID` without changing anything. */
+  /** Queues an entry. Throws `KRON_TOO_MANY_WRITES` or `KRON_PAYLOAD_INVALID` without changing anything. */
   propose(entry: Entry): void {
     const { backlog, limits } = this.#context;
     const { maxPendingBytes } = limits;
     if (this.#pendingBytes >= maxPendingBytes) {
       throw new KronError(
-        "KRON_BACKLOG_FULL",
+        "KRON_TOO_MANY_WRITES",
         `Too many changes are waiting to be written to disk (limit: ${maxPendingBytes} bytes)`,
       );
     }

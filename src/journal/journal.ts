@@ -225,7 +225,7 @@ export class FileJournal implements Log {
 
   /**
    * Queues an entry, whose outcome is later reported to the sink. The entry is encoded immediately, so later mutations
-   * don't affect what's written. Throws `KRON_PAYLOAD_INVALID`, `KRON_BACKLOG_FULL`, `KRON_NOT_STARTED`, or
+   * don't affect what's written. Throws `KRON_PAYLOAD_INVALID`, `KRON_TOO_MANY_WRITES`, `KRON_NOT_STARTED`, or
    * `KRON_STOPPED` without changing anything.
    */
   propose(entry: Entry): void {

@@ -81,14 +81,14 @@ export class PostgresLog implements Log {
     return this.#writtenBytes;
   }
 
-  /** Throws `KRON_NOT_LEADER`, `KRON_BACKLOG_FULL`, `KRON_PAYLOAD_INVALID` or `KRON_STOPPED`. */
+  /** Throws `KRON_NOT_LEADER`, `KRON_TOO_MANY_WRITES`, `KRON_PAYLOAD_INVALID` or `KRON_STOPPED`. */
   propose(entry: Entry): void {
     const { lost } = this.#deps.lease;
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
     if (lost !== undefined) throw lost;
     if (this.#pendingBytes >= maxPendingBytes) {
       throw new KronError(
-        "KRON_BACKLOG_FULL",
+        "KRON_TOO_MANY_WRITES",
         `Too many writes are waiting for the database (limit: ${maxPendingBytes} bytes)`,
       );
     }

@@ -72,7 +72,7 @@ export class AdmissionQueue {
 
   /**
    * Makes the call when it's its turn, synchronously if there's nothing to wait for. It also waits for `ready`, and
-   * fails if that rejects. Rejects with `KRON_BACKLOG_FULL` if too many calls are waiting.
+   * fails if that rejects. Rejects with `KRON_TOO_MANY_WRITES` if too many calls are waiting.
    */
   run<Result>(scope: Scope, call: () => Promise<Result>, ready?: Promise<unknown>): Promise<Result> {
     if (this.#waitingCount >= maxWaitingCalls && this.#hasConflict(scope)) {
@@ -299,5 +299,5 @@ function invoke<Result>(call: () => Promise<Result>): Promise<Result> {
 
 function backlogFullError(): KronError {
   const message = `Too many changes are waiting for earlier ones that they conflict with (limit: ${maxWaitingCalls})`;
-  return new KronError("KRON_BACKLOG_FULL", message, { hint: "Await earlier calls before making more" });
+  return new KronError("KRON_TOO_MANY_WRITES", message, { hint: "Await earlier calls before making more" });
 }

@@ -16,7 +16,7 @@ const retryDelayMs = 250;
 const outageCodes: readonly KronErrorCode[] = [
   "KRON_UNREACHABLE",
   "KRON_DISCONNECTED",
-  "KRON_DEADLINE",
+  "KRON_REQUEST_TIMEOUT",
   "KRON_NOT_LEADER",
 ];
 

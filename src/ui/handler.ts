@@ -211,7 +211,8 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
 
   #callWithDeadline(name: CallableName, input: object, callerTenant: Tenant, signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const onTimeout = (): void => reject(new KronError("KRON_DEADLINE", `${name} timed out after ${deadlineMs} ms`));
+      const onTimeout = (): void =>
+        reject(new KronError("KRON_REQUEST_TIMEOUT", `${name} timed out after ${deadlineMs} ms`));
       const cancel = this.#backend.clock.wakeAfter(deadlineMs, onTimeout, false);
       void this.#backend.execute(name, input, callerTenant, signal).then(resolve, reject).finally(cancel);
     });
@@ -363,7 +364,7 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
 }
 
 function tooMany(what: string): KronError {
-  return new KronError("KRON_QUEUE_FULL", `Too many ${what}`, {
+  return new KronError("KRON_LIMIT_REACHED", `Too many ${what}`, {
     hint: "Try again in a moment",
   });
 }

@@ -62,7 +62,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
       };
       const { identity, rejection } = admit(gate, incoming, { role: "reader", scope: "tenant" });
       if (rejection !== undefined) auditRejection("ui", identity, rejection);
-      if (rejection?.status === 429) throw new KronError("KRON_QUEUE_FULL", "Too many requests");
+      if (rejection?.status === 429) throw new KronError("KRON_LIMIT_REACHED", "Too many requests");
       if (rejection !== undefined || identity === undefined) {
         const hint = "Create one with: kron token create <name> --role reader";
         throw new KronError("KRON_UNAUTHORIZED", "A token with the reader, operator, or admin role is required", {

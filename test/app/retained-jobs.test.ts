@@ -5,7 +5,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("finished jobs that can't be evicted");
 
 const payload = "x".repeat(1_000);
-const queueFull = { code: "KRON_QUEUE_FULL" };
+const backlogFull = { code: "KRON_BACKLOG_FULL" };
 
 /** Starts an app that has room for one `payload`. */
 async function start(dataDir = freshDirectory()) {
@@ -20,12 +20,12 @@ test("a declared job keeps its room until it's removed, even after a restart", a
   await using first = await start(dataDir);
   await first.schedule("welcome", { task: "mail", after: 0, payload, declare: true });
   await first.jobs.finished("welcome");
-  await assert.rejects(first.enqueue("mail", payload), queueFull);
+  await assert.rejects(first.enqueue("mail", payload), backlogFull);
   await first.checkpoint();
   await first.shutdown();
 
   await using second = await start(dataDir);
-  await assert.rejects(second.enqueue("mail", payload), queueFull);
+  await assert.rejects(second.enqueue("mail", payload), backlogFull);
   await second.jobs.remove("welcome");
   await second.enqueue("mail", payload);
 });
@@ -34,7 +34,7 @@ test("a dead job's edit keeps its room until the job has been retried", async ()
   await using kron = await start();
   for (const id of ["a", "b"]) await (await kron.enqueue("mail", "wrong", { id })).finished();
   await kron.jobs.update("a", { payload });
-  await assert.rejects(kron.jobs.update("b", { payload }), queueFull);
+  await assert.rejects(kron.jobs.update("b", { payload }), backlogFull);
 
   await kron.jobs.retry("a");
   await kron.jobs.finished("a");

@@ -152,7 +152,7 @@ test("client deadlines use real time even under a virtual clock", async () => {
     () => undefined,
     (error: unknown) => error,
   );
-  ok(isKronError(deadlineError, "KRON_DEADLINE"), String(deadlineError));
+  ok(isKronError(deadlineError, "KRON_REQUEST_TIMEOUT"), String(deadlineError));
   await client.close();
   finish();
   await kron.shutdown();

@@ -391,7 +391,7 @@ test("says that the status is unknown while offline or stale, and keeps the rest
   assert.ok(await button("Retry…").first().isDisabled());
   await shop.listen();
   await waitForHeading("need attention");
-  const json = { error: { code: "KRON_QUEUE_FULL", message: "Too busy" } };
+  const json = { error: { code: "KRON_LIMIT_REACHED", message: "Too busy" } };
   await page.route(/call=(health|process\.list)/, (route) => route.fulfill({ status: 429, json }));
   await pageRig.waitForText("Couldn't load health.");
   await pageRig.waitForText("Couldn't load processes.");

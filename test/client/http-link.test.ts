@@ -203,7 +203,7 @@ test("suggests https:// when a server drops every connection", async () => {
   const failure = failureOf(linkTo(`http://${to}`).request(get));
   await expire(deadlineMs, () => connections > 1);
   const { code, hint } = await failure;
-  assert.is(code, "KRON_DEADLINE");
+  assert.is(code, "KRON_REQUEST_TIMEOUT");
   assert.match(hint ?? "", `connect to https://${to}`);
 });
 
@@ -213,7 +213,7 @@ test("doesn't suggest https:// once the server has responded over plain HTTP", a
   const failure = failureOf(linkTo(server.address).request(get));
   await expire(deadlineMs, () => count > 2);
   const { code, hint } = await failure;
-  assert.equal([code, hint], ["KRON_DEADLINE", undefined]);
+  assert.equal([code, hint], ["KRON_REQUEST_TIMEOUT", undefined]);
 });
 
 test("fails over from an unresponsive server", async () => {
@@ -364,7 +364,7 @@ test("a request fails at its deadline or when its signal aborts", async () => {
   const link = linkTo(server.address);
   const failure = failureOf(link.request(get));
   await expire(deadlineMs, () => server.received.length === 1);
-  assert.is((await failure).code, "KRON_DEADLINE");
+  assert.is((await failure).code, "KRON_REQUEST_TIMEOUT");
   const controller = new AbortController();
   const pending = failureOf(link.request({ ...get, signal: controller.signal }));
   controller.abort();
@@ -378,7 +378,7 @@ test("the deadline covers a token function that never resolves", async () => {
   const link = new HttpLink({ ...deps, clock: virtual, token: () => new Promise(() => undefined) });
   const failure = failureOf(link.request(post));
   await virtual.advance(deadlineMs);
-  assert.is((await Promise.race([failure, undefined]))?.code, "KRON_DEADLINE");
+  assert.is((await Promise.race([failure, undefined]))?.code, "KRON_REQUEST_TIMEOUT");
 });
 
 test.run();

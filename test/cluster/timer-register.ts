@@ -55,7 +55,11 @@ const definiteErrors: readonly KronErrorCode[] = [
   "KRON_STOPPED",
   "KRON_DISK_FULL",
 ];
-const indefiniteErrors: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
+const indefiniteErrors: readonly KronErrorCode[] = [
+  "KRON_DISCONNECTED",
+  "KRON_REQUEST_TIMEOUT",
+  "KRON_OUTCOME_UNKNOWN",
+];
 const deadlineMs = 8_000;
 /**
  * Long enough that the timer is never due. It's recurring because, unlike a job, it can't be edited once it's

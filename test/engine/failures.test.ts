@@ -176,8 +176,8 @@ test("a batch that's rejected up front releases its reservations, and results ar
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "2s", overlap: "skip" }, work.run);
   await rig.clock.advance("2500ms");
-  rig.log.proposeError = new KronError("KRON_BACKLOG_FULL", "too much");
-  assert.is(await rig.settle(codeOf(rig.commands.pause("t"))), "KRON_BACKLOG_FULL");
+  rig.log.proposeError = new KronError("KRON_TOO_MANY_WRITES", "too much");
+  assert.is(await rig.settle(codeOf(rig.commands.pause("t"))), "KRON_TOO_MANY_WRITES");
   await rig.clock.advance("2s");
   rig.log.proposeError = undefined;
   assert.is((await rig.settle(rig.commands.pause("t"))).changed, true);
@@ -195,7 +195,7 @@ test("a start rejected by a full write backlog is retried once the disk catches 
   rig.log.isHeld = true;
   const pausing = rig.commands.pause("other");
   await rig.clock.settle();
-  rig.log.proposeError = new KronError("KRON_BACKLOG_FULL", "too much");
+  rig.log.proposeError = new KronError("KRON_TOO_MANY_WRITES", "too much");
   await rig.clock.advance("2s");
   rig.log.proposeError = undefined;
   rig.log.release();

@@ -56,8 +56,8 @@ test("a deadline fails a call on both sides and leaves the connection open", asy
   const rig = await serve({ slow: slow.method, echo: { kind: "unary", call: (params) => params } });
   const client = await rig.connect();
   const error = (await rejection(client.call("slow", 1, { deadlineMs: 20 }))) as KronError;
-  equal([error.code, error.details], ["KRON_DEADLINE", { method: "slow", deadlineMs: 20 }]);
-  ok(["KRON_DEADLINE", "KRON_CANCELLED"].includes(await slow.aborted()));
+  equal([error.code, error.details], ["KRON_REQUEST_TIMEOUT", { method: "slow", deadlineMs: 20 }]);
+  ok(["KRON_REQUEST_TIMEOUT", "KRON_CANCELLED"].includes(await slow.aborted()));
   is(await client.call("echo", 1, { deadlineMs: 0 }), 1);
   await rig.stop();
 });
@@ -181,7 +181,7 @@ test("breaking out of a stream cancels it, and a method's error terminates it", 
       kind: "stream",
       open(_params, opened) {
         opened.push(1);
-        throw new KronError("KRON_QUEUE_FULL", "Queue is full");
+        throw new KronError("KRON_BACKLOG_FULL", "Queue is full");
       },
     },
   });
@@ -199,7 +199,7 @@ test("breaking out of a stream cancels it, and a method's error terminates it", 
   is(await codeOf(client.stream("crashing").next() as Promise<unknown>), "KRON_INTERNAL");
   const short = client.stream("short");
   equal(await short.next(), { done: false, value: 1 });
-  is(await codeOf(short.next()), "KRON_QUEUE_FULL");
+  is(await codeOf(short.next()), "KRON_BACKLOG_FULL");
   equal(await short.next(), { done: true, value: undefined });
   const controller = new AbortController();
   const cancelled = client.stream("ticks", null, { signal: controller.signal, window: 1 });
@@ -345,7 +345,7 @@ test("queues calls beyond the server's in-flight limit", async () => {
   ok(peak <= 3);
   const leave = new AbortController();
   const blocked = [0, 1, 2].map(() => rejection(client.call("stuck", null, { signal: leave.signal })));
-  is(await codeOf(client.call("slow", "waits", { deadlineMs: 5 })), "KRON_DEADLINE");
+  is(await codeOf(client.call("slow", "waits", { deadlineMs: 5 })), "KRON_REQUEST_TIMEOUT");
   const controller = new AbortController();
   const waiting = rejection(client.call("slow", "waits", { signal: controller.signal }));
   controller.abort();

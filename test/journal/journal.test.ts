@@ -121,7 +121,7 @@ test("round-trips dates, bytes, bigints, strings, and objects", async () => {
   equal(open(disk.copy()).replayed[0]?.[1]?.[1], payload);
 });
 
-test("propose() throws KRON_BACKLOG_FULL when too many bytes are pending", async () => {
+test("propose() throws KRON_TOO_MANY_WRITES when too many bytes are pending", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk, { limits: { maxPendingBytes: 4000, maxBatchBytes: 1000 } });
   disk.holdSyncs = true;
@@ -129,7 +129,7 @@ test("propose() throws KRON_BACKLOG_FULL when too many bytes are pending", async
   while (codeOf(() => journal.propose(entryOf(accepted + 1, 100))) === "nothing thrown") accepted += 1;
   is(
     codeOf(() => journal.propose(entryOf(0))),
-    "KRON_BACKLOG_FULL",
+    "KRON_TOO_MANY_WRITES",
   );
   ok(accepted > 20 && accepted < 30, String(accepted));
   for (let turn = 0; turn < 20; turn += 1) {

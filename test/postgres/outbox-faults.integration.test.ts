@@ -216,12 +216,12 @@ test("once an overload has filled the backlog, a cancel and a clear get through,
     await addStep(web, 0);
 
     is((await web.jobs.cancel("taken")).changed, true);
-    is(await codeOf(() => web.jobs.cancel("stuck")), "KRON_QUEUE_FULL");
-    is(await codeOf(() => addStep(worker, -1)), "KRON_QUEUE_FULL");
+    is(await codeOf(() => web.jobs.cancel("stuck")), "KRON_BACKLOG_FULL");
+    is(await codeOf(() => addStep(worker, -1)), "KRON_BACKLOG_FULL");
 
     // There's room now, but the rows come first.
     ok((await web.queue("flood").clear()).changedCount > 0);
-    is(await codeOf(() => addStep(worker, -1)), "KRON_QUEUE_FULL");
+    is(await codeOf(() => addStep(worker, -1)), "KRON_BACKLOG_FULL");
   }
 
   worker.task("flood", () => undefined);
@@ -242,7 +242,7 @@ test("once a full backlog has room, a direct call still waits for the rest of th
   await addStep(web, 0);
   await worker.queue("ballast").clear();
 
-  while ((await codeOf(() => addStep(worker, 1))) === "KRON_QUEUE_FULL");
+  while ((await codeOf(() => addStep(worker, 1))) === "KRON_BACKLOG_FULL");
   is((await stores.pool.query(`select from ${stores.schema}.outbox`)).rows.length, 0);
   equal(await runSteps(worker), range(2));
 });

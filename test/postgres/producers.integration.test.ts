@@ -202,8 +202,8 @@ test("a job that's held up by a full backlog, or was rejected, is never reported
   const job = await producer.enqueue("note", "b".repeat(1_000));
   const finished = Promise.all([job.finished(), worker.jobs.finished(job.id)]);
   for (const { jobs } of [producer, worker]) {
-    is(await codeOf(() => jobs.cancel(job.id)), "KRON_QUEUE_FULL");
-    is(await codeOf(() => jobs.get(job.id)), "KRON_QUEUE_FULL");
+    is(await codeOf(() => jobs.cancel(job.id)), "KRON_BACKLOG_FULL");
+    is(await codeOf(() => jobs.get(job.id)), "KRON_BACKLOG_FULL");
   }
 
   await producer.queue("ballast").clear();
@@ -224,7 +224,7 @@ test("nothing in an ordered queue overtakes a row that doesn't fit in the backlo
 
   await script.enqueue("step", "b".repeat(1_000), { id: "large" });
   await script.enqueue("step", "b", { id: "small" });
-  is(await codeOf(() => worker.enqueue("step", "")), "KRON_QUEUE_FULL");
+  is(await codeOf(() => worker.enqueue("step", "")), "KRON_BACKLOG_FULL");
   await worker.queue("ballast").clear();
 
   await Promise.all(["large", "small"].map((id) => worker.jobs.finished(id)));

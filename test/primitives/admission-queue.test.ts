@@ -70,7 +70,7 @@ test.slow("limits the waiting calls, and still admits those that don't have to w
   void queue.run(scope, () => setImmediate());
   queue.closePipeline(scope.keys);
   for (let left = 100_000; left > 0; left -= 1) void queue.run(scope, change);
-  assert.is(await codeOf(() => queue.run(scope, change)), "KRON_BACKLOG_FULL");
+  assert.is(await codeOf(() => queue.run(scope, change)), "KRON_TOO_MANY_WRITES");
   assert.is(await queue.run({ keys: ["b"] }, change), 1);
 
   await queue.settled();

@@ -20,7 +20,7 @@ test("codeOf() handles errors from another realm, such as Node's errors under Je
 });
 
 test("a change with no response becomes KRON_OUTCOME_UNKNOWN and keeps the original hint", () => {
-  const late = new KronError("KRON_DEADLINE", "late", { hint: "Use https" });
+  const late = new KronError("KRON_REQUEST_TIMEOUT", "late", { hint: "Use https" });
   assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isMissingResponse), [
     true,
     false,

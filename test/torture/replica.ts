@@ -74,7 +74,8 @@ const rejectionCodes = [
   "KRON_JOB_NOT_FOUND",
   "KRON_JOB_STATE",
   "KRON_CONFLICT",
-  "KRON_QUEUE_FULL",
+  "KRON_BACKLOG_FULL",
+  "KRON_LIMIT_REACHED",
   "KRON_DISK_FULL",
 ];
 /** After these errors, the request may or may not have taken effect. */

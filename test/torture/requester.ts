@@ -19,8 +19,14 @@ interface RequestResult {
 
 /** Expected rejections, which change nothing. */
 const rejectionCodes: ReadonlySet<KronErrorCode> = new Set([
-  ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_QUEUE_FULL", "KRON_CONFLICT"] as const),
-  ...(["KRON_DISK_FULL", "KRON_NOT_STARTED", "KRON_STOPPED", "KRON_BACKLOG_FULL"] as const),
+  ...([
+    "KRON_TIMER_NOT_FOUND",
+    "KRON_TIMER_STATE",
+    "KRON_BACKLOG_FULL",
+    "KRON_LIMIT_REACHED",
+    "KRON_CONFLICT",
+  ] as const),
+  ...(["KRON_DISK_FULL", "KRON_NOT_STARTED", "KRON_STOPPED", "KRON_TOO_MANY_WRITES"] as const),
 ]);
 
 /** After these errors, the change may or may not have taken effect. */

@@ -138,7 +138,7 @@ export async function waitForResult(
       failures.report(finishedRun.failures.filter(({ attempt }) => attempt < finishedRun.attempts));
       return finishedRun;
     } catch (error) {
-      if (isKronError(error, "KRON_DEADLINE")) break;
+      if (isKronError(error, "KRON_REQUEST_TIMEOUT")) break;
       if (!isGone(error)) throw error;
       await client?.close();
       client = undefined;

@@ -38,7 +38,7 @@ export async function callOperation<Name extends MethodName<"read" | "change"> |
 }
 
 /**
- * Merges all pages of a list into one. `next` is set if the list stopped at its `limit`. Rejects with `KRON_DEADLINE`
+ * Merges all pages of a list into one. `next` is set if the list stopped at its `limit`. Rejects with `KRON_REQUEST_TIMEOUT`
  * if a page is overdue.
  */
 export async function fetchList<Name extends ListName>(
@@ -50,7 +50,7 @@ export async function fetchList<Name extends ListName>(
   const timeout = new AbortController();
   const { signal, unlink } = linkSignals([options.signal, timeout.signal]);
   const onTimeout = (): void =>
-    timeout.abort(new KronError("KRON_DEADLINE", `Kron sent no response for ${pageTimeoutMs} ms`));
+    timeout.abort(new KronError("KRON_REQUEST_TIMEOUT", `Kron sent no response for ${pageTimeoutMs} ms`));
 
   const clock = systemClock();
   const items: OutputOf<Name>[] = [];

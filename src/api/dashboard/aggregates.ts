@@ -76,7 +76,7 @@ function scheduleEviction(cache: WeakRef<Cache>, cacheKey: string): CancelWait {
  * `key` share the scan in flight and then reuse its result until it goes stale, which takes at most `maxTtlMs`.
  * Failures are not cached.
  *
- * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of
+ * @throws `KRON_LIMIT_REACHED`, synchronously, if a new shared scan would exceed the tenant's share of
  *   `maxConcurrentScans`.
  */
 export function cachedScan<Result>(
@@ -96,7 +96,9 @@ export function cachedScan<Result>(
 
   const quota = getOrCreate(scanQuotas, engine, () => new TenantQuota(maxConcurrentScans));
   if (!quota.tryAcquire(tenant)) {
-    throw new KronError("KRON_QUEUE_FULL", "Too many concurrent dashboard queries", { hint: "Try again in a moment" });
+    throw new KronError("KRON_LIMIT_REACHED", "Too many concurrent dashboard queries", {
+      hint: "Try again in a moment",
+    });
   }
 
   entry.staleAtMs = Number.POSITIVE_INFINITY;

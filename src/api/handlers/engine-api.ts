@@ -48,7 +48,7 @@ type Methods<Api> = Pick<Api, keyof Api>;
  *
  * Each method resolves once its effect is durable, and rejects with a `KronError`. Any method may reject with
  * `KRON_NOT_LEADER` (with `details.leaderId` and `details.leaderHttp`, null if unknown) or `KRON_OPTION_INVALID`.
- * Writes may also reject with `KRON_STOPPED`, `KRON_DISK_FULL` or `KRON_BACKLOG_FULL`.
+ * Writes may also reject with `KRON_STOPPED`, `KRON_DISK_FULL` or `KRON_TOO_MANY_WRITES`.
  */
 export interface ServerApi extends Methods<EngineWorkApi> {
   readonly targets: readonly AllowedTarget[];
@@ -73,7 +73,7 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   events(query: EventsQuery, notify: () => void): EventFeed;
   /**
    * Resolves once this node has applied every change that any node has already acknowledged. Rejects with
-   * `KRON_DEADLINE` if a majority doesn't confirm that in time.
+   * `KRON_REQUEST_TIMEOUT` if a majority doesn't confirm that in time.
    */
   catchUp(): Promise<void>;
   status(): ApiStatus;

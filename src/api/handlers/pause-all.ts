@@ -30,7 +30,7 @@ const maxListedTimers = 20;
 const indefinitePauseForecastMs = 3_600_000;
 const maxPauses = 1_000;
 
-/** Starts a pause, or extends it. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
+/** Starts a pause, or extends it. Throws on invalid input, or `KRON_LIMIT_REACHED` if too many tenants are paused. */
 export async function pauseAll({ engine, call }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
   const tenant = parseTenant(input.tenant);
   const { changed, pause, endMs } = await inCallOrder(engine, tenant, () => startPause(engine, tenant, input, call));
@@ -60,7 +60,7 @@ async function startPause(
   const changed = !isSamePause(before, pause);
 
   if (before === undefined && tenant !== null && pauses.all.length >= maxPauses) {
-    throw new KronError("KRON_QUEUE_FULL", `Too many paused tenants (limit: ${maxPauses})`, {
+    throw new KronError("KRON_LIMIT_REACHED", `Too many paused tenants (limit: ${maxPauses})`, {
       hint: "Resume some of them, or pause everything",
     });
   }

@@ -9,7 +9,7 @@ import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import type { QueryContext } from "./query-context.ts";
 
-/** Sets or removes marks atomically. Rejects with `KRON_QUEUE_FULL` if there would be too many. */
+/** Sets or removes marks atomically. Rejects with `KRON_LIMIT_REACHED` if there would be too many. */
 export async function setMarks({ engine, call }: QueryContext, { marks }: InputOf<"sync.mark">): Promise<null> {
   if (!marks.every(isLoggedMark)) throw optionError("marks", "Expected each mark to be an array of four strings");
   engine.requireWritable();

@@ -18,7 +18,7 @@ export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {
 
 /**
  * Creates a token. Rejects with `KRON_CONFLICT` if its name is taken and `keepOldMs` isn't set, or with
- * `KRON_QUEUE_FULL`.
+ * `KRON_LIMIT_REACHED`.
  */
 export async function createToken(
   { engine, call }: QueryContext,
@@ -35,7 +35,7 @@ export async function createToken(
   );
   if (outcome.kind !== "rejected") return { isFirst };
 
-  if (outcome.code === "KRON_QUEUE_FULL")
+  if (outcome.code === "KRON_LIMIT_REACHED")
     throw new KronError(outcome.code, `Too many tokens (limit: ${maxTokens})`, { hint: "Revoke the expired ones" });
   const [name] = token;
   throw new KronError(outcome.code, `A token named ${quote(name)} already exists`, {

@@ -51,7 +51,7 @@ function create(state: State, atMs: number, [, logged, keepOldMs]: TokenCreated)
 }
 
 function replace(state: State, tokens: readonly Token[]): Accepted | Rejection {
-  if (tokens.length > maxTokens) return rejected("KRON_QUEUE_FULL", "the token limit has been reached");
+  if (tokens.length > maxTokens) return rejected("KRON_LIMIT_REACHED", "the token limit has been reached");
   state.tokens = tokens;
   return { kind: "accepted" };
 }

@@ -1,4 +1,4 @@
-/** The wording for a backlog that's near a limit, shared by the health issue and `KRON_QUEUE_FULL`. */
+/** The wording for a backlog that's near a limit, shared by the health issue and `KRON_BACKLOG_FULL`. */
 
 import { formatBytes } from "../../text/format.ts";
 import type { BacklogResource, BacklogUsage } from "./health.ts";

@@ -166,7 +166,7 @@ export class Enqueuer {
   /**
    * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as
    * `unchanged`, or as `updated` if it coalesces. Rejects with `KRON_ID_TAKEN`, `KRON_DEPENDENCY_INVALID`,
-   * `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
+   * `KRON_BACKLOG_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(requests: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     const jobs = this.#engine.outboxOrder.follow(requests, this.#engine.clock);
@@ -331,7 +331,7 @@ export class Enqueuer {
     return { batch: [...planned.values()], results };
   }
 
-  /** Writes the batch, and resolves to its outcome. Throws `KRON_QUEUE_FULL`. */
+  /** Writes the batch, and resolves to its outcome. Throws `KRON_BACKLOG_FULL`. */
   #commit(batch: readonly PlannedJob[], receipt: Receipt | undefined): Promise<Outcome> {
     const { backPressure, mergesInFlight, outboxOrder, clock } = this.#engine;
 

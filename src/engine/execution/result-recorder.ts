@@ -161,7 +161,7 @@ export class ResultRecorder {
 
   /** Returns how long to snooze the run for, or undefined if the error is a failure. */
   #snoozeMs(run: Run, token: number, error: LoggedError): number | undefined {
-    const hadNoRoom = error[3] === "KRON_QUEUE_FULL" && this.#output.hasRefusedCursor(run, token);
+    const hadNoRoom = error[3] === "KRON_BACKLOG_FULL" && this.#output.hasRefusedCursor(run, token);
     if (hadNoRoom && maxInterruptionsOf(this.#state.definitionOf(run.timerIndex).retry) > 0) return noRoomSnoozeMs;
     return snoozeMsOf(error) ?? this.#rejections.onFailed(run, error);
   }

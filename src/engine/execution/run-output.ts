@@ -72,13 +72,13 @@ export class RunOutput {
 
   /**
    * Commits an attempt's cursor, without buffering. Rejects with `KRON_LEASE_LOST` if the attempt has ended,
-   * `KRON_QUEUE_FULL` if there's no room for a larger one, or one of `unwritableCodes`.
+   * `KRON_BACKLOG_FULL` if there's no room for a larger one, or one of `unwritableCodes`.
    */
   async saveCursor(run: Run, token: number, cursor: EncodedValue, sequence?: number): Promise<void> {
     const blocker = this.#logWriter.checkWritable();
     if (blocker !== undefined) throw blocker;
     if (cursor.length > smallValueBytes && this.#backPressure.isJournalFull())
-      throw new KronError("KRON_BACKLOG_FULL", "Cursors are being saved faster than Kron can free their disk space");
+      throw new KronError("KRON_TOO_MANY_WRITES", "Cursors are being saved faster than Kron can free their disk space");
 
     const addedBytes = Math.max(0, cursor.length - Math.max(smallValueBytes, run.metadata?.cursor?.length ?? 0));
     if (addedBytes > 0) this.#requireRoom(run, token, addedBytes);
@@ -105,7 +105,7 @@ export class RunOutput {
     if (this.#exemptRun === run) return;
 
     this.#refusedTokens.set(run, token);
-    throw new KronError("KRON_QUEUE_FULL", "There's no room for a larger cursor until other jobs finish", {
+    throw new KronError("KRON_BACKLOG_FULL", "There's no room for a larger cursor until other jobs finish", {
       hint: "Let this error stop the handler, and the job will resume later. Smaller cursors need less room",
     });
   }

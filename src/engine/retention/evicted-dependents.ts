@@ -33,7 +33,7 @@ export class EvictedDependents {
   }
 
   /**
-   * Call within `FinishedTimers.withPinned`, which keeps the dependents in the state. Rejects with `KRON_QUEUE_FULL` if
+   * Call within `FinishedTimers.withPinned`, which keeps the dependents in the state. Rejects with `KRON_BACKLOG_FULL` if
    * they wouldn't fit in the backlog, or like `FinishedTimers.restore`.
    */
   async restore(ids: readonly string[]): Promise<void> {

@@ -229,7 +229,7 @@ export class RaftNode {
   }
 
   /**
-   * Resolves once everything committed before this call has been applied locally. Rejects with `KRON_DEADLINE` after
+   * Resolves once everything committed before this call has been applied locally. Rejects with `KRON_REQUEST_TIMEOUT` after
    * `timeoutMs`.
    */
   readIndex(timeoutMs: number): Promise<void> {

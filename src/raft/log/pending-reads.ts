@@ -28,7 +28,7 @@ export class PendingReads {
     this.#requestIndex = requestIndex;
   }
 
-  /** Resolves once everything committed before this call has been applied locally. Rejects with `KRON_DEADLINE`. */
+  /** Resolves once everything committed before this call has been applied locally. Rejects with `KRON_REQUEST_TIMEOUT`. */
   add(timeoutMs: number): Promise<void> {
     this.#lastId += 1;
     const id = this.#lastId;
@@ -39,7 +39,7 @@ export class PendingReads {
         this.#reads.delete(id);
         const hint =
           "A majority of nodes must be reachable to confirm the latest state. Over HTTP, use ?consistency=stale to read this node's local state";
-        reject(new KronError("KRON_DEADLINE", `No leader confirmed a read within ${timeoutMs} ms`, { hint }));
+        reject(new KronError("KRON_REQUEST_TIMEOUT", `No leader confirmed a read within ${timeoutMs} ms`, { hint }));
       });
 
       this.#reads.set(id, { context, resolve, reject, cancelDeadline, index: undefined });

@@ -229,7 +229,7 @@ export function notLeaderError({ members, leader: id }: RaftNode): KronError {
 }
 
 function backlogFullError(cause: unknown): KronError {
-  return new KronError("KRON_BACKLOG_FULL", "Too many changes are waiting to be replicated to a majority of nodes", {
+  return new KronError("KRON_TOO_MANY_WRITES", "Too many changes are waiting to be replicated to a majority of nodes", {
     cause,
     hint: "Some nodes are down or slow. Run `kron server status` to see which",
   });

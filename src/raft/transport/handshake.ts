@@ -176,7 +176,7 @@ export function decodeRejection(frame: NodeFrame): KronError {
 }
 
 /**
- * Waits for the next frame, which must be of the given kind. Rejects with the peer's error, `KRON_DEADLINE`, or
+ * Waits for the next frame, which must be of the given kind. Rejects with the peer's error, `KRON_REQUEST_TIMEOUT`, or
  * whatever closed the connection.
  */
 export function nextFrame(
@@ -195,7 +195,9 @@ export function nextFrame(
     };
 
     cancel = clock.wakeAfter(timeoutMs, () => {
-      finish(() => reject(new KronError("KRON_DEADLINE", `The other node didn't respond within ${timeoutMs} ms`)));
+      finish(() =>
+        reject(new KronError("KRON_REQUEST_TIMEOUT", `The other node didn't respond within ${timeoutMs} ms`)),
+      );
     });
 
     link.onFrame((frame) => {
@@ -291,7 +293,7 @@ export async function dial(address: string, context: HandshakeContext, hello: No
     link.destroy();
     if (isKronError(error, "KRON_FRAME_INVALID")) throw notANodeError(address);
     // A suspended process accepts connections but never responds.
-    throw isKronError(error, "KRON_DEADLINE") ? unreachableError(address, error) : error;
+    throw isKronError(error, "KRON_REQUEST_TIMEOUT") ? unreachableError(address, error) : error;
   }
 }
 

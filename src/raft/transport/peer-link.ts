@@ -113,7 +113,7 @@ export class PeerLink {
     for (const message of messages) at = encodeMessage(message, body, at);
     link.send(FRAME_KIND.raft, body);
 
-    if (this.#isUnresponsive()) link.destroy(new KronError("KRON_DEADLINE", "The node isn't responding"));
+    if (this.#isUnresponsive()) link.destroy(new KronError("KRON_REQUEST_TIMEOUT", "The node isn't responding"));
   }
 
   /** Skips the reconnect backoff. Call this when the peer has just connected to us. */

@@ -219,7 +219,7 @@ async function fetchFrom(
     await new Promise<void>((resolve, reject) => {
       let remainingBytes = bytes - offset;
       const onTimeout = (): void =>
-        reject(new KronError("KRON_DEADLINE", `The transfer stalled: no data for ${chunkTimeoutMs} ms`));
+        reject(new KronError("KRON_REQUEST_TIMEOUT", `The transfer stalled: no data for ${chunkTimeoutMs} ms`));
       let cancel = context.clock.wakeAfter(chunkTimeoutMs, onTimeout);
       link.onClose((error) => {
         cancel();

@@ -301,7 +301,7 @@ function createReceiptSender(link: FrameSocket, clock: Clock): () => void {
 }
 
 /**
- * Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_DEADLINE`, `KRON_DISCONNECTED`, or an
+ * Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_REQUEST_TIMEOUT`, `KRON_DISCONNECTED`, or an
  * error from `dial`.
  */
 export async function callNode(

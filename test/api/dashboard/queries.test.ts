@@ -174,7 +174,7 @@ test("allows at most 64 distinct concurrent scans when there are many timers", a
   const first = Array.from({ length: 64 }, (_, key) => query(key));
   const [shared, rejected] = [query(63), codeOf(() => query(64))];
   await Promise.all(first);
-  assert.equal([await shared, await rejected, await query(64)], [63, "KRON_QUEUE_FULL", 64]);
+  assert.equal([await shared, await rejected, await query(64)], [63, "KRON_LIMIT_REACHED", 64]);
 });
 
 test("one tenant can't monopolize scans or evict another tenant's cache", async () => {
@@ -182,7 +182,7 @@ test("one tenant can't monopolize scans or evict another tenant's cache", async 
   const entry = cached(engine, "b", [], () => ({}));
   const scan = (tenant: string, key: number) => codeOf(async () => cachedScan(engine, tenant, [key], async () => key));
   const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
-  assert.equal([codes[31], codes[32], codes[64]], ["none", "KRON_QUEUE_FULL", "none"]);
+  assert.equal([codes[31], codes[32], codes[64]], ["none", "KRON_LIMIT_REACHED", "none"]);
   assert.is(
     cached(engine, "b", [], () => ({})),
     entry,

@@ -61,7 +61,7 @@ test("a partitioned leader redirects its callers once it loses leadership", asyn
   for (const change of [() => Promise.resolve("unchanged"), () => Promise.reject<string>(missing)]) {
     const { guard } = createNode(async (loseLeadership) => {
       loseLeadership();
-      throw new KronError("KRON_DEADLINE", "Timed out waiting for a quorum");
+      throw new KronError("KRON_REQUEST_TIMEOUT", "Timed out waiting for a quorum");
     });
     const outcome = await guard.run(change, isWritten).catch((error: unknown) => error);
     equal(outcome, notLeader);

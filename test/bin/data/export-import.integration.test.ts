@@ -563,7 +563,7 @@ test("an offline import stops before the backlog outgrows memory", () => {
   const env = { NODE_OPTIONS: "--import=data:text/javascript,process.constrainedMemory=()=>40000" };
 
   const { stdout, stderr } = kron(["import", "--json", "--data-dir", dataDir], env, [header(), ...jobs].join("\n"));
-  assert.match(stdout + stderr, "KRON_QUEUE_FULL");
+  assert.match(stdout + stderr, "KRON_BACKLOG_FULL");
 
   const importedCount = timersOf(exportOf(dataDir)).length;
   assert.ok(importedCount > 0 && importedCount < jobs.length);

@@ -76,8 +76,8 @@ test("allows one active and one waiting run unless overlap is allowed", () => {
     const first = lab.due(timer, 11_000, 12_000);
     lab.rejected([Kind.RUN_DUE, timer, 12_000, 13_000, 0, 1], "KRON_CONFLICT");
     const second = lab.due(timer, 12_000, 13_000, 0);
-    lab.rejected([Kind.RUN_DUE, timer, 13_000, 14_000, 0, 0], "KRON_QUEUE_FULL");
-    lab.rejected([Kind.RUN_TRIGGERED, timer, 0, null], "KRON_QUEUE_FULL");
+    lab.rejected([Kind.RUN_DUE, timer, 13_000, 14_000, 0, 0], "KRON_LIMIT_REACHED");
+    lab.rejected([Kind.RUN_TRIGGERED, timer, 0, null], "KRON_LIMIT_REACHED");
     lab.rejected([Kind.RUN_TRIGGERED, timer, 1, null], "KRON_CONFLICT");
     lab.rejected([Kind.RUN_STARTED, second.id, 1], "KRON_CONFLICT");
     lab.succeed(first);

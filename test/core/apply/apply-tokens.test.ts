@@ -54,7 +54,7 @@ test("rejects tokens beyond the limit", () => {
   write(state, 0, [Kind.TOKENS_IMPORTED, Array.from({ length: maxTokens }, (_, n) => token(`t${n}`, 1))]);
   assert.equal(
     [write(state, 0, [Kind.TOKEN_CREATED, token("ci", 2)]), state.tokens?.length],
-    ["KRON_QUEUE_FULL", maxTokens],
+    ["KRON_LIMIT_REACHED", maxTokens],
   );
 });
 

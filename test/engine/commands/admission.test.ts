@@ -24,7 +24,7 @@ test("enqueues, triggers, and bulk changes share the limit on waiters", async ()
   ]);
   await rig.clock.settle();
   unlock();
-  assert.equal(await rig.settle(codes), Array(4).fill("KRON_BACKLOG_FULL"));
+  assert.equal(await rig.settle(codes), Array(4).fill("KRON_TOO_MANY_WRITES"));
   await admission.settled();
   // The backlog has drained, so calls can wait again.
   void admission.run({ keys: ["a"] }, () => Promise.resolve());

@@ -22,10 +22,10 @@ for (const resource of ["memory", "disk"] as const) {
     const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, [resource]: 20_000 } });
 
     const codes = await scheduleAll(rig, idsOf(200));
-    assert.equal([...new Set(codes)], ["none", "KRON_QUEUE_FULL"]);
+    assert.equal([...new Set(codes)], ["none", "KRON_BACKLOG_FULL"]);
 
     await rig.clock.advance("2h");
-    assert.is(rig.engine.state.evictable.size, codes.indexOf("KRON_QUEUE_FULL"));
+    assert.is(rig.engine.state.evictable.size, codes.indexOf("KRON_BACKLOG_FULL"));
     assert.ok(rig.engine.backPressure.usage().every(({ usedBytes }) => usedBytes === 0));
     assert.equal(await scheduleAll(rig, ["next"]), ["none"]);
   });
@@ -37,7 +37,7 @@ test("accepts declarations and changes that add nothing, even over the limit", a
   await rig.add("job", { after: "1h", payload });
   backlogLimits.memory = 1;
 
-  assert.equal(await scheduleAll(rig, ["job", "other"], payload), ["none", "KRON_QUEUE_FULL"]);
+  assert.equal(await scheduleAll(rig, ["job", "other"], payload), ["none", "KRON_BACKLOG_FULL"]);
   assert.is((await rig.declare("nightly", { every: "1d" })).action, "created");
   assert.ok((await rig.settle(rig.commands.cancel("job", false))).changed);
 });
@@ -46,11 +46,11 @@ test("a write that fails gives its room back", async () => {
   const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, payloads: 1_500 } });
   await rig.add("first", { after: "1h" });
 
-  rig.log.proposeError = new KronError("KRON_BACKLOG_FULL", "too much");
-  assert.equal(await scheduleAll(rig, ["a"], payload), ["KRON_BACKLOG_FULL"]);
+  rig.log.proposeError = new KronError("KRON_TOO_MANY_WRITES", "too much");
+  assert.equal(await scheduleAll(rig, ["a"], payload), ["KRON_TOO_MANY_WRITES"]);
 
   rig.log.proposeError = undefined;
-  assert.equal(await scheduleAll(rig, ["a", "b"], payload), ["none", "KRON_QUEUE_FULL"]);
+  assert.equal(await scheduleAll(rig, ["a", "b"], payload), ["none", "KRON_BACKLOG_FULL"]);
 });
 
 test.slow("failing jobs stop growing near the heap's limit, and all run once the failures end", async () => {
@@ -76,7 +76,7 @@ test.slow("failing jobs stop growing near the heap's limit, and all run once the
   assert.ok(state.runs.bytes > heap && state.runs.bytes < 1.5 * heap, `runs take ${state.runs.bytes} bytes`);
   assert.ok([...state.runs.values()].some(({ metadata }) => (metadata?.log?.droppedCount ?? 0) > 0));
   assert.ok(scheduler.timeline.isHeldForRoom(ids.length - 1));
-  assert.equal(await scheduleAll(rig, ["more"]), ["KRON_QUEUE_FULL"]);
+  assert.equal(await scheduleAll(rig, ["more"]), ["KRON_BACKLOG_FULL"]);
 
   isDown = false;
   await rig.clock.advance("15s");
@@ -155,7 +155,7 @@ test("an imported timer needs room for its waiting jobs", async () => {
     return rig.settle(codeOf(() => rig.schedule("t", { cron: "0 * * * *" }, undefined, { imported })));
   };
 
-  assert.equal([await importTimer(200), await importTimer(1)], ["KRON_QUEUE_FULL", "none"]);
+  assert.equal([await importTimer(200), await importTimer(1)], ["KRON_BACKLOG_FULL", "none"]);
 });
 
 test.run();

@@ -318,7 +318,7 @@ scenario(
     await kron.queue("work").pause();
 
     await kron.enqueue("work", payload, { id: "large" });
-    is(await codeOf(() => kron.jobs.retry("link-0")), "KRON_QUEUE_FULL");
+    is(await codeOf(() => kron.jobs.retry("link-0")), "KRON_BACKLOG_FULL");
     is(await stateOf("link-0"), "dead");
 
     await kron.jobs.cancel("large");

@@ -152,11 +152,11 @@ test.slow("rejects a long backlog only under memory pressure, and processes it i
   await rig.settle(Promise.all(Array.from({ length: count }, (_, n) => trigger(n))));
   backlogLimits.heap = rig.engine.state.runs.bytes + 10_000;
   const results = await rig.settle(Promise.all(Array.from({ length: 200 }, (_, n) => trigger(-n))));
-  assert.is(results[199], "KRON_QUEUE_FULL");
+  assert.is(results[199], "KRON_BACKLOG_FULL");
   backlogLimits.heap = Number.POSITIVE_INFINITY;
   assert.is(await rig.settle(trigger(count)), "waiting");
   await rig.clock.advance("2s");
-  const acceptedCount = results.indexOf("KRON_QUEUE_FULL");
+  const acceptedCount = results.indexOf("KRON_BACKLOG_FULL");
   assert.equal(seen, [...Array(count).keys(), ...Array.from({ length: acceptedCount }, (_, n) => -n), count]);
 });
 
@@ -187,7 +187,7 @@ test("a full write backlog rejects changes and releases their reservations", asy
           ({ code }) => code,
         ),
       ),
-      "KRON_BACKLOG_FULL",
+      "KRON_TOO_MANY_WRITES",
     );
   }
   rig.log.extraBytes = 0;

@@ -139,7 +139,7 @@ for (const [overlap, outcome] of [
 test("rejects a second waiting trigger by default", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" }, () => rig.sleep(1_000));
-  for (const expected of ["none", "none", "KRON_QUEUE_FULL"]) {
+  for (const expected of ["none", "none", "KRON_LIMIT_REACHED"]) {
     assert.is(await codeOf(rig.settle(rig.commands.trigger("t"))), expected);
   }
 });

@@ -122,7 +122,7 @@ test("merged requests can't take the room that a checkpoint needs", async () => 
   await kron.start();
   try {
     for (let n = 0; n < 12; n++) await kron.enqueue("upload", randomBytes(200_000));
-    assert.deepEqual(new Set(await mergeRequests(kron, 250)), new Set(["accepted", "KRON_QUEUE_FULL"]));
+    assert.deepEqual(new Set(await mergeRequests(kron, 250)), new Set(["accepted", "KRON_BACKLOG_FULL"]));
 
     await kron.checkpoint();
     await until(async () => (await mergeRequests(kron, 1))[0] === "accepted", "the journal has room");

@@ -202,7 +202,7 @@ test("readIndex() on a follower waits for earlier commits, and rejects at its de
     code = error.code;
   });
   await rig.run(1_100);
-  is(code, "KRON_DEADLINE");
+  is(code, "KRON_REQUEST_TIMEOUT");
 });
 
 test("a leader with a full disk rejects proposals and fails over", async () => {

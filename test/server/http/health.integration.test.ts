@@ -85,14 +85,14 @@ test("removes a node by its ID, and directs joins to kron cluster join", async (
 });
 
 test("reads wait for the node to catch up unless consistency=stale", async () => {
-  const catchUp = () => Promise.reject(new KronError("KRON_DEADLINE", "No leader confirmed a read"));
+  const catchUp = () => Promise.reject(new KronError("KRON_REQUEST_TIMEOUT", "No leader confirmed a read"));
   const rig = await startRig({ api: { ...inner.api, catchUp } });
   await withRig(rig, async () => {
     for (const path of ["/v1/timers", "/v1/timers/t", "/v1/jobs", "/v1/workers"]) {
       const { status, json, headers } = await rig.send("GET", path, { token: "reader" });
       assert.equal(
         [status, (json as { code: string }).code, headers["retry-after"]],
-        [503, "KRON_DEADLINE", "1"],
+        [503, "KRON_REQUEST_TIMEOUT", "1"],
         path,
       );
       assert.is((await rig.send("GET", `${path}?consistency=stale`, { token: "reader" })).status, 200, path);

@@ -65,7 +65,7 @@ export interface Timers<Filter = TimersFilter> {
    * Creates a job now, without affecting the schedule, and resolves once it's durable. A one-time timer runs again if it
    * has finished, and is otherwise promoted, with `isDuplicate: true`.
    *
-   * @throws `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
+   * @throws `KRON_BACKLOG_FULL`, `KRON_LIMIT_REACHED`, `KRON_PAYLOAD_INVALID`
    * @example
    * ```ts
    * const job = await kron.timers.trigger("daily-report", { by: "ada" });

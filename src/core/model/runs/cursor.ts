@@ -8,7 +8,11 @@ import { type EncodedValue, encodeValue } from "../../values/encoded-value.ts";
 export const maxCursorBytes = 64 * 1024;
 
 /** The errors from a log that can't take a change for now, through no fault of the change. */
-export const unwritableCodes: readonly KronErrorCode[] = ["KRON_DISK_FULL", "KRON_WRITE_FAILED", "KRON_BACKLOG_FULL"];
+export const unwritableCodes: readonly KronErrorCode[] = [
+  "KRON_DISK_FULL",
+  "KRON_WRITE_FAILED",
+  "KRON_TOO_MANY_WRITES",
+];
 
 /**
  * The errors from a save that reach a remote handler's `CursorSaver`. After any other, such as a failover, its
@@ -17,7 +21,7 @@ export const unwritableCodes: readonly KronErrorCode[] = ["KRON_DISK_FULL", "KRO
 export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_LEASE_LOST",
   "KRON_PAYLOAD_INVALID",
-  "KRON_QUEUE_FULL",
+  "KRON_BACKLOG_FULL",
   ...unwritableCodes,
 ];
 
