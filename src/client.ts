@@ -12,5 +12,8 @@
 export type { WorkerInfo } from "./api/contract/handles/work-api.ts";
 export type { ServerEvent } from "./api/contract/results.ts";
 export type { EventsFilter, Scheduled, ServerStatus, TenantsFilter } from "./client/client.ts";
+export { Client, type ClientOptions } from "./client/client.ts";
+export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
+export { Worker, type WorkerOptions } from "./client/worker.ts";
 export * from "./shared-exports.ts";
 export type { TlsOptions } from "./system/net/http-connections.ts";

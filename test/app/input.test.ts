@@ -1,7 +1,8 @@
 /** Input either takes effect or is rejected. */
 
 import { equal, is } from "uvu/assert";
-import { Client, type JobOptions, Kron, RetryAfterError, SnoozeError } from "../../src/index.ts";
+import { Client } from "../../src/client.ts";
+import { type JobOptions, Kron, RetryAfterError, SnoozeError } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

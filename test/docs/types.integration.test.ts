@@ -44,7 +44,8 @@ export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> 
 /** Payload types are inferred from schemas. */
 const schemas = `
 import { type } from "arktype";
-import { Kron, Worker } from "kron-scheduler";
+import { Kron } from "kron-scheduler";
+import { Worker } from "kron-scheduler/client";
 import * as v from "valibot";
 import { z } from "zod";
 

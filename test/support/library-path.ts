@@ -7,3 +7,6 @@ import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 export const libraryPath = repositoryPath(
   process.env.TEST_KRON_PROGRAM === undefined ? "dist/lib/index.js" : "dist/src/index.js",
 );
+
+/** Like `libraryPath`, for `kron-scheduler/client`. */
+export const clientPath = libraryPath.replace(/index\.js$/, "client.js");

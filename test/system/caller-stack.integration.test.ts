@@ -6,14 +6,16 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import type * as ClientPackage from "../../src/client.ts";
 import type * as Package from "../../src/index.ts";
 import { dashboard } from "../../src/ui.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { libraryPath } from "../support/library-path.ts";
+import { clientPath, libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("stack traces");
-const { Client, Kron, Worker } = (await import(libraryPath)) as typeof Package;
+const { Kron } = (await import(libraryPath)) as typeof Package;
+const { Client, Worker } = (await import(clientPath)) as typeof ClientPackage;
 const thisFile = fileURLToPath(import.meta.url);
 const noop = (): void => undefined;
 

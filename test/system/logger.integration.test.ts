@@ -1,7 +1,8 @@
 import { execFile } from "node:child_process";
 import * as assert from "uvu/assert";
-import { Kron, Worker } from "../../src/index.ts";
-import { libraryPath } from "../support/library-path.ts";
+import { Worker } from "../../src/client.ts";
+import { Kron } from "../../src/index.ts";
+import { clientPath, libraryPath } from "../support/library-path.ts";
 import { codeOf, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -123,7 +124,8 @@ test("createDefaultLogger() honors KRON_LOG_LEVEL", async () => {
 
 test("logger: false disables logging in both Kron and Worker", async () => {
   const codeWith = (logger: string): string => `
-    const { Kron, Worker } = await import(${JSON.stringify(libraryPath)});
+    const { Kron } = await import(${JSON.stringify(libraryPath)});
+    const { Worker } = await import(${JSON.stringify(clientPath)});
     // The worker warns that it has fewer slots than its queue allows.
     const worker = new Worker("http://127.0.0.1:1", { token: "token", concurrency: 1, logger: ${logger} });
     worker.task("thumbnail", { concurrency: 2 }, () => undefined);
