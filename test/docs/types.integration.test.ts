@@ -87,14 +87,18 @@ const useDefinitions = (producer: string): string => `{
 }
 `;
 
+const assertions = `
+type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function typeOf<Actual>(value: Actual): { is<Expected>(isEqual: Equal<Actual, Expected>): void };
+`;
+
 /** What payloads and results may be, and what they arrive as. */
 const values = `
 import { type Callback, type DeadJob, defineTask, Kron, type Received, type RunContext, type Task, type Transaction } from "kron-scheduler";
 import type { Client, Worker } from "kron-scheduler/client";
 import { z } from "zod";
 
-type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
-declare function typeOf<Actual>(value: Actual): { is<Expected>(isEqual: Equal<Actual, Expected>): void };
+${assertions}
 declare function arrives<Value, Expected = Value>(isEqual: Equal<Received<Value>, Expected>): void;
 declare const kron: Kron, client: Client, worker: Worker, tx: Transaction, json: Json, tree: Tree, loose: any;
 
@@ -189,9 +193,63 @@ await kron.enqueue("a", new (class { ids = new Set<number>() })());
 await kron.task<{ byId: Map<1, 1> }>("a", () => {}).enqueue({ byId: new Map() });
 `;
 
+/** A function that tasks share declares only the part of the payload that it reads. */
+const derivedOptions = `
+import { type BatchHandler, batch, defineTask, type Kron, type RunContext, type Task, type TaskOptions } from "kron-scheduler";
+import { Task as TaskMethod } from "kron-scheduler/nestjs";
+import { z } from "zod";
+${assertions}
+declare const kron: Kron, sendAll: BatchHandler<Mail, number>, limits: TaskOptions;
+
+type Mail = { customerId: number; to: string };
+type MailTask = Task<Mail, number>;
+const send = async ({ payload }: RunContext<Mail>) => payload.to.length;
+const group = (payload: { customerId: number }) => payload.customerId;
+const cost = (payload: { to: string }) => payload.to.length;
+const byRegion = (payload: Mail & { region: string }) => payload.region;
+const shared = { group, cost, groupConcurrency: 2 };
+const schema = z.object({ customerId: z.number(), to: z.string() });
+const mail = defineTask<Mail, number>("a", { group, cost });
+
+typeOf(kron.task("a", { group }, send)).is<MailTask>(true);
+typeOf(kron.task("a", { cost }, send)).is<MailTask>(true);
+typeOf(kron.task("a", shared, send)).is<MailTask>(true);
+typeOf(kron.task("a", limits, send)).is<MailTask>(true);
+typeOf(kron.task("a", { group, cost: ({ to }) => to.length }, async (_: RunContext<Mail>) => 1)).is<MailTask>(true);
+typeOf(kron.task("a", { group: ({ to }) => to }, async (_: RunContext<Mail, number>) => 1)).is<MailTask>(true);
+typeOf(kron.task("a", shared, batch({ size: 2 }, sendAll))).is<MailTask>(true);
+typeOf(kron.task("a", { group: ({ to }: Mail) => to }, batch({ size: 2 }, sendAll))).is<MailTask>(true);
+typeOf(kron.task("a", { schema, group, cost }, ({ payload }) => payload.to.length)).is<MailTask>(true);
+kron.task("a", { schema, group }, batch({ size: 2 }, (jobs) => jobs.forEach(({ payload }) => typeOf(payload).is<Mail>(true))));
+typeOf(kron.task(mail, shared, ({ payload }) => payload.to.length)).is<MailTask>(true);
+typeOf(kron.task(defineTask("a", { schema, group, cost }), send)).is<MailTask>(true);
+typeOf(kron.task(mail, { group, module: "a.js" })).is<MailTask>(true);
+typeOf(kron.task("a", { schema, group, module: "a.js" })).is<Task<Mail>>(true);
+typeOf(kron.task("a", { group: ({ to }: Mail) => to }, ({ payload }) => payload.customerId)).is<MailTask>(true);
+typeOf(kron.task("a", batch({ size: 2 }, async (jobs: readonly RunContext<Mail>[]) => jobs.map(() => 1)))).is<MailTask>(true);
+TaskMethod(mail, shared)({}, "send", { value: send });
+TaskMethod(mail, { group, batch: { size: 2 } })({}, "send", { value: sendAll });
+TaskMethod("a", shared)({}, "send", { value: send });
+
+// @ts-expect-error: the group function needs a region
+kron.task("a", { group: byRegion }, send).enqueue({ customerId: 1, to: "a" });
+// @ts-expect-error: the definition's payload has none
+kron.task(mail, { group: byRegion }, send);
+// @ts-expect-error: nor does the schema's
+kron.task("a", { schema, group: byRegion }, send);
+// @ts-expect-error: nor in NestJS
+TaskMethod(mail, { group: byRegion });
+// @ts-expect-error: options are still checked for typos
+kron.task("a", { group, groupConcurency: 2 }, send);
+`;
+
 for (const compiler of ["typescript/bin/tsc", "@typescript/typescript6/bin/tsc6"]) {
   test(`payloads and results have the types that they arrive with (${compiler})`, () => {
     assert.is(compile(compiler, { "values.mts": values }, { module: "nodenext", skipLibCheck: true }), "");
+  });
+
+  test(`a shared group or cost function leaves a task's types intact (${compiler})`, () => {
+    assert.is(compile(compiler, { "options.mts": derivedOptions }, { module: "nodenext", skipLibCheck: true }), "");
   });
 }
 
