@@ -2,7 +2,7 @@
  * The queues, tasks, and timers of a small online shop. The handlers only pretend to work, and one of them has a bug.
  */
 
-import { batch, type Kron, NonRetriableError } from "kron-scheduler";
+import { batch, type Kron, NonRetriableError, type RunContext } from "kron-scheduler";
 
 /** Stands in for real work that takes `ms` milliseconds. */
 export type Work = (ms: number, signal: AbortSignal) => Promise<unknown>;
@@ -33,7 +33,7 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   // Retries and ordering: the warehouse's API is flaky. While an order waits for its retry, so do that seller's later
   // ones, and nobody else's.
   kron.queue("webhooks", { concurrency: 16, ordered: true, retry: { maxAttempts: 5, base: "45s" } });
-  kron.task<Order>("notify-warehouse", { queue: "webhooks" }, async ({ payload, attempt, signal }) => {
+  kron.task("notify-warehouse", { queue: "webhooks" }, async ({ payload, attempt, signal }: RunContext<Order>) => {
     await work(500, signal);
     if (payload.number % 16 === 0 && attempt === 1) throw new Error("503 Service Unavailable");
   });
@@ -49,7 +49,7 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
 
   // Dead jobs: a few invoices can't be created. The dashboard shows what they have in common.
   kron.queue("billing", { concurrency: 8 });
-  kron.task<Order>("invoice", { queue: "billing" }, async ({ payload, log, signal }) => {
+  kron.task("invoice", { queue: "billing" }, async ({ payload, log, signal }: RunContext<Order>) => {
     log.info(`Rendering the invoice for ${payload.email}`);
     await work(1_000, signal);
     if (payload.company === undefined) throw new NonRetriableError("Customer has no VAT ID");
@@ -59,14 +59,18 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   // Cursors: after a crash or Ctrl-C, an export resumes from its last page. See `publishCatalog` for the rest of the
   // pipeline.
   kron.queue("catalog", { concurrency: 2 });
-  kron.task<{ pageCount: number }>("export-products", { queue: "catalog" }, async (context) => {
-    const { payload, cursor = { page: 1 }, saveCursor, progress, signal } = context;
-    for (let { page } = cursor as { page: number }; page <= payload.pageCount; page++) {
-      await work(1_000, signal);
-      await saveCursor({ page: page + 1 });
-      progress(page / payload.pageCount);
-    }
-  });
+  kron.task(
+    "export-products",
+    { queue: "catalog" },
+    async (context: RunContext<{ pageCount: number }, { page: number }>) => {
+      const { payload, cursor = { page: 1 }, saveCursor, progress, signal } = context;
+      for (let { page } = cursor; page <= payload.pageCount; page++) {
+        await work(1_000, signal);
+        await saveCursor({ page: page + 1 });
+        progress(page / payload.pageCount);
+      }
+    },
+  );
   kron.task("build-catalog", { queue: "catalog" }, ({ signal }) => work(4_000, signal));
   kron.task("publish-catalog", { queue: "catalog" }, () => "published a new catalog");
 
