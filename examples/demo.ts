@@ -25,9 +25,9 @@ if (!existsSync(process.env.KRON_HOME || ".kron")) {
 kron.configure({ logger: false }); // The demo prints its own output.
 await defineShop(kron, (ms, signal) => sleep(Math.min(ms, 4_000), undefined, { signal }));
 
-await kron.schedule("customers", { every: "5s" }, async ({ scheduledAtMs }) => {
+await kron.schedule("customers", { every: "5s" }, async ({ scheduledAt }) => {
   // Derived from the due time, so a run that's repeated after a crash doesn't place a second order.
-  const number = 20_000 + (Math.floor(scheduledAtMs / 5_000) % 1_000_000);
+  const number = 20_000 + (Math.floor(scheduledAt.getTime() / 5_000) % 1_000_000);
   await placeOrders(kron, [number]);
   await kron.enqueueMany(times(2, (n) => ({ task: "page-view", id: `view:${number}:${n}` })));
   if (number % 4 === 0) await uploadPhotos(kron, "wonka", 1);

@@ -42,7 +42,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   assert.equal((await until(findIssue, "health reports the backlog")).severity, "critical");
 
   await queue.resume();
-  for (let n = 0; n < 10; n++) assert.equal((await kron.jobs.finished(`job-${n}`)).outcome, "SUCCEEDED");
+  for (let n = 0; n < 10; n++) assert.equal((await kron.jobs.finished(`job-${n}`)).state, "completed");
   assert.equal((await enqueue(10)).isDuplicate, false);
 }
 
@@ -79,7 +79,7 @@ test("rejects new work while there's still room to checkpoint, restart, and drai
   const consumer = createKron(options);
   consumer.task("upload", () => undefined);
   await consumer.start();
-  for (let n = 0; n < count; n++) assert.equal((await consumer.jobs.finished(`job-${n}`)).outcome, "SUCCEEDED");
+  for (let n = 0; n < count; n++) assert.equal((await consumer.jobs.finished(`job-${n}`)).state, "completed");
   await consumer.checkpoint();
   await consumer.shutdown();
 });

@@ -243,8 +243,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       attempts.push(attempt);
       throw new Error("stuck");
     });
-    const { outcome, error } = await (await kron.enqueue("pump", null, { id: "pump-1" })).finished();
-    assert.deepEqual([outcome, error?.message, attempts], ["DEAD", "stuck", [1, 2]]);
+    const { state, error } = await (await kron.enqueue("pump", null, { id: "pump-1" })).finished();
+    assert.deepEqual([state, error?.message, attempts], ["dead", "stuck", [1, 2]]);
     await until(() => dead.length > 0, "onDead has run");
     assert.deepEqual(dead, ["pump-1"]);
   },
@@ -269,11 +269,11 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "a timeout or a cancellation aborts the handler"({ kron }) {
     kron.task("hang", { retry: false }, untilAborted);
-    assert.equal((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).outcome, "DEAD");
+    assert.equal((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).state, "dead");
     const job = await kron.enqueue("hang");
     await until(async () => (await job.get())?.state === "running", "the job is running");
     await job.cancel({ abort: true });
-    assert.equal((await job.finished()).outcome, "CANCELLED");
+    assert.equal((await job.finished()).state, "cancelled");
   },
 
   async "a cancellation is visible to the handler and in its run"({ kron }) {
@@ -288,7 +288,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal((await liveRuns(kron)).find(({ timerId }) => timerId === job.id)?.isCancelling, true);
 
     fail(signal.reason);
-    assert.equal((await job.finished()).outcome, "CANCELLED");
+    assert.equal((await job.finished()).state, "cancelled");
   },
 
   async "a handler that outlives its timeout holds up its queue until its job is cancelled"({ kron }) {
@@ -303,7 +303,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual([(await kron.status(hung.id))?.state, signals.length], ["running", 1]);
 
     await kron.jobs.cancel(hung.id);
-    assert.deepEqual([(await hung.finished()).outcome, (await next.finished()).outcome], ["CANCELLED", "SUCCEEDED"]);
+    assert.deepEqual([(await hung.finished()).state, (await next.finished()).state], ["cancelled", "completed"]);
   },
 
   async "removing a hung job frees its ID and its slot"({ kron }) {
@@ -324,8 +324,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     for (let count = 0; count <= retry.maxInterruptions; count++)
       await once(fork(new URL("./support/poison-app.js", import.meta.url), [...cliFlags]), "exit");
 
-    const outcomes = await Promise.all(jobs.map(async (job) => (await job.finished()).outcome));
-    assert.deepEqual(outcomes, ["SUCCEEDED", "SUCCEEDED", "DEAD"]);
+    const outcomes = await Promise.all(jobs.map(async (job) => (await job.finished()).state));
+    assert.deepEqual(outcomes, ["completed", "completed", "dead"]);
   },
 
   async "a paused task stays paused in its new queue"({ kron }) {
@@ -390,7 +390,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await kron.schedule("module", { after: 0, module, payload: 4 });
     await kron.schedule("command", { after: 0, command: ["echo", "soil is dry"] });
     assert.equal((await kron.jobs.finished("module")).result, 5);
-    assert.equal((await kron.jobs.finished("command")).outcome, "SUCCEEDED");
+    assert.equal((await kron.jobs.finished("command")).state, "completed");
     // In a cluster, output stays on the node that ran the command.
     if (mode === "cluster follower") return;
     const { stdout, stderr } = await kronAsync(["timer", "logs", "command", ...cliFlags]);
@@ -401,8 +401,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const spin = kron.task("isolated-spin", { module, export: "spin", timeout: 50, grace: 10, retry: false });
     const crash = kron.task("isolated-crash", { module, export: "exitOnce", retry: { maxAttempts: 2, base: 1 } });
 
-    const { outcome, error } = await (await spin.enqueue()).finished();
-    assert.deepEqual([outcome, error?.code], ["DEAD", "KRON_RUN_TIMEOUT"]);
+    const { state, error } = await (await spin.enqueue()).finished();
+    assert.deepEqual([state, error?.code], ["dead", "KRON_RUN_TIMEOUT"]);
     assert.equal(await (await crash.enqueue()).result(), 2);
   },
 
@@ -502,7 +502,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     kron.task("mailing", () => "whole");
     assert.equal(await job.result(), "whole");
-    assert.equal((await single.finished()).outcome, "DEAD");
+    assert.equal((await single.finished()).state, "dead");
   },
 
   async "stop() resolves after abandoning a handler that hangs, and its job runs again"({ kron }) {

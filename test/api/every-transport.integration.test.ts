@@ -337,7 +337,7 @@ test("update() preserves a timer's callback and secrets", async () => {
   await embedded.schedule("secret", { every: "1h", command, env: { TOKEN: "hidden" }, retry: false });
   const { options } = await embedded.timers.update("secret", { cron: "0 0 1 1 *" });
   equal([options.env, options.timezone], [{ TOKEN: "[redacted]" }, "Europe/Rome"]);
-  is((await (await embedded.timers.trigger("secret")).finished()).outcome, "SUCCEEDED");
+  is((await (await embedded.timers.trigger("secret")).finished()).state, "completed");
   await embedded.shutdown();
 });
 
@@ -373,7 +373,7 @@ test("the kron: ID prefix is reserved on every transport", async () => {
 test("an attached process can log fields that aren't an object", async () => {
   attached.task("log-array", ({ log }) => log.info("ids", [1, 2]));
   const job = await attached.enqueue("log-array");
-  is((await job.finished()).outcome, "SUCCEEDED");
+  is((await job.finished()).state, "completed");
   equal((await attached.timers.history(job.id))[0]?.log?.[0]?.fields, { value: [1, 2] });
 });
 

@@ -87,7 +87,7 @@ test("a timer's dead run resumes if it's retried, but its next run starts over",
   const kron = await start();
   await kron.schedule("nightly", { cron: "0 0 1 1 *", payload: 7 }, saveAndDie);
   const jobs = [await kron.timers.trigger("nightly"), await kron.timers.trigger("nightly")] as const;
-  for (const job of jobs) assert.equal((await job.finished()).outcome, "DEAD");
+  for (const job of jobs) assert.equal((await job.finished()).state, "dead");
 
   await kron.jobs.retry(jobs[0].id);
   assert.equal(await jobs[0].result(), 7);

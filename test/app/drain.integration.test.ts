@@ -111,7 +111,7 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
   // This write commits after the job's start.
   await leader.enqueue("other");
   leader.task("charge", ({ attempt }) => attempt);
-  equal(await job.finished(), { state: "completed", outcome: "SUCCEEDED", result: 1, error: undefined });
+  equal(await job.finished(), { state: "completed", result: 1, error: undefined });
   await leader.shutdown();
 });
 
@@ -248,8 +248,8 @@ test("finished() rejects for a job that can't start during the drain, so it does
   const job = await kron.enqueue("pdf");
   const [held, rejected] = [kron.jobs.finished("held"), codeOf(() => job.finished())];
   proceed();
-  equal([(await held).outcome, await rejected, kron.state], ["SUCCEEDED", "KRON_STOPPED", "draining"]);
-  is((await kron.jobs.finished("held")).outcome, "SUCCEEDED");
+  equal([(await held).state, await rejected, kron.state], ["completed", "KRON_STOPPED", "draining"]);
+  is((await kron.jobs.finished("held")).state, "completed");
   response.end();
   await closed;
   server.close();

@@ -37,7 +37,7 @@ async function kill(first: KronProcess): Promise<void> {
 async function checkSingleNotification(kron: Kron, hook: HookServer): Promise<void> {
   const [job, ...others] = await kron.list({ prefix: "kron:notify:" });
   assert.equal([job?.state, others], ["scheduled", []]);
-  assert.is((await (await kron.timers.trigger(job?.id ?? "")).finished()).outcome, "SUCCEEDED");
+  assert.is((await (await kron.timers.trigger(job?.id ?? "")).finished()).state, "completed");
   assert.equal(
     hook.notifications.map(({ event, count, timers }) => [event, count, timers[0]?.timerId]),
     [["dead", 1, "t"]],
@@ -97,7 +97,7 @@ test("a store's new leader resends an in-flight notification with the same idemp
     () => next.list({ prefix: "kron:notify:" }).catch(() => undefined),
     "the new leader responds",
   );
-  assert.equal([jobs.length, (await next.jobs.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
+  assert.equal([jobs.length, (await next.jobs.finished(jobs[0]?.id ?? "")).state], [1, "completed"]);
   const [sent, ...again] = hook.calls.map(({ headers, body }) => [headers["idempotency-key"], body]);
   assert.equal(again, [sent]);
   await next.shutdown();

@@ -103,7 +103,7 @@ async function checkBatch(
   is((await kron.queue("media").counts()).scheduled, jobs.length);
   for (const id of longestIds) {
     await kron.jobs.promote(id);
-    is((await kron.jobs.finished(id)).outcome, "SUCCEEDED");
+    is((await kron.jobs.finished(id)).state, "completed");
   }
 }
 

@@ -45,11 +45,11 @@ test("retry.when can give up, set the delay, or follow the policy, for callbacks
   };
   for (const [index, instance] of [kron, attached].entries()) {
     instance.task(`call${index}`, { retry }, fail);
-    const { outcome, error } = await (await instance.enqueue(`call${index}`)).finished();
-    assert.equal([outcome, error?.name, error?.message], ["DEAD", "HttpError", "Status 404"]);
+    const { state, error } = await (await instance.enqueue(`call${index}`)).finished();
+    assert.equal([state, error?.name, error?.message], ["dead", "HttpError", "Status 404"]);
     assert.equal(error?.details, { noRetry: true, status: 404 });
     await instance.schedule(`timer${index}`, { after: 0, retry }, fail);
-    assert.is((await instance.jobs.finished(`timer${index}`)).outcome, "DEAD");
+    assert.is((await instance.jobs.finished(`timer${index}`)).state, "dead");
     const [entry] = await instance.timers.history(`timer${index}`);
     assert.equal(
       entry?.failures.map(({ error: { details } }) => details?.retryAfterMs),
@@ -85,7 +85,7 @@ test("retry.when is called for a timeout but not for a cancellation", async () =
   const stopped = kron.jobs.finished("stopped");
   await started;
   await kron.timers.cancel("stopped", { abort: true });
-  assert.is((await stopped).outcome, "CANCELLED");
+  assert.is((await stopped).state, "cancelled");
   assert.equal(errorsSeen, []);
   await kron.schedule("slow", { after: 0, timeout: 5, retry: { maxAttempts: 1, when } }, untilAborted);
   assert.equal(
@@ -134,7 +134,7 @@ test("accepts an undefined retry.when", async () => {
   const retry = { when: undefined };
   kron.task("mail", { retry }, noop);
   await kron.start();
-  assert.is((await (await kron.enqueue("mail", 1, { retry })).finished()).outcome, "SUCCEEDED");
+  assert.is((await (await kron.enqueue("mail", 1, { retry })).finished()).state, "completed");
   await kron.shutdown();
 });
 

@@ -22,7 +22,7 @@ class App {
 
   async boot(options: ScheduleOptions): Promise<Kron> {
     const kron = createKron({ clock: this.clock, dataDir: this.dataDir });
-    await kron.schedule("t", options, ({ scheduledAtMs }) => void this.hours.push(this.hourOf(scheduledAtMs)));
+    await kron.schedule("t", options, ({ scheduledAt }) => void this.hours.push(this.hourOf(scheduledAt.getTime())));
     await kron.start();
     return kron;
   }

@@ -89,8 +89,8 @@ test("a payload that no longer matches after a deploy is marked dead immediately
   kron.task("remind", { schema, retry: { maxAttempts: 5 } }, (context) => void calls.push(context));
   await kron.start();
   for (const n of [1, 2]) {
-    const { outcome, error } = await kron.jobs.finished(`remind:${n}`);
-    assert.equal([outcome, error?.code], ["DEAD", "KRON_PAYLOAD_INVALID"]);
+    const { state, error } = await kron.jobs.finished(`remind:${n}`);
+    assert.equal([state, error?.code], ["dead", "KRON_PAYLOAD_INVALID"]);
     assert.match(error?.message ?? "", /payload\.to/);
     assert.is((await kron.timers.history(`remind:${n}`))[0]?.attempts, 1);
   }

@@ -57,7 +57,7 @@ test("enqueue() delays a job with after or at, on the leader and in an attached 
       { task: "mail", at },
       { task: "mail", at: "2020-01-01T00:00Z", expireAfter: "1h" },
     ]);
-    assert.is((await expired?.finished())?.outcome, "MISSED");
+    assert.is((await expired?.finished())?.state, "missed");
     assert.ok(((await kron.status(delayed?.id ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);
     assert.is((await kron.enqueue("mail", 1, { id: fixed?.id, after: 0 })).isDuplicate, true);
     assert.is((await kron.status(fixed?.id ?? ""))?.nextRunAtMs, at.getTime());
@@ -211,9 +211,9 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   });
   await kron.start();
   const job = await kron.enqueue("double", 21, { id: "answer" });
-  assert.equal(await job.finished(), { state: "completed", outcome: "SUCCEEDED", result: 42, error: undefined });
-  const { outcome, error } = await (await kron.enqueue("fail")).finished();
-  assert.equal([outcome, error?.name, error?.message], ["DEAD", "TypeError", "boom"]);
+  assert.equal(await job.finished(), { state: "completed", result: 42, error: undefined });
+  const { state, error } = await (await kron.enqueue("fail")).finished();
+  assert.equal([state, error?.name, error?.message], ["dead", "TypeError", "boom"]);
 
   const held: (() => void)[] = [];
   await kron.schedule("held", { every: "1h" }, () => new Promise<void>((resolve) => void held.push(resolve)));
@@ -224,7 +224,7 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   assert.is(await waits[1], "KRON_CANCELLED");
   await until(() => held.length === 1, "the run has started");
   held[0]?.();
-  assert.is(((await waits[0]) as RunResult).outcome, "SUCCEEDED");
+  assert.is(((await waits[0]) as RunResult).state, "completed");
   await kron.schedule("later", { task: "double", after: "1h" });
   const stopped = codeOf(() => kron.jobs.finished("later"));
   assert.is(await codeOf(() => kron.jobs.finished("held", { signal: 5 as never })), "KRON_OPTION_INVALID");
@@ -234,12 +234,12 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   const next = createKron({ dataDir });
   await next.start();
   assert.is((await next.jobs.finished("answer")).result, 42);
-  assert.is((await next.jobs.finished(run.id)).outcome, "SUCCEEDED");
+  assert.is((await next.jobs.finished(run.id)).state, "completed");
   assert.is(await codeOf(() => next.jobs.finished("held@run_00000000zz")), "KRON_JOB_NOT_FOUND");
   const attached = createKron({ dataDir });
   await attached.start({ attach: true });
   assert.is((await attached.jobs.finished("answer")).result, 42);
-  assert.is((await attached.jobs.finished(run.id)).outcome, "SUCCEEDED");
+  assert.is((await attached.jobs.finished(run.id)).state, "completed");
   const cancelled = attached.jobs.finished("later");
   for (const waiting of [next, attached]) {
     const aborter = new AbortController();
@@ -248,11 +248,11 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
     assert.is(await settled, aborter.signal.reason);
   }
   await next.timers.cancel("later");
-  assert.is((await cancelled).outcome, "CANCELLED");
+  assert.is((await cancelled).state, "cancelled");
   const unclaimed = await next.enqueue("nobody");
   const pending = unclaimed.finished();
   await next.jobs.cancel(unclaimed.id);
-  assert.equal([(await pending).outcome, (await unclaimed.finished()).outcome], ["CANCELLED", "CANCELLED"]);
+  assert.equal([(await pending).state, (await unclaimed.finished()).state], ["cancelled", "cancelled"]);
   await attached.shutdown();
   await next.shutdown();
 });
@@ -265,7 +265,6 @@ test("drops undefined properties, and finished() explains a result that couldn't
   const echoed = await kron.enqueue("echo", { to: "ada", cc: undefined });
   assert.equal(await echoed.finished(), {
     state: "completed",
-    outcome: "SUCCEEDED",
     result: { to: "ada" },
     error: undefined,
   });
@@ -390,7 +389,7 @@ test("a job with retry: false doesn't run again after its process is killed", as
   const repeated: unknown[] = [];
   kron.task("once", { retry: false }, ({ timerId }) => void repeated.push(timerId));
   await kron.start();
-  assert.is((await kron.jobs.finished("charge")).outcome, "DEAD");
+  assert.is((await kron.jobs.finished("charge")).state, "dead");
   await kron.shutdown();
   assert.equal(repeated, []);
 });
@@ -447,7 +446,7 @@ test("a process stays within its concurrency when jobs from several tasks start 
   }
   await attached.start({ attach: true });
   const jobs = await kron.enqueueMany([...tasks, ...tasks].map((task) => ({ task })));
-  for (const job of jobs) assert.is((await job.finished()).outcome, "SUCCEEDED");
+  for (const job of jobs) assert.is((await job.finished()).state, "completed");
   assert.is(peak, 2);
   await attached.shutdown();
   await kron.shutdown();

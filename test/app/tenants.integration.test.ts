@@ -27,8 +27,8 @@ async function checkCalls(kron: Kron, acme: TenantKron): Promise<void> {
   assert.is((await acme.timers.nextRuns("digest", 3)).length, 3);
   const run = await acme.timers.trigger("digest");
   assert.is((await run.get())?.timerId, "digest");
-  assert.is((await run.finished()).outcome, "SUCCEEDED");
-  assert.is((await acme.jobs.finished(run.id)).outcome, "SUCCEEDED");
+  assert.is((await run.finished()).state, "completed");
+  assert.is((await acme.jobs.finished(run.id)).state, "completed");
   assert.is(await codeOf(() => other.jobs.finished(run.id)), "KRON_JOB_NOT_FOUND");
   assert.equal(
     (await acme.timers.history("digest")).map(({ timerId, jobId }) => [timerId, jobId]),
@@ -68,7 +68,7 @@ test("a task serves all tenants, and the context identifies the run's tenant", a
   await kron.start();
   const acme = kron.tenant("acme");
   const job = await acme.enqueue("remind", 1, { id: "ada" });
-  assert.equal([job.id, (await job.finished()).outcome], ["ada", "SUCCEEDED"]);
+  assert.equal([job.id, (await job.finished()).state], ["ada", "completed"]);
   const [second] = await acme.enqueueMany([{ task: "remind", id: "bob", payload: 2 }]);
   await second?.finished();
   await (await kron.enqueue("remind", 3, { id: "ada" })).finished();
@@ -89,7 +89,7 @@ test("only a run's tenant can cancel it", async () => {
   assert.is(run?.id, "w");
   assert.is(await codeOf(() => other.jobs.cancel("w")), "KRON_JOB_NOT_FOUND");
   assert.equal(await acme.jobs.cancel("w", { abort: true }), { id: "w", changed: true });
-  assert.is((await acme.jobs.finished("w")).outcome, "CANCELLED");
+  assert.is((await acme.jobs.finished("w")).state, "cancelled");
   await kron.shutdown();
 });
 

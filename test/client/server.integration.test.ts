@@ -380,12 +380,12 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   const jobs = await client.enqueueMany(["x", 1, 2, 3, 4, 5].map((size) => ({ task: "resize", payload: { size } })));
   const results = await Promise.all(jobs.slice(0, 4).map((job) => job.finished()));
   assert.equal(
-    results.map(({ outcome, result, error }) => [outcome, result ?? error?.code]),
+    results.map(({ state, result, error }) => [state, result ?? error?.code]),
     [
-      ["DEAD", "KRON_PAYLOAD_INVALID"],
-      ["SUCCEEDED", 2],
-      ["SUCCEEDED", 4],
-      ["SUCCEEDED", 6],
+      ["dead", "KRON_PAYLOAD_INVALID"],
+      ["completed", 2],
+      ["completed", 4],
+      ["completed", 6],
     ],
   );
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
@@ -402,8 +402,8 @@ test("a worker calls retry.when for each error", async () => {
   });
   assert.throws(() => worker.task("other", { retry: { maxAttempts: 5 } as never }, () => undefined), /retry/);
   void worker.run();
-  const { outcome, error } = await (await client.enqueue("conditional")).finished();
-  assert.equal([outcome, error?.name, error?.message], ["DEAD", "TypeError", "Attempt 2"]);
+  const { state, error } = await (await client.enqueue("conditional")).finished();
+  assert.equal([state, error?.name, error?.message], ["dead", "TypeError", "Attempt 2"]);
 });
 
 test("a worker's middleware wraps its tasks", async () => {
@@ -469,7 +469,7 @@ test("finished() waits for a job or run, even across a server restart", async ()
   void createWorker()
     .task("greet", ({ payload }) => `Hello ${payload}`)
     .run();
-  assert.equal(await finished, { state: "completed", outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
+  assert.equal(await finished, { state: "completed", result: "Hello ada", error: undefined });
   assert.is(await (await client.timers.trigger(job.id, { payload: "eve" })).result(), "Hello eve");
   assert.is(await codeOf(() => client.jobs.finished("nothing")), "KRON_JOB_NOT_FOUND");
   const tenantClient = new Client(rig.address, { token: adminToken, tenant: "acme" });

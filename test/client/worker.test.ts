@@ -74,7 +74,7 @@ test("passes the standard run context to a handler and reports its result", asyn
   );
   assert.equal([context?.idempotencyKey, context?.fencingToken, context?.isManual], ["digest:1", 41, false]);
   assert.is(context?.scheduledAt.getTime(), Date.UTC(2026, 0, 1));
-  assert.is(context?.dueAtMs, Date.UTC(2026, 0, 1, 0, 0, 1));
+  assert.is(context?.dueAt.getTime(), Date.UTC(2026, 0, 1, 0, 0, 1));
   assert.equal(reported, [
     { run_id: "run_0000000007", fencing_token: 41, outcome: "succeeded", result: { sent: "ada" } },
   ]);

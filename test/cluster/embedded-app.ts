@@ -13,9 +13,9 @@ import { isKronError, Kron, type KronOptions, type RunContext } from "../support
 /** One line of the ledger. */
 export type LedgerLine =
   | { readonly kind: "acknowledged"; readonly timerId: string }
-  | ({ readonly kind: "executed"; readonly monotonicMs: number } & Pick<
+  | ({ readonly kind: "executed"; readonly monotonicMs: number; readonly scheduledAtMs: number } & Pick<
       RunContext,
-      "timerId" | "runId" | "attempt" | "fencingToken" | "scheduledAtMs"
+      "timerId" | "runId" | "attempt" | "fencingToken"
     >);
 
 /** The requests that the lab can make. */
@@ -35,10 +35,18 @@ const record = (line: LedgerLine): void => appendFileSync(ledger, `${JSON.string
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */
-async function note({ timerId, runId, attempt, fencingToken, scheduledAtMs }: RunContext): Promise<number> {
+async function note({ timerId, runId, attempt, fencingToken, scheduledAt }: RunContext): Promise<number> {
   // Every process on the machine shares the monotonic clock, and the clock faults leave it alone.
   const monotonicMs = Number(process.hrtime.bigint()) / 1e6;
-  record({ kind: "executed", timerId, runId, attempt, fencingToken, scheduledAtMs, monotonicMs });
+  record({
+    kind: "executed",
+    timerId,
+    runId,
+    attempt,
+    fencingToken,
+    scheduledAtMs: scheduledAt.getTime(),
+    monotonicMs,
+  });
   // Stay busy for long enough that a fault catches some runs midway.
   if (isLoading) await pause(fencingToken % 200);
   return fencingToken;
@@ -62,7 +70,7 @@ async function keepEnqueuing(): Promise<void> {
 
 const methods = {
   enqueue,
-  finished: async (id: string) => (await kron.jobs.finished(id)).outcome,
+  finished: async (id: string) => (await kron.jobs.finished(id)).state,
   history: (id: string) => kron.timers.history(id, { limit: 10_000 }),
   /** Schedules a job that's only due if a clock is wrong. */
   scheduleLater: async (id: string) => (await kron.schedule(id, { task: "note", after: "3h" })).action,

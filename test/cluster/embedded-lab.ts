@@ -191,7 +191,7 @@ export class EmbeddedLab {
     const startMs = Date.now();
     const check = async (app: AppProcess): Promise<void> => {
       const id = await until(() => app.call("enqueue"), `${app.name} has enqueued a job`);
-      assert.equal(await app.call("finished", id), "SUCCEEDED");
+      assert.equal(await app.call("finished", id), "completed");
     };
     await Promise.all(apps.map(check));
     const isNewTick = (line: LedgerLine): boolean =>

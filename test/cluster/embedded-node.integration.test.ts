@@ -166,7 +166,7 @@ test("a blocked event loop causes no election", async () => {
   const { term } = await view("n3");
   // All three apps share this event loop. The handler outlasts the longest election timeout.
   nodes.n1.task("block", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_000));
-  assert.equal((await (await nodes.n2.enqueue("block")).finished()).outcome, "SUCCEEDED");
+  assert.equal((await (await nodes.n2.enqueue("block")).finished()).state, "completed");
   assert.equal((await view("n3")).term, term);
 });
 

@@ -78,7 +78,7 @@ test("a node that catches up from a snapshot has the full history when it become
   is(((await second.command("job", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
   is((await lagging.status())?.pauses[0]?.reason, "migration");
   is((await client.resumeAll()).waitingCount, 1);
-  is((await client.jobs.finished("refund:42")).outcome, "SUCCEEDED");
+  is((await client.jobs.finished("refund:42")).state, "completed");
   equal(refunded, [{ order: 42 }]);
   const { items } = (await second.command("search", "id:refund:42")) as { items: { outcome: string }[] };
   is(items.at(-1)?.outcome, "DEAD");

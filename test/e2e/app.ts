@@ -20,8 +20,8 @@ const charge = ({ attempt, idempotencyKey, payload }) => {
 kron.task("charge", { retry: { base: "10ms" } }, charge);
 await kron.start({ signals: true });
 await kron.enqueue("charge", { cents: 500 }, { id: "order-42" });
-const { outcome, result } = await kron.jobs.finished("order-42");
-console.log("finished", outcome, result);
+const { state, result } = await kron.jobs.finished("order-42");
+console.log("finished", state, result);
 `;
 
 /** Creates a directory that contains `app.mjs`. */
@@ -39,7 +39,7 @@ export function assertRetriedOnce(output: string): void {
     ["1", key],
     ["2", key],
   ]);
-  assert.match(output, "finished SUCCEEDED 500");
+  assert.match(output, "finished completed 500");
 }
 
 /** Asserts that `kron doctor` finds no problems. */

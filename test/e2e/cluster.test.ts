@@ -19,7 +19,7 @@ test("a job acknowledged by the leader runs once after the leader is killed", as
   worker.task("charge", ({ payload }) => charges.push(payload));
   const running = worker.run();
 
-  assert.is((await client.jobs.finished("order-42")).outcome, "SUCCEEDED");
+  assert.is((await client.jobs.finished("order-42")).state, "completed");
   assert.equal(charges, [{ cents: 500 }]);
   await worker.shutdown();
   await running;

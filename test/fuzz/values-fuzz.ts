@@ -97,14 +97,14 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
     // Results have a lower size limit than payloads.
     if (JSON.stringify(value).length < 5_000) deepStrictEqual(result, { value: wellFormed(value) });
   },
-  result: (round, value) => runJob(round, "SUCCEEDED", () => value),
-  thrown: (round, value) => runJob(round, "DEAD", () => Promise.reject(value)),
+  result: (round, value) => runJob(round, "completed", () => value),
+  thrown: (round, value) => runJob(round, "dead", () => Promise.reject(value)),
   error: (round, value, text) =>
-    runJob(round, "DEAD", () => {
+    runJob(round, "dead", () => {
       throw Object.assign(new Error(text), { name: text, code: text, details: value });
     }),
-  progress: (round, _, text) => runJob(round, "SUCCEEDED", ({ progress }) => progress(0.5, text)),
-  log: (round, value, text) => runJob(round, "SUCCEEDED", ({ log }) => log.info(text, value as object)),
+  progress: (round, _, text) => runJob(round, "completed", ({ progress }) => progress(0.5, text)),
+  log: (round, value, text) => runJob(round, "completed", ({ log }) => log.info(text, value as object)),
   id: async ({ api, id }, _, text) => (await api.enqueue("echo", null, { id: id + text })).finished(),
   tag: async ({ api }, _, text) => (await api.enqueue("echo", null, { tags: [text] })).finished(),
   task: ({ api, id }, _, text) => api.schedule(id, { task: text, onDead: text, after: "1h" }),
@@ -153,7 +153,7 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
       export: "echo",
       payload,
     });
-    deepStrictEqual((await api.jobs.finished(id)).outcome, payload.fails ? "DEAD" : "SUCCEEDED");
+    deepStrictEqual((await api.jobs.finished(id)).state, payload.fails ? "dead" : "completed");
   },
 };
 
@@ -245,9 +245,9 @@ function removeSnapshots(dataDir: string): void {
   }
 }
 
-async function runJob({ api, behaviors }: Round, outcome: string, behavior: Callback): Promise<void> {
+async function runJob({ api, behaviors }: Round, state: string, behavior: Callback): Promise<void> {
   const job = await api.enqueue("odd", behaviors.push(behavior) - 1, { retry: false });
-  deepStrictEqual((await job.finished()).outcome, outcome);
+  deepStrictEqual((await job.finished()).state, state);
 }
 
 async function readAll(api: Api) {

@@ -8,6 +8,7 @@ const noWork: Work = { scheduledAt: -1_000 };
 const finishedStates: Partial<Record<RunOutcome, TimerState>> = {
   SUCCEEDED: "completed",
   DEAD: "dead",
+  CANCELLED: "cancelled",
   MISSED: "missed",
 };
 
@@ -60,7 +61,7 @@ export class JobModel extends TimerModel {
   wait(): void {
     if (this.finished === "pending") return;
     if (this.settings === undefined) this.finished = "KRON_JOB_NOT_FOUND";
-    else this.finished = this.isBusy ? "pending" : this.last?.outcome;
+    else this.finished = this.isBusy ? "pending" : this.last && finishedStates[this.last.outcome];
 
     for (const run of [this.active?.run, ...this.queue]) if (run?.hasFollowUp) run.isTooEarly = true;
   }
@@ -190,7 +191,7 @@ export class JobModel extends TimerModel {
     if (!this.isBusy) this.isPaused = false;
 
     const isAnswer = !this.isBusy || (outcome === "SUCCEEDED" && !run.isTooEarly);
-    if (this.finished === "pending" && isAnswer) this.finished = outcome;
+    if (this.finished === "pending" && isAnswer) this.finished = finishedStates[outcome];
   }
 
   #useTime({ isScheduled, work: { scheduledAt, isExact = false }, isKeyUsed }: Run): void {

@@ -101,20 +101,21 @@ export class Ledger {
     const keys = entries.map(({ context }) => context.idempotencyKey);
     const distinctKeys = [...new Set(keys)];
     const attempts = entries.map(
-      ({ context: { payload, scheduledAtMs, attempt, snoozeCount, cursor } }, index): Attempt => {
-        const scheduledAt = Math.floor((scheduledAtMs - this.#zeroMs) / tickMs);
+      ({ context: { payload, scheduledAt: date, attempt, snoozeCount, cursor } }, index): Attempt => {
+        const scheduledAt = Math.floor((date.getTime() - this.#zeroMs) / tickMs);
         return { payload, key: distinctKeys.indexOf(keys[index] as string), scheduledAt, attempt, snoozeCount, cursor };
       },
     );
     return { attempts, handler };
   }
 
-  #checkInvariants({ timerId, idempotencyKey, scheduledAtMs }: RunContext): void {
+  #checkInvariants({ timerId, idempotencyKey, scheduledAt }: RunContext): void {
     const earlier = this.#entriesOf(timerId);
     if (earlier.some(({ end }) => end !== undefined)) this.violations.push(`${timerId}: two attempts overlap`);
     if (
       earlier.some(
-        ({ context }) => context.idempotencyKey === idempotencyKey && context.scheduledAtMs !== scheduledAtMs,
+        ({ context }) =>
+          context.idempotencyKey === idempotencyKey && context.scheduledAt.getTime() !== scheduledAt.getTime(),
       )
     )
       this.violations.push(`${timerId}: the scheduledAt of ${idempotencyKey} changed`);

@@ -122,7 +122,7 @@ export class RecurringModel extends TimerModel {
   waitAgain(): void {
     const job = this.finishedJobs.find(({ work }) => work?.key === this.awaitedKey);
     const isLive = this.#runs.some(({ work }) => work.key === this.awaitedKey);
-    this.finished = isLive ? "pending" : (job?.outcome ?? "KRON_JOB_NOT_FOUND");
+    this.finished = isLive ? "pending" : (job?.state ?? "KRON_JOB_NOT_FOUND");
   }
 
   override resume(): Result {
@@ -169,7 +169,8 @@ export class RecurringModel extends TimerModel {
     super.finish(run, outcome);
 
     this.finishedJobs.push({ work: run.work, state: finishedStates[outcome] ?? "cancelled", outcome });
-    if (this.finished === "pending" && run.work.key === this.awaitedKey) this.finished = outcome;
+    if (this.finished === "pending" && run.work.key === this.awaitedKey)
+      this.finished = finishedStates[outcome] ?? "cancelled";
   }
 
   #reschedule(when: When): void {

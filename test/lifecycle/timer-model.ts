@@ -73,7 +73,7 @@ export interface Observation {
   readonly payload: unknown;
   /** Oldest first. Skipped occurrences count as `MISSED`. */
   readonly history: readonly RunOutcome[] | "KRON_TIMER_NOT_FOUND";
-  /** What the latest `finished` call returned: an outcome, an error code, or `pending`. */
+  /** What the latest `finished` call returned: a state, an error code, or `pending`. */
   readonly finished: string | undefined;
   /** The states of a recurring timer's jobs, sorted. */
   readonly jobs: readonly JobState[];

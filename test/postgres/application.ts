@@ -12,8 +12,8 @@ const kron = new Kron({ store: { url, schema, lease } });
 const scopes =
   tenants.length === 0 ? [kron] : tenants.filter((name) => name !== "--idle").map((name) => kron.tenant(name));
 for (const timers of scopes) {
-  await timers.schedule("tick", { cron: "* * * * * *", retry: false }, async ({ scheduledAtMs, signal, tenant }) => {
-    const occurrence = tenant === null ? scheduledAtMs : `${tenant}/${scheduledAtMs}`;
+  await timers.schedule("tick", { cron: "* * * * * *", retry: false }, async ({ scheduledAt, signal, tenant }) => {
+    const occurrence = tenant === null ? scheduledAt.getTime() : `${tenant}/${scheduledAt.getTime()}`;
     print(`run ${occurrence}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
     print(`${signal.aborted ? "stopped" : "end"} ${occurrence}`);

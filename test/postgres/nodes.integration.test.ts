@@ -204,7 +204,7 @@ test("saveCursor waits while the database refuses writes", async () => {
   is(code, undefined);
 
   await stores.pool.query("alter table refusing.log drop constraint refuse");
-  equal([(await job.finished()).outcome, code], ["SUCCEEDED", "none"]);
+  equal([(await job.finished()).state, code], ["completed", "none"]);
   await kron.shutdown();
 });
 

@@ -24,11 +24,11 @@ const stores = new Stores(test);
 /** Counts the runs of each occurrence. */
 function createCounter(): {
   readonly counts: Map<number, number>;
-  readonly callback: (run: { scheduledAtMs: number }) => void;
+  readonly callback: (run: { scheduledAt: Date }) => void;
 } {
   const counts = new Map<number, number>();
-  const callback = ({ scheduledAtMs }: { scheduledAtMs: number }): void => {
-    counts.set(scheduledAtMs, (counts.get(scheduledAtMs) ?? 0) + 1);
+  const callback = ({ scheduledAt }: { scheduledAt: Date }): void => {
+    counts.set(scheduledAt.getTime(), (counts.get(scheduledAt.getTime()) ?? 0) + 1);
   };
   return { counts, callback };
 }
@@ -104,7 +104,7 @@ test("jobs enqueued for tenants while the only process is draining run after the
   await stopped;
   equal(await rejected, ["KRON_STOPPED", "draining"]);
   await next.start();
-  is((await next.jobs.finished("held")).outcome, "SUCCEEDED");
+  is((await next.jobs.finished("held")).state, "completed");
   await until(() => ran.length === 3, "all three jobs have run");
   equal(ran, ["next", "next", "next"]);
   await next.shutdown();
@@ -163,8 +163,8 @@ test("every instance accepts reads and writes, whichever one is the leader", asy
     return "hello";
   });
   const job = await second.enqueue("greet", { name: "Ada" });
-  const { outcome, result } = await job.finished();
-  equal([outcome, result, payload], ["SUCCEEDED", "hello", { name: "Ada" }]);
+  const { state, result } = await job.finished();
+  equal([state, result, payload], ["completed", "hello", { name: "Ada" }]);
   await second.schedule("later", { after: "1h" }, () => undefined);
   is((await first.status("later"))?.state, "scheduled");
   await first.timers.pause("later");

@@ -32,8 +32,8 @@ async function joinStore(options: KronOptions): Promise<Kron> {
 
 /** Runs a timer, and returns its error code or outcome. */
 async function outcomeOf(kron: Kron, id: string, payload?: unknown): Promise<string> {
-  const { outcome, error } = await (await kron.timers.trigger(id, { payload })).finished();
-  return String(error?.code ?? outcome);
+  const { state, error } = await (await kron.timers.trigger(id, { payload })).finished();
+  return String(error?.code ?? state);
 }
 
 /** Returns a target of each kind, and a function that lists the ones that have executed. */
@@ -71,7 +71,7 @@ for (const [where, options] of Object.entries({ "its own thread": {}, "the app's
     }
     equal(listExecuted(), []);
 
-    is(await outcomeOf(intruder, "early"), "SUCCEEDED");
+    is(await outcomeOf(intruder, "early"), "completed");
     is(await outcomeOf(intruder, "early", "forged"), "KRON_FORBIDDEN");
     for (const change of [
       { env: { LD_PRELOAD: "x" } },
@@ -85,7 +85,7 @@ for (const [where, options] of Object.entries({ "its own thread": {}, "the app's
 
     for (const kind of allow) {
       await app.schedule(kind, { ...yearly, ...targets[kind], declare: true });
-      is(await outcomeOf(intruder, kind), "SUCCEEDED");
+      is(await outcomeOf(intruder, kind), "completed");
     }
     equal(listExecuted(), allow);
     await intruder.shutdown();
@@ -102,7 +102,7 @@ test("a declared timer still runs after a release reorders its payload's keys", 
     const app = create();
     await app.schedule("report", { ...yearly, command: ["cat"], payload });
     await app.start();
-    is(await outcomeOf(app, "report"), "SUCCEEDED");
+    is(await outcomeOf(app, "report"), "completed");
     await app.shutdown();
   }
 });
@@ -119,7 +119,7 @@ test("a timer that wouldn't run after a restart is rejected at once, unless its 
   await first.shutdown();
 
   await second.start();
-  is(await outcomeOf(second, "command", "any payload"), "SUCCEEDED");
+  is(await outcomeOf(second, "command", "any payload"), "completed");
   await second.shutdown();
   is(await codeOf(() => createKron({ allow })), "KRON_OPTION_INVALID");
 });
@@ -134,7 +134,7 @@ test("a run that the previous release refuses is retried by the one that declare
 
   await previous.shutdown();
   await next.jobs.promote("migrate");
-  is((await next.jobs.finished("migrate")).outcome, "SUCCEEDED");
+  is((await next.jobs.finished("migrate")).state, "completed");
   await next.shutdown();
 });
 
@@ -175,13 +175,13 @@ test("kron runtime start runs its config file's timers after a restart, and othe
   const client = await joinStore({ role: "producer", allow });
 
   for (const [flags, expected] of [
-    [["--allow", "command"], "SUCCEEDED"],
+    [["--allow", "command"], "completed"],
     [[], "KRON_FORBIDDEN"],
   ] as const) {
     const runtime = new KronProcess(["runtime", "start", "--store", storeUrl(), ...flags], { cwd });
     await runtime.waitForStderr(/ready/);
     await client.schedule("added", { ...yearly, command: ["true"] });
-    equal([await outcomeOf(client, "declared"), await outcomeOf(client, "added")], ["SUCCEEDED", expected]);
+    equal([await outcomeOf(client, "declared"), await outcomeOf(client, "added")], ["completed", expected]);
     runtime.child.kill("SIGTERM");
     await runtime.exited();
   }

@@ -148,8 +148,8 @@ export class Racer {
     const { timerId: id, runId, group, fencingToken: token, idempotencyKey: key } = context;
     const { version, workMs, failureCount, snoozeCount } = context.payload as Script;
     const cursor = context.cursor as number | undefined;
-    const lagMs = Math.max(0, Date.now() - context.startedAtMs);
-    const ageMs = context.startedAtMs - context.scheduledAtMs;
+    const lagMs = Math.max(0, Date.now() - context.startedAt.getTime());
+    const ageMs = context.startedAt.getTime() - context.scheduledAt.getTime();
     this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor, lagMs, ageMs });
     if (id.startsWith("dependent:")) await this.#readDependencies(context);
     if (workMs > 0) await sleep(workMs);

@@ -123,7 +123,7 @@ test.slow("an old release that takes over gives the new one time to connect befo
   await previous.queue("mail").resume();
   await rejected;
   await next.start({ attach: true });
-  is((await next.jobs.finished("receipt")).outcome, "SUCCEEDED");
+  is((await next.jobs.finished("receipt")).state, "completed");
   await next.shutdown();
   await previous.shutdown();
 });

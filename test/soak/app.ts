@@ -153,7 +153,7 @@ async function work(context: Package.RunContext): Promise<number> {
   const run = `${tenant}/${timerId} ${runId}`;
   report({ kind: "identifiers", key, runId, token, requestMark: mark, atMs: Date.now() });
   report({ kind: "started", run, attempt, token, mark });
-  if (attempt === 1) report({ kind: "latency", delayMs: Date.now() - context.scheduledAtMs });
+  if (attempt === 1) report({ kind: "latency", delayMs: Date.now() - context.scheduledAt.getTime() });
   if (!isDeepStrictEqual(order, createOrder(order.seed)))
     report({ kind: "unexpected-error", message: `Job ${mark} received a different payload than it was given` });
 

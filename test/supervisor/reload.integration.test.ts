@@ -52,8 +52,8 @@ test("an active run finishes in the old process while the new one takes new runs
   await attached.timers.trigger("job");
   assert.is((await next).result, current);
   process.kill(old, "SIGUSR2");
-  const { outcome } = await attached.jobs.finished(`job@${runId}`);
-  assert.equal([outcome, supervised.recordedAttempts().at(-1)], ["SUCCEEDED", `done ${runId} 1 ${old}`]);
+  const { state } = await attached.jobs.finished(`job@${runId}`);
+  assert.equal([state, supervised.recordedAttempts().at(-1)], ["completed", `done ${runId} 1 ${old}`]);
   await until(() => !isRunning(old), "the old process has exited");
   await supervised.stop();
   supervised.assertHealthy();

@@ -88,8 +88,17 @@ async function reregisterHandlers(): Promise<void> {
 }
 
 async function callback(context: RunContext<Mark>): Promise<unknown> {
-  const { timerId, runId, attempt, fencingToken: token, isManual, scheduledAtMs, dueAtMs } = context;
-  reportFact({ kind: "started", timerId, runId, attempt, token, isManual, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
+  const { timerId, runId, attempt, fencingToken: token, isManual, scheduledAt, dueAt } = context;
+  reportFact({
+    kind: "started",
+    timerId,
+    runId,
+    attempt,
+    token,
+    isManual,
+    scheduledMs: scheduledAt.getTime(),
+    dueMs: dueAt.getTime(),
+  });
   if (processPlan.shouldDrain || random.chance(0.3)) return { token };
   const { signal } = context;
   const ignoresAbort = random.chance(0.05);

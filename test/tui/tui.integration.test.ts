@@ -234,7 +234,7 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   await terminal.shows(/\[waiting 1\][\s\S]*› late/);
   terminal.press("p");
   await confirm(/Resume digest\?/);
-  is((await app.jobs.finished("late")).outcome, "SUCCEEDED");
+  is((await app.jobs.finished("late")).state, "completed");
   terminal.press("Left", "Left");
   await terminal.shows(/\[completed 1\][\s\S]*› late/);
   terminal.press("c");

@@ -11,7 +11,7 @@ import { withSignposts } from "./handles/signposts.ts";
 import type { JobView } from "./job-views.ts";
 
 /**
- * How a job ended. Check `state` to narrow it. `outcome` is what the run's history entry says.
+ * How a job ended. Check `state` to narrow it.
  *
  * - `completed` has the handler's `result`, of up to 256 KiB. If that couldn't be stored, it's undefined and
  *   `resultOmittedReason` says why.
@@ -19,14 +19,9 @@ import type { JobView } from "./job-views.ts";
  * - `cancelled` and `missed` have neither.
  */
 export type RunResult<Result = unknown> = { readonly resultOmittedReason?: string } & (
-  | { readonly state: "completed"; readonly outcome: "SUCCEEDED"; readonly result: Result; readonly error: undefined }
-  | { readonly state: "dead"; readonly outcome: "DEAD"; readonly result: undefined; readonly error: ErrorInfo }
-  | {
-      readonly state: "cancelled" | "missed";
-      readonly outcome: "CANCELLED" | "MISSED" | "SKIPPED_OVERLAP";
-      readonly result: undefined;
-      readonly error: undefined;
-    }
+  | { readonly state: "completed"; readonly result: Result; readonly error: undefined }
+  | { readonly state: "dead"; readonly result: undefined; readonly error: ErrorInfo }
+  | { readonly state: "cancelled" | "missed"; readonly result: undefined; readonly error: undefined }
 );
 
 /** Options for `finished()`. */
@@ -103,7 +98,6 @@ export function toRunResult({
   const error = outcome === "DEAD" ? (failures.at(-1)?.error ?? unrecordedError) : undefined;
   return {
     state: stateByOutcome[outcome],
-    outcome,
     result,
     ...(resultOmittedReason !== undefined && { resultOmittedReason }),
     error,

@@ -256,9 +256,9 @@ class ThreadAttempt implements OutputSink {
   write(bytes: Uint8Array): boolean {
     if (this.#file === undefined || this !== current) return false;
 
-    const { attempt, startedAtMs, log } = this.context;
+    const { attempt, startedAt, log } = this.context;
     const onError = (error: Error): void => log.warn("Failed to write the run's output", { error: error.message });
-    this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onError });
+    this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs: startedAt.getTime(), onError });
     this.writer.write(bytes);
     return true;
   }

@@ -90,7 +90,7 @@ test("free slots in attached apps don't raise the leader's limit on commands", a
   const runs = [await leader.timers.trigger("a"), await leader.timers.trigger("b")];
   equal(await Promise.all(runs.map(async (job) => (await job.get())?.state)), ["running", "waiting"]);
   writeFileSync(gateFile, "");
-  for (const run of runs) is((await run.finished()).outcome, "SUCCEEDED");
+  for (const run of runs) is((await run.finished()).state, "completed");
   await attached.shutdown();
   await leader.shutdown();
 });

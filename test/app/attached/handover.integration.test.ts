@@ -224,7 +224,7 @@ test("an app that exits while there is no leader spools its results and errors t
   await worker.shutdown({ drain: 0 });
   await next.start();
   const [paid, declined] = [await next.jobs.finished("paid"), await next.jobs.finished("declined")];
-  equal([paid.result, declined.outcome, declined.error?.message], [{ cents: 5n }, "DEAD", "declined"]);
+  equal([paid.result, declined.state, declined.error?.message], [{ cents: 5n }, "dead", "declined"]);
   await next.shutdown();
 });
 

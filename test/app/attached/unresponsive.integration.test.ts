@@ -28,7 +28,7 @@ async function checkBusyVersusSuspended(kron: Kron, options: KronOptions, start:
   const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
   await app.line(/^ready$/);
   const computed = await (await kron.enqueue("compute", appLeaseMs * 1.5, { retry: false })).finished();
-  is(computed.outcome, "SUCCEEDED");
+  is(computed.state, "completed");
   const job = await kron.enqueue("wait");
   await app.line(/^started$/);
   app.child.kill("SIGSTOP");
@@ -84,7 +84,7 @@ else {
       for (const app of apps) await app.line(/^computing$/);
       await first.shutdown();
       for (const [index, job] of jobs.entries())
-        is((await job.finished()).outcome, "SUCCEEDED", kinds[index]?.poolOption);
+        is((await job.finished()).state, "completed", kinds[index]?.poolOption);
     } finally {
       for (const app of apps) await app.kill();
       await second.shutdown();
@@ -135,11 +135,11 @@ else {
     );
     for (const id of ids.slice(0, 2)) finishers.get(id)?.();
     await server.restart();
-    for (const id of ids.slice(0, 2)) is((await follower.jobs.finished(id)).outcome, "SUCCEEDED", id);
+    for (const id of ids.slice(0, 2)) is((await follower.jobs.finished(id)).state, "completed", id);
     for (const id of ids.slice(2)) finishers.get(id)?.();
     writeFileSync(releaseFile, "");
     for (const id of [...ids.slice(2), ...Object.keys(targets)])
-      is((await follower.jobs.finished(id)).outcome, "SUCCEEDED", id);
+      is((await follower.jobs.finished(id)).state, "completed", id);
     equal(
       signals.map(({ aborted }) => aborted),
       ids.map(() => false),

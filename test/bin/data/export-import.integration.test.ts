@@ -249,10 +249,8 @@ test("runs long-overdue one-time timers after an import, including replacements"
   const target = new Kron({ dataDir, logger: quiet });
   target.task("mail", noop);
   await target.start();
-  const outcomes = await Promise.all(
-    ["at", "after", "old"].map(async (id) => (await target.jobs.finished(id)).outcome),
-  );
-  assert.equal(outcomes, ["SUCCEEDED", "SUCCEEDED", "SUCCEEDED"]);
+  const outcomes = await Promise.all(["at", "after", "old"].map(async (id) => (await target.jobs.finished(id)).state));
+  assert.equal(outcomes, ["completed", "completed", "completed"]);
   await target.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
@@ -425,10 +423,10 @@ test("imports into a live runtime without running paused timers that are due", a
     kronAsync(["import", fileOf([header(), ...lines].join("\n")), "--data-dir", dataDir, "--on-conflict", "replace"]);
   const { exitCode, stderr } = await importLive(due("a", "paused"), due("b", "active"));
   assert.is(exitCode, 0, stderr);
-  assert.is((await runtime.jobs.finished("b")).outcome, "SUCCEEDED");
+  assert.is((await runtime.jobs.finished("b")).state, "completed");
   assert.equal([(await runtime.status("a"))?.state, await runtime.timers.history("a")], ["paused", []]);
   assert.is((await importLive(due("a", "active"))).exitCode, 0);
-  assert.is((await runtime.jobs.finished("a")).outcome, "SUCCEEDED");
+  assert.is((await runtime.jobs.finished("a")).state, "completed");
   await runtime.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });

@@ -64,8 +64,8 @@ class Machine {
   }
 
   #defineTask(): void {
-    this.rig.task("work", ({ timerId: id, scheduledAtMs }) => {
-      this.runs.push({ id, trueMs: this.trueMs, scheduledAtMs });
+    this.rig.task("work", ({ timerId: id, scheduledAt }) => {
+      this.runs.push({ id, trueMs: this.trueMs, scheduledAtMs: scheduledAt.getTime() });
       if (id.startsWith("failing")) throw new Error("Failed on purpose");
     });
   }

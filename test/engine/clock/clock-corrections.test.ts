@@ -35,7 +35,7 @@ for (const [name, options] of Object.entries(minutely)) {
           `${step} ${wrongFor}: ${work.startedAt.length - before}`,
         );
         if (step === "1h") await rig.clock.advance("70m");
-        const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+        const scheduled = work.contexts.map(({ scheduledAt }) => scheduledAt.getTime());
         assert.is(new Set(scheduled).size, scheduled.length, `${step} ${wrongFor}`);
         assertLogVerifies(rig.store.entries());
       }
@@ -92,7 +92,7 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
     assert.ok(work.startedAt.length >= before + 4, `${work.startedAt.length - before}`);
     rig.crash();
   }
-  const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+  const scheduled = work.contexts.map(({ scheduledAt }) => scheduledAt.getTime());
   assert.is(new Set(scheduled).size, scheduled.length);
   assert.equal([rig.view("once").state, once.startedAt], ["scheduled", []]);
   assertLogVerifies(rig.store.entries());

@@ -11,7 +11,7 @@ test("records a backward clock step and doesn't repeat occurrences", async () =>
   await rig.clock.advance("5m10s");
   rig.clock.stepWallClock("-3m");
   await rig.clock.advance("6m");
-  const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+  const scheduled = work.contexts.map(({ scheduledAt }) => scheduledAt.getTime());
   assert.is(new Set(scheduled).size, scheduled.length);
   assert.equal(
     scheduled.map((ms) => (ms - Date.parse("2026-01-01T00:00:00Z")) / 60_000),
@@ -33,7 +33,7 @@ test("a schedule changed after a backward clock step doesn't revisit past occurr
     const other = "cron" in schedule ? { cron: "*/1 * * * *" } : { every: "61s" };
     await rig.add("t", { ...other, overlap: "allow" }, work.run);
     await rig.clock.advance("10m");
-    const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+    const scheduled = work.contexts.map(({ scheduledAt }) => scheduledAt.getTime());
     assert.ok(
       scheduled.every((ms, n) => n === 0 || ms > Number(scheduled[n - 1])),
       scheduled.join(),
@@ -68,7 +68,7 @@ test("@reboot runs immediately even if the clock has gone back since the last st
     await rig.clock.advance("10s");
     assert.is(work.startedAt.length, start);
   }
-  const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+  const scheduled = work.contexts.map(({ scheduledAt }) => scheduledAt.getTime());
   assert.equal(
     scheduled,
     [...new Set(scheduled)].sort((a, b) => a - b),

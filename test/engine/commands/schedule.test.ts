@@ -295,7 +295,7 @@ test("stable jitter is constant, random jitter varies, and both stay within maxD
     assert.is(new Set(late).size > 1, mode === "random");
     assert.ok(
       work.contexts.every(
-        ({ scheduledAtMs }, n) => scheduledAtMs === Date.parse("2026-01-01T00:00:00Z") + 60_000 * (n + 1),
+        ({ scheduledAt }, n) => scheduledAt.getTime() === Date.parse("2026-01-01T00:00:00Z") + 60_000 * (n + 1),
       ),
     );
   }

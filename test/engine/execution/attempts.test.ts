@@ -297,18 +297,7 @@ test("the run context describes the attempt, and fencing tokens increase", async
   const rig = new EngineRig();
   const seen: Record<string, unknown>[] = [];
   await rig.add("t", { at: "2026-01-01T00:00:05Z", payload: "p", retry: { base: "1s" } }, (context) => {
-    const {
-      timerId,
-      attempt,
-      scheduledAt,
-      dueAt,
-      startedAt,
-      scheduledAtMs,
-      dueAtMs,
-      startedAtMs,
-      missedCount,
-      payload,
-    } = context;
+    const { timerId, attempt, scheduledAt, dueAt, startedAt, missedCount, payload } = context;
     const { isManual, fencingToken, idempotencyKey } = context;
     seen.push({ fencingToken });
     assert.equal(
@@ -323,7 +312,7 @@ test("the run context describes the attempt, and fencing tokens increase", async
       },
     );
     assert.is(scheduledAt.toISOString(), "2026-01-01T00:00:05.000Z");
-    assert.equal([scheduledAt.getTime(), dueAt.getTime(), startedAt.getTime()], [scheduledAtMs, dueAtMs, startedAtMs]);
+    assert.equal(dueAt, scheduledAt);
     assert.is(startedAt.getTime(), rig.clock.nowMs());
     if (attempt < 3) throw new Error("again");
   });

@@ -181,7 +181,7 @@ test("a span processor that throws doesn't fail the run", async () => {
   });
   await kron.start();
   for (const when of ["at the end", "at the start"])
-    is((await (await kron.enqueue("break")).finished()).outcome, "SUCCEEDED", when);
+    is((await (await kron.enqueue("break")).finished()).state, "completed", when);
   isBroken = false;
 });
 

@@ -157,7 +157,7 @@ scenario("a dependency that becomes a recurring timer counts as cancelled", asyn
   await kron.enqueue("work", null, { id: "head", after: "1h" });
   await kron.enqueue("work", null, { id: "tail", dependsOn: ["head"] });
   await kron.schedule("head", { task: "work", every: "1h" });
-  is((await kron.jobs.finished("tail")).outcome, "DEAD");
+  is((await kron.jobs.finished("tail")).state, "dead");
 });
 
 scenario(

@@ -16,8 +16,8 @@ const all: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "all" };
 
 /** Returns each run's scheduled minute since the start, plus its missed count if it has one. */
 function summarizeRuns(work: Work): string[] {
-  return work.contexts.map(({ scheduledAtMs, missedCount }) => {
-    const at = (scheduledAtMs - Date.parse("2026-01-01T00:00:00Z")) / minute;
+  return work.contexts.map(({ scheduledAt, missedCount }) => {
+    const at = (scheduledAt.getTime() - Date.parse("2026-01-01T00:00:00Z")) / minute;
     return missedCount === 0 ? `${at}` : `${at} missed ${missedCount}`;
   });
 }

@@ -233,9 +233,9 @@ test("a retry blocked by its timer's concurrency limit waits without busy-propos
     concurrency: 1,
     retry: { maxAttempts: 2, backoff: "fixed", base: "1500ms" },
   };
-  await rig.add("t", options, async ({ attempt, scheduledAtMs }) => {
-    starts.push(`${scheduledAtMs % 10_000}/${attempt}@${rig.clock.monotonicMs()}`);
-    if (scheduledAtMs % 10_000 === 1_000 && attempt === 1) throw new Error("no");
+  await rig.add("t", options, async ({ attempt, scheduledAt }) => {
+    starts.push(`${scheduledAt.getTime() % 10_000}/${attempt}@${rig.clock.monotonicMs()}`);
+    if (scheduledAt.getTime() % 10_000 === 1_000 && attempt === 1) throw new Error("no");
     await rig.sleep(3_000);
   });
   const before = rig.store.length;

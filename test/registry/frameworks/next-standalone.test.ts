@@ -28,8 +28,8 @@ const routes = {
       const instance = new Kron({ ...options, isolate });
       await instance.start();
       await instance.schedule(isolate, { after: 0, module: process.env.JOB, retry: false });
-      const { outcome, error } = await instance.jobs.finished(isolate);
-      outcomes.push(error?.message ?? outcome);
+      const { state, error } = await instance.jobs.finished(isolate);
+      outcomes.push(error?.message ?? state);
       await instance.checkpoint();
       await instance.shutdown();
     }
@@ -78,7 +78,7 @@ test("the default data directory is rejected, because the next build would delet
 test("cron, modules, LMDB, the dashboard and the CLI work from the traced files", async () => {
   const KRON_HOME = join(scratchDirectory(), "kron");
   const { server, post, url } = await serve(image, { KRON_HOME, JOB: "./job.mjs", DASHBOARD: "open" });
-  assert.equal(await post("modules"), ["SUCCEEDED", "SUCCEEDED"]);
+  assert.equal(await post("modules"), ["completed", "completed"]);
   assert.match(await (await fetch(`${url}/kron`)).text(), "?file=kron.js");
   const cli = join(image, "node_modules/kron-scheduler/dist/lib/kron.js");
   assert.match(project.run(`node ${cli} timer list --data-dir ${KRON_HOME}`), "cleanup");

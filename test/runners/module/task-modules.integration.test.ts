@@ -71,7 +71,7 @@ for (const [isolate, crash] of [
 
     assert.equal((await (await task.enqueue(crash)).finished()).error?.code, "KRON_RUNNER_LOST");
     rmSync(marker);
-    assert.equal((await neighbor.finished()).outcome, "SUCCEEDED");
+    assert.equal((await neighbor.finished()).state, "completed");
     await kron.shutdown();
   });
 }
@@ -90,7 +90,7 @@ test("a hung job leaves its backlog waiting, doesn't block other tasks, and can 
 
   await kron.jobs.cancel(next.id);
   await kron.jobs.cancel(hung.id, { abort: true });
-  assert.equal((await hung.finished()).outcome, "CANCELLED");
+  assert.equal((await hung.finished()).state, "cancelled");
   await kron.shutdown();
 });
 
