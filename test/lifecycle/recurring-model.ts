@@ -122,7 +122,8 @@ export class RecurringModel extends TimerModel {
   waitAgain(): void {
     const job = this.finishedJobs.find(({ work }) => work?.key === this.awaitedKey);
     const isLive = this.#runs.some(({ work }) => work.key === this.awaitedKey);
-    this.finished = isLive ? "pending" : (job?.state ?? "KRON_JOB_NOT_FOUND");
+    const result = job === undefined ? "KRON_JOB_NOT_FOUND" : (finishedStates[job.outcome] ?? "cancelled");
+    this.finished = isLive ? "pending" : result;
   }
 
   override resume(): Result {
