@@ -5,7 +5,6 @@ import { parseInstant } from "../src/core/time/instant.ts";
 import { dataDirectory } from "../src/journal/fs/ownership.ts";
 import type { Progress } from "../src/ports.ts";
 import { backgroundOf, type ColorDepth, colorDepth, hasUnicode } from "../src/text/palette.ts";
-import { CommandError, ExitCode } from "./exit-codes.ts";
 import { Output } from "./format/output.ts";
 
 /** The global options, as commander returns them. */
@@ -17,7 +16,6 @@ export interface GlobalOptions {
   /** True when `--color` was given, false when `--no-color` was. */
   readonly color?: boolean;
   readonly tz?: string;
-  readonly utc?: boolean;
   readonly now?: string;
   readonly offline?: boolean;
   readonly progress?: boolean;
@@ -42,7 +40,7 @@ export interface CommandContext {
   readonly output: Output;
   /** The current time in epoch milliseconds. Call it after the response arrives, since a request can take seconds. */
   readonly nowMs: () => number;
-  /** The zone from `--tz`, `--utc` or `KRON_TZ`, if any. */
+  /** The zone from `--tz` or `KRON_TZ`, if any. */
   readonly zoneName: string | undefined;
   /** Whether to read the stored data even if a runtime is running. */
   readonly isOffline: boolean;
@@ -56,7 +54,7 @@ const fallbackWidth = 80;
 /** The version of the JSON output format. Bump it when a field is renamed or removed. */
 export const jsonVersion = 1;
 
-/** Builds the context from the global options. Throws `KRON_OPTION_INVALID` or a `CommandError`. */
+/** Builds the context from the global options. Throws `KRON_OPTION_INVALID`. */
 export function createContext(options: GlobalOptions, name = ""): CommandContext {
   const output = createOutput(options);
   return {
@@ -66,7 +64,7 @@ export function createContext(options: GlobalOptions, name = ""): CommandContext
     output,
     progress: output.progress,
     nowMs: createClock(options),
-    zoneName: resolveZoneName(options),
+    zoneName: options.tz ?? (process.env.KRON_TZ || undefined),
     isOffline: options.offline === true,
   };
 }
@@ -80,12 +78,6 @@ function createClock({ now }: GlobalOptions): () => number {
   if (now === undefined) return () => Date.now();
   const nowMs = parseInstant(now, "--now");
   return () => nowMs;
-}
-
-function resolveZoneName({ tz, utc }: GlobalOptions): string | undefined {
-  if (utc !== true) return tz ?? (process.env.KRON_TZ || undefined);
-  if (tz === undefined) return "UTC";
-  throw new CommandError(ExitCode.USAGE, "--utc can't be combined with --tz");
 }
 
 /** Creates the output streams. Safe to call before `options` have been validated. */

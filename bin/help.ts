@@ -244,6 +244,7 @@ const flagSynonyms: Readonly<Record<string, readonly string[]>> = {
   "--number": ["--limit"],
   "--next": ["--limit"],
   "--id": ["--timer"],
+  "--tz": ["--utc"],
   "--until": ["--before", "--to"],
   "--timeout": ["--wait-timeout", "--drain"],
   "--grace": ["--keep-old"],

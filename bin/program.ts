@@ -36,7 +36,6 @@ export function createProgram(): KronCommand {
       "--tz <zone>",
       "Time zone for output and for the dates and cron expressions you enter (default: $KRON_TZ, then local time; cron expressions fall back to UTC)",
     )
-    .option("--utc", "Same as --tz UTC")
     .option("--now <instant>", "Override the current time for output and filters such as --since")
     .option("--color", "Force color output (or set FORCE_COLOR=1)")
     .option("--no-color", "Disable color output (or set NO_COLOR=1)")

@@ -11,15 +11,14 @@ import { printable } from "../format/printable.ts";
 
 /** The options of commands that read a configuration: `--config`, plus the flags that override its settings. */
 export type ConfigOptions = Options<
-  "config" | "dataDir" | "tz" | "logLevel" | "concurrency" | "durability" | "profile" | "metrics" | "drain",
-  "utc"
+  "config" | "dataDir" | "tz" | "logLevel" | "concurrency" | "durability" | "profile" | "metrics" | "drain"
 >;
 
 const maxListedProblems = 50;
 
 /** Builds the input to `readConfig` from a command's options. */
 export function configRequest(options: ConfigOptions): ConfigRequest {
-  const { config: path, utc, tz = utc === true ? "UTC" : undefined } = options;
+  const { config: path, tz } = options;
   const values: Readonly<Record<string, unknown>> = { ...options, timezone: tz };
   const flags = Object.fromEntries(
     overridableOptions.map(({ option }) => [option, values[option] as string | undefined]),

@@ -121,7 +121,6 @@ test("kron help shows help for any command", () => {
   assert.equal(kron(["help", "timer", "add"]), { exitCode: 0, stdout: expected, stderr: "" });
   assert.equal(kron(["timers", "help", "add"]).stdout, expected);
   assert.equal(kron(["help"]).stdout, kron(["--help"]).stdout);
-  assert.match(kron(["help", "top"]).stdout, /^Usage: kron tui /);
   const { exitCode, stderr } = kron(["help", "timer", "lst"]);
   assert.is(exitCode, 2);
   assert.match(stderr, /Did you mean list\?/);

@@ -67,7 +67,7 @@ terminalTest("shows data from disk while Kron is stopped, and connects when it s
   const stopped = join(scratchDirectory(), "stopped");
   const before = await startRuntime(stopped, 3);
   await before.kill();
-  terminal = new Terminal(["top", "--data-dir", stopped]);
+  terminal = new Terminal(["tui", "--data-dir", stopped]);
   await terminal.shows(/✗ not running[\s\S]*Kron isn't running[\s\S]*Showing saved data/);
   terminal.press("4");
   await terminal.shows(/› endless +every 1h/);
@@ -96,7 +96,7 @@ terminalTest("kron cluster status reports when Kron isn't part of a cluster", as
 });
 
 terminalTest("triggers, pauses and resumes a timer, and shows the results", async () => {
-  terminal = new Terminal(["top", "--data-dir", dataDir]);
+  terminal = new Terminal(["tui", "--data-dir", dataDir]);
   await terminal.shows(/● live/);
   terminal.type("4/quick");
   terminal.press("Enter");

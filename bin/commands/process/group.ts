@@ -84,7 +84,6 @@ export function addRuntimeCommands(program: KronCommand): void {
 
   program
     .command("tui")
-    .alias("top")
     .description("Open the terminal dashboard (press ? for keys)")
     .example("kron tui", "Watch timers and jobs live")
     .example("kron tui --data-dir /var/lib/app/.kron --tz Europe/Riga", "Watch another data directory")

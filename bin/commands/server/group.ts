@@ -47,7 +47,6 @@ function addClusterCommands(program: KronCommand): void {
 
   cluster
     .command("transfer [node]")
-    .hiddenAlias("step-down")
     .description("Transfer leadership to another node (default: the most up-to-date one)")
     .example("kron cluster transfer 2", "Make node 2 the leader before doing maintenance on the current one")
     .handler(loadCluster, "clusterTransfer");

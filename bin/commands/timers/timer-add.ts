@@ -75,7 +75,7 @@ export async function timerUpdate(
   options: AddOptions & GlobalOptions & { readonly unset?: readonly string[] },
 ): Promise<void> {
   // Only an explicit flag overrides the timer's zone, not `KRON_TZ`.
-  const zoneName = options.tz !== undefined || options.utc === true ? context.zoneName : undefined;
+  const zoneName = options.tz;
   const unset = Object.fromEntries((options.unset ?? []).map((name) => [name, null]));
   const scheduleOptions = { ...unset, ...parseTimerFlags(options, commandWords, zoneName) };
   if (Object.keys(scheduleOptions).length === 0) {

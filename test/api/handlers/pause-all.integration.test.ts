@@ -14,7 +14,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("global pause");
 const rig = new ServerRig();
 const dataDir = join(rig.directory, "data");
-const kron = (...args: string[]) => kronAsync([...args, "--data-dir", dataDir, "--utc"]);
+const kron = (...args: string[]) => kronAsync([...args, "--data-dir", dataDir, "--tz", "UTC"]);
 
 test.after(() => rig.dispose());
 

@@ -1,4 +1,4 @@
-/** Tests how `kron timer status` and `kron top` describe a timer. */
+/** Tests how `kron timer status` and `kron tui` describe a timer. */
 
 import * as assert from "uvu/assert";
 import { formatPolicies, formatSchedule, formatTarget } from "../../../bin/format/timer-text.ts";

@@ -25,7 +25,7 @@ test("creates, lists, and revokes tokens, showing each secret once and never sto
   const now = ["--now", "2026-01-01T00:00Z", "--data-dir", directory];
   assert.not.match((await batch.run([...second, ...now])).stderr, /cluster token/);
   assert.is(
-    (await batch.run(["token", "list", "--utc", ...now])).stdout,
+    (await batch.run(["token", "list", "--tz", "UTC", ...now])).stdout,
     [
       "NAME  ROLE      TENANT  STATE  VALID FROM  EXPIRES",
       "ci    operator  -       valid  -           -",

@@ -154,7 +154,7 @@ test("timer next shows upcoming due times", () => {
     return kron(args, env).stdout;
   };
   assert.is(nightly({ TZ: "America/New_York" }), "2026-03-30 20:30:00 EDT  in 22h 30m\n");
-  assert.is(nightly({ TZ: "America/New_York" }, "--utc"), "2026-03-31 00:30:00 UTC  in 22h 30m\n");
+  assert.is(nightly({ TZ: "America/New_York" }, "--tz", "UTC"), "2026-03-31 00:30:00 UTC  in 22h 30m\n");
   assert.is(nightly({ TZ: "No/Where" }), "2026-03-31 00:30:00 UTC  in 22h 30m\n");
   const fixed = kron(exampleArgs("timer", "next", "fixed"));
   assert.is(fixed.stdout, "2026-03-30 07:00:00 EEST  in 2h\n");

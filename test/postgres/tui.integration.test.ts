@@ -24,7 +24,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await first.start();
   await first.schedule("own", { task: "fail", every: "1h" });
   await first.tenant("acme").schedule("digest", { task: "fail", every: "1h", retry: false });
-  const terminal = new Terminal(["top", "--store", storeUrl()], { columns: 110, rows: 30 });
+  const terminal = new Terminal(["tui", "--store", storeUrl()], { columns: 110, rows: 30 });
   const command = (text: string): void => {
     terminal.type(text);
     terminal.press("Enter");
@@ -67,7 +67,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await terminal.shows(/exited with 0/);
   terminal.close();
   await second.shutdown({ drain: 0 });
-  const offline = new Terminal(["top", "--store", storeUrl()]);
+  const offline = new Terminal(["tui", "--store", storeUrl()]);
   await offline.shows(/✗ not running/);
   offline.press("4");
   await offline.shows(/globex.digest .* paused/);
