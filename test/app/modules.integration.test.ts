@@ -33,7 +33,7 @@ write(
    }`,
 );
 
-for (const isolate of ["thread", "thread-per-run", "process"] as const) {
+for (const isolate of ["thread", "process"] as const) {
   test(`with isolate ${isolate}, a module runs, retries, and records its result, log lines and output`, async () => {
     await withKron({ baseDir, threads: 2 }, async (kron, dataDir) => {
       const lines: unknown[] = [];

@@ -15,7 +15,7 @@ const directory = join(scratchDirectory(), "app");
 const app = `
 import { Kron } from "kron-scheduler";
 
-const isolations = ["thread", "process", "thread-per-run"] as const;
+const isolations = ["thread", "process"] as const;
 const kron: Kron = new Kron({ dataDir: "data/" + process.pid });
 for (const isolate of isolations) await kron.schedule(isolate, { after: 0, module: "./job.ts", isolate, retry: false });
 let remaining: number = isolations.length;
@@ -55,7 +55,7 @@ for (const command of [
 ]) {
   test(command, () => {
     const lines = run(command).trim().split("\n").sort();
-    assert.equal(lines, ["done in a process", "done in a thread", "done in a thread-per-run"]);
+    assert.equal(lines, ["done in a process", "done in a thread"]);
   });
 }
 

@@ -102,7 +102,7 @@ function targetOptionsOf(target: TargetSpec): TargetOptions {
     case "callback":
       return {};
     case "module": {
-      const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = target;
+      const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = upgradeIsolation(target);
       return {
         module: path,
         export: target.export,
@@ -129,4 +129,9 @@ function targetOptionsOf(target: TargetSpec): TargetOptions {
     default:
       return unreachable(target);
   }
+}
+
+/** Replaces the `isolate: "thread-per-run"` in a target or an export from 1.0.0-rc.1 with its equivalent. */
+export function upgradeIsolation<Module extends { readonly isolate?: unknown }>(module: Module): Module {
+  return module.isolate === "thread-per-run" ? { ...module, isolate: "thread", maxRunsPerThread: 1 } : module;
 }

@@ -80,11 +80,7 @@ test("module: errors name the option", () => {
     assertRejects({ module }, "module", /a path or a file: URL, got a "\w+:" URL/);
   assertRejects({ module: "a", export: "" }, "export", /empty/);
   assertRejects({ module: "a", export: null }, "export", /a string, got null/);
-  assertRejects(
-    { module: "a", isolate: "thraed" },
-    "isolate",
-    /one of "thread", "thread-per-run", "process", got "thraed"/,
-  );
+  assertRejects({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "process", got "thraed"/);
   assertRejects({ module: "a", maxHeap: 64 }, "maxHeap", /at least 16MB, got 64$/);
   assertRejects({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
   assertRejects({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);

@@ -258,7 +258,7 @@ test("replaces a thread after maxRunsPerThread runs, even with a backlog", async
   assert.is(counts.filter((count) => count === 1).length, 3);
 });
 
-test("with thread-per-run, each run gets a new thread", async () => {
+test("with rc.1's thread-per-run, each run gets a new thread", async () => {
   const pairs = await threadsOf(3, { isolate: "thread-per-run" });
   assert.is(new Set(pairs.map(([id]) => id)).size, 3);
   assert.ok(pairs.every(([, runs]) => runs === 1));

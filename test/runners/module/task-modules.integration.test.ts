@@ -31,7 +31,7 @@ function writeModule(source: string): string {
 const createMarkerPath = (): string => `${freshDirectory()}.started`;
 const untilStarted = (marker: string) => until(() => existsSync(marker), "the job has started");
 
-for (const isolate of ["thread", "thread-per-run", "process"] as const) {
+for (const isolate of ["thread", "process"] as const) {
   test(`schemas, middleware, snoozing, logs, and progress work with isolate: ${isolate}`, async () => {
     const kron = createKron({ middleware: [async (_, next) => [await next()]] });
     const validate = (value: unknown) => ({ value: new Date(Number(value)) });
@@ -155,7 +155,7 @@ test("after the start, jobs wait for a broken module without using attempts", as
   const kron = createKron({ logger: { ...quiet, error: (fields) => void errors.push(Object(fields).err.code) } });
   await kron.start();
   const path = writeModule("throw new Error('broken');");
-  const task = kron.task("broken", { module: path, isolate: "thread-per-run", retry: false });
+  const task = kron.task("broken", { module: path, maxRunsPerThread: 1, retry: false });
   const job = await task.enqueue();
   assert.deepEqual([errors, (await kron.jobs.get(job.id))?.state], [[unusable.code], "waiting"]);
   writeFileSync(path, working);

@@ -133,8 +133,8 @@ export interface CallbackTarget {
   readonly kind: "callback";
 }
 
-/** Where a module runs: in a thread shared with other modules, in a new thread per run, or in a separate process. */
-export type Isolation = "thread" | "thread-per-run" | "process";
+/** Where a module runs: in a thread shared with other modules, or in a separate process. */
+export type Isolation = "thread" | "process";
 
 /** A function exported by a module. */
 export interface ModuleTarget {
@@ -143,7 +143,8 @@ export interface ModuleTarget {
   readonly path: string;
   /** The export's name, usually `default`. */
   readonly export: string;
-  readonly isolate: Isolation;
+  /** Only 1.0.0-rc.1 wrote `"thread-per-run"`, which means a thread with a `maxRunsPerThread` of 1. */
+  readonly isolate: Isolation | "thread-per-run";
   /** The thread's V8 old-generation limit, in MiB. 0 means Node's default. */
   readonly maxHeapMb: number;
   /** Recycle the thread after this many attempts. 0 means never. */
@@ -187,8 +188,10 @@ export interface TaskTarget {
   readonly tags?: readonly string[];
 }
 
-/** Every `Isolation`, in log encoding order. */
-export const isolations: readonly Isolation[] = ["thread", "thread-per-run", "process"];
+export const isolations: readonly Isolation[] = ["thread", "process"];
+
+/** In log encoding order. */
+const storedIsolations: readonly ModuleTarget["isolate"][] = ["thread", "thread-per-run", "process"];
 /** The supported HTTP methods. */
 export const httpMethods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] as const;
 const targetKinds: readonly TargetSpec["kind"][] = ["callback", "module", "command", "http", "task"];
@@ -219,7 +222,15 @@ export function encodeTarget(target: TargetSpec): readonly unknown[] {
       return [kind];
     case "module": {
       const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = target;
-      return [kind, path, target.export, isolations.indexOf(isolate), maxHeapMb, maxRunsPerThread, maxMemoryBytes];
+      return [
+        kind,
+        path,
+        target.export,
+        storedIsolations.indexOf(isolate),
+        maxHeapMb,
+        maxRunsPerThread,
+        maxMemoryBytes,
+      ];
     }
     case "command": {
       const { command, cwd, env, shell } = target;
@@ -271,7 +282,7 @@ function decodeModule(fields: readonly unknown[]): ModuleTarget {
     kind: "module",
     path: asNonEmptyString(fields[1], "module path"),
     export: asNonEmptyString(fields[2], "module export"),
-    isolate: asOneOf(fields[3], isolations, "isolate"),
+    isolate: asOneOf(fields[3], storedIsolations, "isolate"),
     maxHeapMb: asInteger(fields[4], "maxHeapMb"),
     maxRunsPerThread: asInteger(fields[5], "maxRunsPerThread"),
     maxMemoryBytes: asInteger(fields[6], "maxMemoryBytes"),
