@@ -33,7 +33,7 @@ const pageSize = 50;
 const maxCallsPerPage = 8;
 const excerptChars = 140;
 
-/** Route: `#/search?q=4711+is:failed&after=…`. */
+/** Route: `#/search?q=4711+is:dead&after=…`. */
 export async function searchScreen({ query }: Route, timezone: string): Promise<ScreenView> {
   const searchText = query.get("q") ?? "";
   const after = query.get("after") ?? "";
@@ -122,7 +122,7 @@ function Search({
 
   const { task, tags: [tag] = [] } = items[0] ?? {};
   const hints = [
-    !filter.outcome && !filter.state && "is:failed",
+    !filter.outcome && !filter.state && "is:dead",
     !filter.outcome && !filter.state && "is:waiting",
     filter.task === undefined && task !== undefined && searchTerm("task", task),
     !filter.tags && tag !== undefined && searchTerm("tag", tag),
@@ -162,7 +162,7 @@ function Search({
       )}
       {items.length === 0 && (
         <p class="soft">
-          Search for any text, or use filters like <code>is:failed</code>, <code>task:mail</code>,{" "}
+          Search for any text, or use filters like <code>is:dead</code>, <code>task:mail</code>,{" "}
           <code>tag:billing</code>, <code>id:renew:*</code>, <code>error:timeout</code>, and{" "}
           <code>since:yesterday</code>. Combine terms to narrow the results.
         </p>

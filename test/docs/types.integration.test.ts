@@ -150,7 +150,7 @@ if (ending.state === "dead") typeOf(ending.error.message).is<string>(true);
 for (const job of await ship.enqueueMany([{ payload: { to: "a" }, after: 1 }])) typeOf(await job.result()).is<Arrived>(true);
 typeOf(await (await kron.tenant("a").enqueue(ship, { to: "a" })).result()).is<Arrived>(true);
 typeOf((await ship.jobs.get("a"))?.result).is<Arrived | undefined>(true);
-for (const job of (await ship.jobs.list({ state: "failed" })).items) typeOf(job.payload).is<{ to: string }>(true);
+for (const job of (await ship.jobs.list({ state: "dead" })).items) typeOf(job.payload).is<{ to: string }>(true);
 // @ts-expect-error: not a job's state
 await ship.jobs.count({ state: "SUCCEEDED" });
 // @ts-expect-error: a timer needs an ID

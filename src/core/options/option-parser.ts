@@ -40,6 +40,7 @@ const commonMistakes: Readonly<Record<string, readonly string[]>> = {
   base: ["delay"],
   before: ["until"],
   cron: ["pattern", "expression", "schedule"],
+  dead: ["failed"],
   dependson: ["children", "parent"],
   drain: ["timeout"],
   every: ["interval"],

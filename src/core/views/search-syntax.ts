@@ -51,7 +51,6 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["succeeded", { outcome: ["SUCCEEDED"] }],
   ["completed", { outcome: ["SUCCEEDED"] }],
   ["dead", { outcome: ["DEAD"] }],
-  ["failed", { outcome: ["DEAD"] }],
   ["cancelled", { outcome: ["CANCELLED"] }],
   ["missed", { outcome: ["MISSED"] }],
   ["skipped", { outcome: ["SKIPPED_OVERLAP"] }],

@@ -274,7 +274,7 @@ export type SearchState = "scheduled" | "paused" | "blocked" | "waiting" | "runn
 export const searchStates: readonly SearchState[] = ["paused", "blocked", ...runStates, "finished"];
 
 /** The job states that a search also accepts. Each stands for an outcome. */
-export const outcomeStates = ["completed", "dead", "failed", "cancelled", "missed"] as const;
+export const outcomeStates = ["completed", "dead", "cancelled", "missed"] as const;
 
 /** One search result. Fields without a value are absent. */
 export interface SearchItem {
