@@ -305,7 +305,7 @@ function routeOutput(bytes: Uint8Array): void {
     "utf8",
   );
   // A task has no output file, since it may run on any machine.
-  if (source !== undefined && source.context.task !== null) source.context.log.info(text.trimEnd());
+  if (source?.context.task !== undefined) source.context.log.info(text.trimEnd());
   else postOutput({ kind: "stray-output", runId: source?.context.runId, text });
 }
 

@@ -6,10 +6,10 @@ export interface AttemptInfo<Payload = unknown> {
   readonly jobId: string;
   /** The ID that was passed to `schedule`. Unless that's a recurring timer, it equals `jobId`. */
   readonly timerId: string;
-  /** The task's name, or null in a scheduled callback or a module. */
-  readonly task: string | null;
-  /** The name of the task's queue, or null if there's no task. */
-  readonly queue: string | null;
+  /** The task's name, or undefined in a scheduled callback or a module. */
+  readonly task: string | undefined;
+  /** The name of the task's queue, or undefined if there's no task. */
+  readonly queue: string | undefined;
   /** The job's or timer's tenant, or null if it has none. */
   readonly tenant: string | null;
   /** The run's ID (`run_…`), which is the same on every attempt. */
