@@ -86,7 +86,7 @@ test("a module gets its job's ID and reports progress objects, in a thread or a 
       const reported = once(kron, "progress");
       await kron.schedule(isolate, { module, isolate, after: 0 });
       const [{ jobId, fraction, data }] = await reported;
-      assert.deepEqual([jobId, fraction, data], [isolate, 0.5, { jobId: isolate, task: null, fraction: 0.5 }]);
+      assert.deepEqual([jobId, fraction, data], [isolate, 0.5, { jobId: isolate, fraction: 0.5 }]);
     }
   } finally {
     await close();

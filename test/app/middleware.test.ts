@@ -26,7 +26,7 @@ test("middleware wraps every attempt of tasks and callbacks, first one outermost
     const job = await kron.task(mode, { retry }, handler).enqueue();
     assert.is((await job.finished()).result, `outer(inner(${mode} 2))`);
     await kron.schedule(mode, { after: 0, retry }, handler);
-    assert.is((await kron.jobs.finished(mode)).result, "outer(inner(null 2))");
+    assert.is((await kron.jobs.finished(mode)).result, "outer(inner(undefined 2))");
   }
   await runtimes.attached.shutdown();
   await runtimes.embedded.shutdown();
