@@ -207,13 +207,15 @@ test("history() honors limit, since, and before, and nextRuns() lists due times"
   );
   const third = (await kron.timers.history("t"))[2]?.finishedAtMs ?? 0;
   const since = await kron.timers.history("t", { since: new Date(third) });
-  const before = await kron.timers.history("t", { before: new Date(third).toISOString() });
+  const before = await kron.timers.history("t", { until: new Date(third - 1).toISOString() });
   assert.ok(since.length >= 3 && since.every(({ finishedAtMs }) => finishedAtMs >= third));
   assert.is(since.length + before.length, 5);
   assert.is((await kron.timers.history("t", { since: third })).length, since.length);
   assert.is((await kron.timers.history("t", { since: "yesterday" })).length, 5);
   assert.is((await kron.timers.history("t", { since: "2h" })).length, 5);
-  assert.equal(await kron.timers.history("t", { before: "2h" }), []);
+  assert.equal(await kron.timers.history("t", { until: "2h" }), []);
+  assert.is((await kron.timers.history("t", { until: third }))[0]?.finishedAtMs, third);
+  assert.is((await kron.timers.history("t", { until: "today" })).length, 5);
   const next = await kron.timers.nextRuns("t", 3);
   assert.equal([next.length, Number(next[1]) - Number(next[0])], [3, 3_600_000]);
   assert.is((await kron.timers.nextRuns("t")).length, 10);

@@ -243,7 +243,7 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["KronConfig", "drainMs", "drain"],
     ["HistoryOptions", "bytes", "size"],
     ["OutputOptions", "runBytes", "runSize"],
-    ["HistoryQuery", "until", "before"],
+    ["HistoryQuery", "before", "until"],
     ["JobFilter", "before", "until"],
     ["JobFilter", "timerId", "timer"],
     ["RetryOptions", "cap", "maxDelay"],
@@ -263,7 +263,7 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["runtime shutdown --timeout 1m", "--drain"],
     ["token create t --role admin --grace 1h", "--keep-old"],
     ["events --until 5", "--to"],
-    ["timer history t --until 1h", "--before"],
+    ["timer history t --before 1h", "--until"],
   ] as const) {
     assert.is((await errorOf(() => run(line.split(" ")))).hint, `Did you mean ${suggestion}?`, line);
   }

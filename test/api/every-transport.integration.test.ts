@@ -66,7 +66,7 @@ async function queryAll(transport: Transport) {
     ],
     ranges: [
       await transport.timers.history("null", { limit: 1, since: 0 }),
-      await transport.timers.history("null", { before: new Date(0) }),
+      await transport.timers.history("null", { until: new Date(0) }),
     ],
     missing: [
       await transport.status("none"),

@@ -79,14 +79,15 @@ function parseKnownRecord(text: string): ChainEnd {
  */
 export async function auditQuery(
   context: CommandContext,
-  { actor, action, since, before, to }: Options<"actor" | "action" | "since" | "before" | "to">,
+  { actor, action, since, until, to }: Options<"actor" | "action" | "since" | "until" | "to">,
 ): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
 
   const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : parseTimeOption(since, "--since", context);
-  let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : parseTimeOption(before, "--before", context);
-  // `--to` comes from Kron for Python, where the bound is inclusive.
+  let beforeMs =
+    until === undefined ? Number.POSITIVE_INFINITY : parseTimeOption(until, "--until", context, { isAfter: true });
+  // `--to` comes from Kron for Python.
   if (to !== undefined) beforeMs = parseTimeOption(to, "--to", context, { isAfter: true });
 
   const bytes = auditBytes(nodeDisk, dataDir);

@@ -217,8 +217,8 @@ function addAuditCommands(program: KronCommand): void {
     .option("--actor <name>", "Filter by token name")
     .option("--action <name>", "Filter by action, such as timer.create")
     .option("--since <when>", "Show records since a timestamp, a date, or a duration ago, such as 2026-11-24 or 24h")
-    .option("--before <when>", "Show records before a timestamp, a date, or a duration ago")
-    .addOption(new Option("--to <when>", "Like --before, but inclusive, as in Kron for Python").hideHelp())
+    .option("--until <when>", "Show records up to a timestamp, a date, or a duration ago")
+    .addOption(new Option("--to <when>", "Same as --until, as in Kron for Python").hideHelp())
     .example("kron audit query --actor ci --since 24h", "See what a token did in the last 24 hours")
     .example("kron audit query --action timer.create --since 2026-11-01", "See who has created timers since November 1")
     .handler(loadAudit, "auditQuery");

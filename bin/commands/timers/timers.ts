@@ -252,17 +252,14 @@ function formatRun(run: RunView, time: (ms: number) => string): string {
 export async function timerHistory(
   context: CommandContext,
   id: string | undefined,
-  { limit, since, before }: Options<"limit" | "since" | "before">,
+  { limit, since, until }: Options<"limit" | "since" | "until">,
 ): Promise<ExitCodeValue> {
   const range = {
     limit: parseCountOption(limit, "--limit", { fallback: 100, min: 1, max: 100_000 }),
     ...(since !== undefined && { since: parseTimeOption(since, "--since", context) }),
-    ...(before !== undefined && { before: parseTimeOption(before, "--before", context) }),
+    ...(until !== undefined && { until: parseTimeOption(until, "--until", context, { isAfter: true }) - 1 }),
   };
-  if (id === undefined) {
-    const { before: until, ...rest } = range;
-    return (await import("./search.ts")).historyOfAll(context, { ...rest, until });
-  }
+  if (id === undefined) return (await import("./search.ts")).historyOfAll(context, range);
 
   const { provenance, entries, gaps } = await query(context, async (client) => {
     const gaps: HistoryGaps = {};

@@ -324,8 +324,10 @@ function parseTimeParam(
   { clock }: QueryContext["engine"],
   time: string | number | undefined,
   label: string,
+  { isAfter = false } = {},
 ): number | undefined {
-  return time === undefined || typeof time === "number" ? time : parseUtcMoment(time, label, clock.nowMs());
+  if (typeof time === "number") return isAfter ? time + 1 : time;
+  return time === undefined ? undefined : parseUtcMoment(time, label, clock.nowMs(), isAfter);
 }
 
 /**
@@ -339,7 +341,7 @@ async function* listHistory(
 ): AsyncIterable<Chunk<HistoryEntry>> {
   const { id: timerId } = input;
   const sinceMs = parseTimeParam(engine, input.since, "since") ?? 0;
-  const beforeMs = parseTimeParam(engine, input.before, "before") ?? Number.POSITIVE_INFINITY;
+  const beforeMs = parseTimeParam(engine, input.until, "until", { isAfter: true }) ?? Number.POSITIVE_INFINITY;
   const below = parseCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
 

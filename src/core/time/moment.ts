@@ -36,8 +36,9 @@ export function parseMoment(text: string, label: string, context: TimeContext, i
 /**
  * Like `parseMoment`, for requests without a time zone, so days start in UTC. A number is taken as epoch milliseconds.
  */
-export function parseUtcMoment(time: string | number, label: string, nowMs: number): number {
-  return typeof time === "number" ? parseInstant(time, label) : parseMoment(time, label, { nowMs, zone: utc });
+export function parseUtcMoment(time: string | number, label: string, nowMs: number, isAfter = false): number {
+  if (typeof time === "number") return parseInstant(time, label) + (isAfter ? 1 : 0);
+  return parseMoment(time, label, { nowMs, zone: utc }, isAfter);
 }
 
 const utc = { offsetMs: () => 0 };

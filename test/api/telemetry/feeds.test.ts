@@ -27,7 +27,7 @@ test.slow("timer.history returns entries in pages, and filters them by time", as
   equal(pages.flat(), service.rig.history("quick"));
   const since = service.rig.clock.nowMs() - 10_500;
   is((await history(service, { id: "quick", since })).flat().length, 11);
-  is((await history(service, { id: "quick", before: since, limit: 3 })).flat().length, 3);
+  is((await history(service, { id: "quick", until: since, limit: 3 })).flat().length, 3);
 });
 
 test("timer.history rejects unknown IDs and invalid options", async () => {

@@ -75,7 +75,7 @@ test("an attached instance supports the same API as the leader", async () => {
   for (const id of ["mine", "none"]) assert.equal(await attached.status(id), await leader.status(id));
   assert.equal(await attached.list(), await leader.list());
   assert.equal(await attached.timers.history("mine"), await leader.timers.history("mine"));
-  assert.equal(await attached.timers.history("mine", { limit: 1, before: 1 }), []);
+  assert.equal(await attached.timers.history("mine", { limit: 1, until: 1 }), []);
   assert.equal(await attached.timers.nextRuns("mine", 3), await leader.timers.nextRuns("mine", 3));
   await attached.schedule("stuck", { every: "1h", grace: 0 }, ({ signal }) => {
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));

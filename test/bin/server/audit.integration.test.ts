@@ -85,14 +85,14 @@ test("query combines filters and time ranges", async () => {
     ["--actor worker", [1, 2]],
     ["--actor worker --action timer.create", []],
     ["--since 2026-06-10T10:00:01.5Z", [3, 4]],
-    ["--before 2026-06-10T12:00+02:00", []],
-    ["--since 2026-06-10 --before 2026-06-11", [1, 2, 3, 4]],
-    ["--before 2026-06-10", []],
+    ["--until 2026-06-10T12:00+02:00", [2]],
+    ["--since 2026-06-10 --until 2026-06-10", [1, 2, 3, 4]],
+    ["--until 2026-06-09", []],
     ["--since 1s --now 2026-06-10T10:00:02Z", [3, 4]],
     // Dates use the display time zone. In Kiritimati, June 11 starts at 10:00 UTC on June 10.
     ["--since 2026-06-11 --tz Pacific/Kiritimati", [1, 2, 3, 4]],
     ["--since 2026-06-11 --tz Pacific/Auckland", []],
-    ["--before 2026-06-11 --tz Pacific/Kiritimati", []],
+    ["--until 2026-06-10 --tz Pacific/Kiritimati", []],
     // Kron for Python's flags keep their original meaning.
     ["--from 2026-06-10T10:00:01.5Z", [3, 4]],
     ["--to 2026-06-10T12:00+02:00", [2]],

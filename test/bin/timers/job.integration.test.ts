@@ -129,12 +129,12 @@ test("timer history shows outcomes, newest first", () => {
   assert.is(kron(exampleArgs("timer", "history", "paused")).stdout, "(no run history)\n");
 });
 
-test("timer history --since and --before accept instants and durations", () => {
+test("timer history --since and --until accept instants and durations", () => {
   const count = (...args: string[]): number =>
     (kronJson(exampleArgs("timer", "history", "nightly", ...args)).entries as unknown[]).length;
   assert.is(count("--since", "2h"), 1);
-  assert.is(count("--before", "2h"), 2);
-  assert.is(count("--since", "2026-03-29T00:00Z", "--before", "2026-03-30T00:30:00.000Z"), 2);
+  assert.is(count("--until", "2h"), 2);
+  assert.is(count("--since", "2026-03-29T00:00Z", "--until", "2026-03-30T00:29:59.999Z"), 2);
   assert.is(count("--since", "2026-03-30T00:30:00Z"), 1);
   const invalid = kron(exampleArgs("timer", "history", "nightly", "--since", "lately"));
   assert.is(invalid.exitCode, 2);

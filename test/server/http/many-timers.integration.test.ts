@@ -144,7 +144,7 @@ test("since accepts the same time expressions as search", async () => {
   await rig.api.call("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } }, null);
   const get = (path: string) => rig.send("GET", `/v1/timers${path}`, { token: "reader@words" });
   const paths = ["?since=yesterday", "?since=2h", "?since=2100-01-01", "?since=2000-01-01T00:00:00Z"];
-  const responses = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(get));
+  const responses = await Promise.all([...paths, "/t/occurrences?since=2h&until=today"].map(get));
   assert.equal(
     responses.map(({ json }) => (json as unknown[]).length),
     [1, 1, 0, 1, 0],

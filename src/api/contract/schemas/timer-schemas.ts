@@ -275,7 +275,7 @@ export const timerRouteSchemas = {
       limit: pageLimit("Default 100"),
       cursor,
       since: optional(string("Only runs that finished at or after this time. Same format as in `search`")),
-      before: optional(string("Only runs that finished before this time")),
+      until: optional(string("Only runs that finished at or before this time")),
     }),
     response: array(occurrence),
   },
