@@ -11,7 +11,7 @@
 
 export type { WorkerInfo } from "./api/contract/handles/work-api.ts";
 export type { ServerEvent } from "./api/contract/results.ts";
-export type { EventsFilter, Scheduled, ServerStatus, TenantsFilter } from "./client/client.ts";
+export type { EventsFilter, ServerStatus, TenantsFilter } from "./client/client.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
