@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { parseKronOptions, readEnvironment } from "../../src/config/kron-options.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { createTestKron } from "../../src/testing.ts";
 import { freshDirectory } from "../support/runtimes.ts";
@@ -11,6 +12,7 @@ const unreachableStore = "postgres://nobody@127.0.0.1:1/none";
 test.afterEach(() => {
   delete process.env.KRON_STORE;
   delete process.env.KRON_ROLE;
+  delete process.env.KRON_CONCURRENCY;
 });
 
 async function importApp(options: KronOptions = {}) {
@@ -89,6 +91,16 @@ test("a variable that's invalid, or set too late, is an error", async () => {
 
   process.env.KRON_ROLE = "web";
   assert.throws(() => new Kron(), { code: "KRON_OPTION_INVALID", details: { option: "KRON_ROLE" } });
+});
+
+test("KRON_CONCURRENCY stands in for the concurrency option", () => {
+  const limitWith = (options: KronOptions) =>
+    parseKronOptions(options, undefined, readEnvironment(options)).concurrency;
+  process.env.KRON_CONCURRENCY = "3";
+  assert.deepEqual([limitWith({}), limitWith({ concurrency: 5 })], [3, 5]);
+
+  process.env.KRON_CONCURRENCY = "many";
+  assert.throws(() => new Kron(), { code: "KRON_OPTION_INVALID", message: /KRON_CONCURRENCY/ });
 });
 
 test.run();
