@@ -2,7 +2,7 @@
 
 import type { DirectorySizes } from "../api/contract/results.ts";
 import { directorySizes } from "../api/handlers/served-runtime.ts";
-import { type Entry, kindName, type LogRecord, type NotifyRule } from "../core/model/record.ts";
+import { type Entry, kindName, type LogRecord, type NotifyRule, ruleFields } from "../core/model/record.ts";
 import { isNotifyRule, recordFields, rejectNewerVersion } from "../core/model/record-shape.ts";
 import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
@@ -122,8 +122,9 @@ function valueJson(field: unknown): unknown {
   return isEncoded ? decodeValue(field as EncodedValue) : field;
 }
 
-function ruleJson([definition, on, batchWindowMs, repeatMs, match, name, dashboardUrl]: NotifyRule): object {
-  return { definition: definitionJson(definition), on, batchWindowMs, repeatMs, match, name, dashboardUrl };
+function ruleJson(rule: NotifyRule): object {
+  const fields = ruleFields(rule);
+  return { ...fields, definition: definitionJson(fields.definition) };
 }
 
 /** Decodes and redacts a definition. A number refers to an earlier definition, and is returned as is. */

@@ -7,7 +7,7 @@
 import { matchesRule } from "../core/apply/apply-notifications.ts";
 import { type NotificationFacts, notificationPrefix } from "../core/model/notification.ts";
 import { encodePayload } from "../core/model/payload.ts";
-import type { NotifyRule } from "../core/model/record.ts";
+import { type NotifyRule, ruleFields } from "../core/model/record.ts";
 import { renderNotification } from "../core/model/render-notification.ts";
 import { abortError } from "../core/model/runs/abort-reasons.ts";
 import { formatRunId } from "../core/model/runs/run.ts";
@@ -56,7 +56,7 @@ export class QuorumNotifier {
   update(node: string, lostAtMs: number | undefined): void {
     const { alerts, clock } = this.#deps;
     for (const [, rule, key] of alerts.rules) {
-      const { 1: on, 4: match } = rule;
+      const { on, match } = ruleFields(rule);
       if (!on.includes("quorum-lost") || !matchesRule(match, { timerId: node })) continue;
 
       const channel = this.#channels.get(key) ?? {
@@ -81,7 +81,7 @@ export class QuorumNotifier {
 
   #send(rule: NotifyRule, channel: Channel, event: "quorum-lost" | "recovered", node: string, sinceMs: number): void {
     const { runner, clock, logger } = this.#deps;
-    const { 0: encoded, 3: repeatMs, 5: name, 6: dashboardUrl } = rule;
+    const { definition: encoded, repeatMs, name, dashboardUrl } = ruleFields(rule);
     const definition = decodeDefinition(encoded);
     const { target, timeoutMs, graceMs, retry, notification } = definition;
     // A task can't run without a leader to dispatch it.

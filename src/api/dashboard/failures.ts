@@ -6,6 +6,7 @@
 import { lookupId } from "../../core/model/ids.ts";
 import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import { errorFields } from "../../core/model/runs/logged-error.ts";
 import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
 import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
@@ -61,7 +62,8 @@ interface UnresolvedFailure {
 /** Summarizes a dead run's last error. `key` is its fingerprint. */
 export function errorOf(row: FinishedRun): { readonly key: string; readonly name: string; readonly message: string } {
   const error = row.detail?.failures?.at(-1)?.error ?? ["Error", "", null, null];
-  return { key: fingerprintOf(error), name: error[0], message: summarizeMessage(error[1]) };
+  const { name, message } = errorFields(error);
+  return { key: fingerprintOf(error), name, message: summarizeMessage(message) };
 }
 
 class FailureAggregate implements Aggregate {

@@ -4,7 +4,7 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { countOf, durationUsOf, Kind, type LogRecord, startsAttempt } from "../../core/model/record.ts";
+import { countOf, durationUsOf, fieldsOf, Kind, type LogRecord, startsAttempt } from "../../core/model/record.ts";
 import { outcomeFrom, type Run } from "../../core/model/runs/run.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -67,7 +67,7 @@ export class RunCounters {
         if (outcome.kind === "timer") totals.skipped += countOf(record);
         break;
       case Kind.CLOCK_STEPPED: {
-        const [, deltaMs] = record;
+        const { deltaMs } = fieldsOf(record);
         if (deltaMs !== 0) this.clockSteps = { count: this.clockSteps.count + 1, lastAtMs: atMs, lastDeltaMs: deltaMs };
         break;
       }

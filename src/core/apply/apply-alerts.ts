@@ -27,6 +27,7 @@ import {
   nextAtMsOf,
   type RunDue,
   type RunMissed,
+  ruleFields,
 } from "../model/record.ts";
 import { fingerprintOf, summarizeMessage } from "../model/runs/error-fingerprint.ts";
 import type { LoggedError } from "../model/runs/logged-error.ts";
@@ -137,7 +138,10 @@ function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[]
   const subject =
     causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeTimer(state, causeIndex, 0);
   const event = cause.status === Status.MISSED ? "missed" : "dead";
-  return rules.filter(([, { 1: on, 4: match }]) => !(on.includes(event) && matchesRule(match, subject)));
+  return rules.filter(([, rule]) => {
+    const { on, match } = ruleFields(rule);
+    return !(on.includes(event) && matchesRule(match, subject));
+  });
 }
 
 /** Work that came due, but never became a run. */
@@ -255,7 +259,8 @@ function onSuccess(context: ApplyContext, { timerIndex, token }: Run, durationUs
 // Deadlines.
 
 /** Reports the listed timers and runs whose deadlines have really passed, along with any recoveries that are due. */
-export function applyDeadlines(context: ApplyContext, [, references, runs]: DeadlinesPassed): void {
+export function applyDeadlines(context: ApplyContext, record: DeadlinesPassed): void {
+  const { timers: references, runs } = fieldsOf(record);
   const { state, atMs } = context;
   for (const reference of references) {
     const timerIndex = state.timers.resolve(reference);
@@ -338,7 +343,8 @@ function restartExpectWindow(state: State, timerIndex: number, atMs: number): vo
   timers.expectedMs.set(timerIndex, isSuccessExpected ? atMs : 0);
 }
 
-function restartExpectWindows({ state, atMs }: ApplyContext, [, tenant]: AllResumed): void {
+function restartExpectWindows({ state, atMs }: ApplyContext, record: AllResumed): void {
+  const { tenant } = fieldsOf(record);
   const { timers } = state;
   const isGlobal = tenant === noTenant;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {

@@ -35,7 +35,7 @@ interface Deadlines {
 
 /** Applies either record. Both are idempotent, because `shiftMs` is a running total. */
 export function applyClock(state: State, atMs: number, record: ClockDistrusted | ClockTrusted, applied: Applied): void {
-  const [, shiftMs] = record;
+  const { shiftMs } = fieldsOf(record);
   const { untrustedClock, timers } = state;
   if (untrustedClock !== undefined && shiftMs !== untrustedClock.shiftMs) {
     shiftDeadlines(state, atMs, untrustedClock, shiftMs - untrustedClock.shiftMs, applied);
@@ -72,7 +72,7 @@ export function applyClockCorrected(
   record: ClockCorrected,
   applied: Applied,
 ): Rejection | undefined {
-  const [, sinceMs, fromMs, toMs] = record;
+  const { sinceMs, fromMs, toMs } = fieldsOf(record);
   if (toMs < fromMs) return rejected("KRON_CONFLICT", "a correction can only set the clock forward");
 
   shiftDeadlines(state, atMs, findDelays(state, sinceMs, fromMs, state.recordCount), toMs - fromMs, applied);

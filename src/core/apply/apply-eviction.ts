@@ -87,7 +87,7 @@ export function tombstoneOf(state: State, timerIndex: number): NamedTombstone {
 
 /** Applies `TIMER_RESTORED`. */
 export function applyRestore(state: State, record: TimerRestored, applied: Applied): TimerOutcome | Rejection {
-  const [, id, definitionField, lastRow] = record;
+  const { id, definition: definitionField, lastRow } = fieldsOf(record);
   const tombstone = state.tombstones.get(id);
   if (tombstone?.lastRow !== lastRow || state.timers.indexOf(id) !== undefined) {
     return rejected("KRON_CONFLICT", "the ID has no tombstone for this history row");
@@ -107,7 +107,8 @@ export function applyRestore(state: State, record: TimerRestored, applied: Appli
 
 /** Inserts the timer from an already validated record, and returns its index. */
 export function restoreTimer(state: State, record: TimerRestored, tombstone: Tombstone): number {
-  const [, id, definition, lastRow, payload, tags, lastError, ...numbers] = record;
+  const fields = fieldsOf(record);
+  const { id, definition, lastRow, payload, tags, lastError, group, reopenCursor: cursor } = fields;
   const { timers } = state;
 
   state.changes.touch(timers.nextIndex);
@@ -116,7 +117,6 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   setPayload(state, timerIndex, payload);
   timers.setTags(timerIndex, tags);
 
-  const { group, reopenCursor: cursor } = fieldsOf(record);
   if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
   timers.groups.set(timerIndex, group || undefined);
   if (lastError !== null) state.setLastError(timerIndex, lastError);
@@ -125,11 +125,11 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   timers.lastOutcome.set(timerIndex, tombstone.lastOutcome);
   timers.historyCount.set(timerIndex, tombstone.rowCount);
   timers.lastRow.set(timerIndex, lastRow);
-  for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
+  for (const name of restoredColumns) timers[name].set(timerIndex, fields[name]);
   return timerIndex;
 }
 
-/** The columns that receive the numeric fields after `lastError` in `TimerRestored`, in order. */
+/** The columns that receive the `TimerRestored` field of the same name. */
 const restoredColumns = [
   "createdAtMs",
   "anchorMs",

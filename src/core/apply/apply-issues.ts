@@ -1,7 +1,7 @@
 /** The part of `apply` that tracks which health issues are open, and sends notifications about them. */
 
 import { type IssueReport, issueChangeOf, issueOf } from "../health/issue-report.ts";
-import { type IssueChanged, Kind, type RulesDeclared } from "../model/record.ts";
+import { fieldsOf, type IssueChanged, Kind, type RulesDeclared } from "../model/record.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
 import { type AlertEvent, type ApplyContext, markRecovering, reportIssue } from "./apply-notifications.ts";
 
@@ -24,7 +24,8 @@ export function applyIssue(context: ApplyContext, record: IssueChanged): Accepte
 }
 
 /** Replaces a source's rules, and tells the new ones about the issues that are already open. */
-export function applyRules(context: ApplyContext, [, source, rules]: RulesDeclared): void {
+export function applyRules(context: ApplyContext, record: RulesDeclared): void {
+  const { source, rules } = fieldsOf(record);
   const { alerts } = context.state;
   const knownKeys = new Set(alerts.rules.map(([, , ruleKey]) => ruleKey));
   alerts.declare(source, rules);

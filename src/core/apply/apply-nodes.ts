@@ -3,7 +3,7 @@
  * them.
  */
 
-import { Kind, type NodeChanged } from "../model/record.ts";
+import { fieldsOf, Kind, type NodeChanged } from "../model/record.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
 import { type ApplyContext, closeIncidents, markRecovering, report } from "./apply-notifications.ts";
 
@@ -11,7 +11,9 @@ import { type ApplyContext, closeIncidents, markRecovering, report } from "./app
  * Applies one node record. A record that changes nothing is rejected, so each loss is reported once, whichever leaders
  * notice it.
  */
-export function applyNode(context: ApplyContext, [kind, node]: NodeChanged): Accepted | Rejection {
+export function applyNode(context: ApplyContext, record: NodeChanged): Accepted | Rejection {
+  const [kind] = record;
+  const { node } = fieldsOf(record);
   const { state, atMs } = context;
   const { lostNodes } = state;
   if (lostNodes.has(node) === (kind === Kind.NODE_LOST))

@@ -24,7 +24,7 @@ import {
   type NotifyEvent,
   notificationPrefix,
 } from "../model/notification.ts";
-import { Kind, type LogRecord, type NotifyRule } from "../model/record.ts";
+import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../model/record.ts";
 import { timerEdited } from "../model/record-builders.ts";
 import { Status } from "../model/runs/outcome.ts";
 import type { Run } from "../model/runs/run.ts";
@@ -87,7 +87,7 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
         : { dueMs: 0, isRelapse: hasReplaced };
     if (!tracks) continue;
 
-    const { 3: repeatMs } = rule;
+    const { repeatMs } = ruleFields(rule);
     alerts.recordIncident(incidentKey, {
       sinceMs: previous?.sinceMs ?? atMs,
       notifiedAtMs: Math.max(previous?.notifiedAtMs ?? 0, dueMs),
@@ -147,12 +147,12 @@ function findIncidentNear({ alerts }: State, [scope, sinceMs]: Outage): Incident
 }
 
 /** Returns when an outage's pending message is due or, if they've all been sent, when the next may follow. */
-function nextMessageAtMs({ state, atMs }: ApplyContext, { 3: repeatMs }: NotifyRule, [scope, sinceMs]: Outage): number {
+function nextMessageAtMs({ state, atMs }: ApplyContext, rule: NotifyRule, [scope, sinceMs]: Outage): number {
   let latestMs = 0;
   for (const { outage, notifiedAtMs } of state.alerts.incidents.values())
     if (outage?.[0] === scope && outage[1] === sinceMs) latestMs = Math.max(latestMs, notifiedAtMs);
 
-  const intervalMs = Math.min(repeatMs, outageWindowMs);
+  const intervalMs = Math.min(ruleFields(rule).repeatMs, outageWindowMs);
   // The pending message may have been scheduled by a clock that was ahead.
   return latestMs > atMs ? Math.min(latestMs, atMs + intervalMs) : latestMs + intervalMs;
 }
@@ -245,10 +245,10 @@ export function closeIncidents({ state }: ApplyContext, timer: NotifiedTimer): v
 
 function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {
   const subject = subjectOf(timer);
-  for (const [, { 4: match }, ruleKey] of alerts.rules) {
+  for (const [, rule, ruleKey] of alerts.rules) {
     const key = `${ruleKey} ${subject}`;
     const incident = alerts.incidents.get(key);
-    if (incident !== undefined && matchesRule(match, timer)) yield [key, incident];
+    if (incident !== undefined && matchesRule(ruleFields(rule).match, timer)) yield [key, incident];
   }
 }
 
@@ -382,7 +382,7 @@ function addToNotification(
 ) {
   const { state, atMs } = context;
   const { groups } = state.alerts;
-  const [definition, , batchWindowMs, repeatMs] = rule;
+  const { definition, batchWindowMs, repeatMs } = ruleFields(rule);
   const sendAtMs = Math.max(atMs + batchWindowMs, notBeforeMs);
   const cause = causeOf(context, ruleKey, alert);
   const { key, isRelapse, isOverflow } = chooseGroup(context, `${ruleKey} ${alert.event} ${cause}`, rule, alert, {
@@ -462,11 +462,8 @@ function* groupKeys(prefix: string, count: number): Generator<string> {
   for (let n = 0; n < count; n++) yield `${prefix} ${n}`;
 }
 
-function activeGroup(
-  context: ApplyContext,
-  key: string,
-  [, , batchWindowMs, repeatMs]: NotifyRule,
-): NotificationGroup | undefined {
+function activeGroup(context: ApplyContext, key: string, rule: NotifyRule): NotificationGroup | undefined {
+  const { batchWindowMs, repeatMs } = ruleFields(rule);
   const group = context.state.alerts.groups.get(key);
   // A due time that's too far out must have come from a clock that was ahead.
   const isPlausible = group !== undefined && group.dueMs <= context.atMs + Math.max(batchWindowMs, repeatMs);
@@ -492,11 +489,8 @@ function causeOf(context: ApplyContext, ruleKey: string, { fingerprint: cause, r
   return causes.size < maxCauses ? cause : "";
 }
 
-function factsOf(
-  { atMs }: ApplyContext,
-  { 5: name, 6: dashboardUrl }: NotifyRule,
-  alert: AlertEvent,
-): NotificationFacts {
+function factsOf({ atMs }: ApplyContext, rule: NotifyRule, alert: AlertEvent): NotificationFacts {
+  const { name, dashboardUrl } = ruleFields(rule);
   const { event, timer, count = 1, error, fingerprint, reason } = alert;
   return {
     event,

@@ -3,7 +3,7 @@
  * cache by identity.
  */
 
-import { Kind, type RecordOf, type TokenCreated } from "../model/record.ts";
+import { fieldsOf, Kind, type RecordOf, type TokenCreated } from "../model/record.ts";
 import type { State } from "../state/state.ts";
 import { fromLoggedToken, maxTokens, type Token, tokenStateOf } from "../state/tokens.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
@@ -18,18 +18,19 @@ export function applyToken(
   if (record[0] === Kind.TOKENS_IMPORTED) {
     // Otherwise an old file on one node could bring revoked tokens back.
     if (state.tokens !== undefined) return rejected("KRON_CONFLICT", "the log already has tokens");
-    const [, tokens] = record;
+    const { tokens } = fieldsOf(record);
     return replace(state, tokens.map(fromLoggedToken));
   }
 
-  const [, name] = record;
+  const { name } = fieldsOf(record);
   const remaining = state.tokens?.filter((token) => token.name !== name);
   if (remaining === undefined || remaining.length === state.tokens?.length)
     return rejected("KRON_CONFLICT", "there's no token with this name");
   return replace(state, remaining);
 }
 
-function create(state: State, atMs: number, [, logged, keepOldMs]: TokenCreated): Accepted | Rejection {
+function create(state: State, atMs: number, record: TokenCreated): Accepted | Rejection {
+  const { token: logged, keepOldMs } = fieldsOf(record);
   const { tokens = [] } = state;
   const created = fromLoggedToken(logged);
   // The request is being repeated because its response was lost.

@@ -1,7 +1,7 @@
 /** What the log stores about a health issue, and what events and notifications say about it. */
 
 import { decodeTenant, encodeTenant } from "../model/ids.ts";
-import { type IssueChanged, Kind } from "../model/record.ts";
+import { fieldsOf, type IssueChanged, Kind } from "../model/record.ts";
 import type { HealthCheckName, HealthIssue, HealthSeverity, IssueFilter, IssueSubject } from "./health.ts";
 
 /**
@@ -52,7 +52,20 @@ export function issueRecord(change: IssueChanged[0], issue: IssueReport): IssueC
 
 /** The inverse of `issueRecord`. */
 export function issueOf(record: IssueChanged): IssueReport {
-  const [, key, check, kind, critical, sinceMs, tenant, queue, task, timerId, jobState, message, nextStep] = record;
+  const {
+    key,
+    check,
+    issueKind: kind,
+    critical,
+    sinceMs,
+    tenant,
+    queue,
+    task,
+    timerId,
+    jobState,
+    message,
+    nextStep,
+  } = fieldsOf(record);
   return {
     key,
     check: check as HealthCheckName,

@@ -1,4 +1,4 @@
-import { isMissedByChange, type RunMissed } from "../../core/model/record.ts";
+import { fieldsOf, isMissedByChange, type RunMissed } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
@@ -21,7 +21,7 @@ export class MisfireLog {
   onMissed(state: State, record: RunMissed, timerIndex: number): void {
     if (isMissedByChange(record)) return;
 
-    const [, , firstAtMs, , count, , reason] = record;
+    const { firstAtMs, count, reason } = fieldsOf(record);
     const minute = Math.floor(state.atMs / 60_000);
     if (minute !== this.#logged.minute) this.#logged = { minute, oneShots: new Set(), recurring: new Set() };
 

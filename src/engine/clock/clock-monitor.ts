@@ -19,7 +19,7 @@
  * that started since.
  */
 
-import { type ClockCorrected, Kind, type LogRecord } from "../../core/model/record.ts";
+import { type ClockCorrected, fieldsOf, Kind, type LogRecord } from "../../core/model/record.ts";
 import {
   clockToleranceMs,
   distrustedUntilMs,
@@ -240,7 +240,7 @@ export class ClockMonitor {
   #undoneCorrectionMs(): number {
     if (this.#lastCorrection === undefined) return 0;
 
-    const [, , fromMs, toMs] = this.#lastCorrection;
+    const { fromMs, toMs } = fieldsOf(this.#lastCorrection);
     return this.#logWriter.state.clockCorrections.some(([, , loggedToMs]) => loggedToMs === toMs) ? 0 : toMs - fromMs;
   }
 

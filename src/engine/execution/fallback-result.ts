@@ -34,7 +34,8 @@ export function fallbackResult(record: LogRecord): LogRecord {
       });
     }
     case Kind.RUN_SNOOZED: {
-      const [kind, run, token, untilMs] = record;
+      const [kind] = record;
+      const { run, token, untilMs } = fieldsOf(record);
       return [kind, run, token, clamp(untilMs)];
     }
     case Kind.RUN_CANCELLED: {

@@ -6,6 +6,7 @@
 import type { StoredResult } from "../../core/model/payload.ts";
 import {
   type CancelReason,
+  fieldsOf,
   Kind,
   type LogRecord,
   type RunCancelled,
@@ -16,7 +17,7 @@ import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-b
 import { type AbortReason, isCancellation, isDeliberateStop } from "../../core/model/runs/abort-reasons.ts";
 import { unwritableCodes } from "../../core/model/runs/cursor.ts";
 import { maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
-import { type LoggedError, maxDetailsBytes } from "../../core/model/runs/logged-error.ts";
+import { errorFields, type LoggedError, maxDetailsBytes } from "../../core/model/runs/logged-error.ts";
 import type { Termination } from "../../core/model/runs/outcome.ts";
 import {
   attemptLimitOf,
@@ -161,7 +162,7 @@ export class ResultRecorder {
 
   /** Returns how long to snooze the run for, or undefined if the error is a failure. */
   #snoozeMs(run: Run, token: number, error: LoggedError): number | undefined {
-    const hadNoRoom = error[3] === "KRON_BACKLOG_FULL" && this.#output.hasRefusedCursor(run, token);
+    const hadNoRoom = errorFields(error).code === "KRON_BACKLOG_FULL" && this.#output.hasRefusedCursor(run, token);
     if (hadNoRoom && maxInterruptionsOf(this.#state.definitionOf(run.timerIndex).retry) > 0) return noRoomSnoozeMs;
     return snoozeMsOf(error) ?? this.#rejections.onFailed(run, error);
   }
@@ -176,7 +177,7 @@ export class ResultRecorder {
 
     // A full disk may be why the previous leader stepped down.
     const mayHaveBeenRejected = token <= Math.max(this.#tokenAtRejection, this.#tokenAtTakeover);
-    return mayHaveBeenRejected && unwritableCodes.some((code) => code === error[3]);
+    return mayHaveBeenRejected && unwritableCodes.some((code) => code === errorFields(error).code);
   }
 
   /** An earlier stall is no excuse. Some disks stall so often that a long job that always hangs would repeat forever. */
@@ -297,7 +298,10 @@ function abbreviate([name, message, , code]: LoggedError): LoggedError {
 }
 
 /** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */
-function estimateFailureBytes({ 6: [, message, stack, , details] }: RunFailed): number {
+function estimateFailureBytes(record: RunFailed): number {
+  const {
+    error: [, message, stack, , details],
+  } = fieldsOf(record);
   return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : maxDetailsBytes);
 }
 

@@ -10,7 +10,7 @@
 
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
-import { Kind, type LogRecord } from "../../core/model/record.ts";
+import { fieldsOf, Kind, type LogRecord } from "../../core/model/record.ts";
 import { type AbortReason, abortError } from "../../core/model/runs/abort-reasons.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
@@ -68,7 +68,7 @@ export class WorkerRegistry {
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED) return;
 
-    const [, id] = record;
+    const { id } = fieldsOf(record);
     const worker = isAppId(id) ? undefined : this.#state.workers.withId(id);
     if (worker === undefined) return;
 

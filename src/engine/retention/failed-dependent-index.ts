@@ -5,6 +5,7 @@
 
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
+import { dependentFields } from "../../core/model/timers/dependent.ts";
 import { floatColumn } from "../../core/state/column.ts";
 import { stableHash } from "../../primitives/hash.ts";
 
@@ -49,8 +50,8 @@ export class FailedDependentIndex {
 
   #add(row: FinishedRun): void {
     // Decoding `detail` is slow, and a job that has started didn't die of a dependency.
-    if (row.attempts > 0) return;
-    const { 0: phase, 3: dependencies = [] } = row.detail?.dependencies ?? [];
+    if (row.attempts > 0 || !row.detail?.dependencies) return;
+    const { phase, dependencies } = dependentFields(row.detail.dependencies);
     if (phase !== "failed") return;
 
     const dependentHash = hashOf(row.timerId);

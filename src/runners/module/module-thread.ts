@@ -15,7 +15,7 @@ import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_
 import { encodeResult } from "../../core/model/payload.ts";
 import { staleCursorError } from "../../core/model/runs/cursor.ts";
 import type { DependencyPage } from "../../core/model/runs/dependency-result.ts";
-import { fromLoggedError, isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { errorFields, fromLoggedError, isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { RunLogWriter } from "../../output/run-log-writer.ts";
 import type { ContextSpec } from "../../ports.ts";
@@ -287,7 +287,7 @@ function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefin
   if (assignment === undefined || source !== current || finalResult !== undefined) {
     postOutput({ kind: "uncaught-error", runId: source?.context.runId, error });
   } else if (source === undefined) {
-    finish(loadFailure(assignment.execution, `caused an error: ${error[1]}`));
+    finish(loadFailure(assignment.execution, `caused an error: ${errorFields(error).message}`));
   } else {
     finish({ kind: "failed", error });
   }

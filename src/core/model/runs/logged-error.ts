@@ -17,6 +17,11 @@ export type LoggedError = readonly [
   details?: LoggedDetails,
 ];
 
+/** Returns an error's fields by name. */
+export function errorFields([name, message, stack, code, details]: LoggedError) {
+  return { name, message, stack, code, details };
+}
+
 /** The size limit for an error's details, in msgpack bytes. Properties that don't fit are dropped. */
 export const maxDetailsBytes = 2_048;
 
@@ -62,7 +67,8 @@ export function withInstruction(
 }
 
 /** Returns `error` with the second error's details, if there are any. */
-export function withDetailsOf(error: LoggedError, { 4: details }: LoggedError): LoggedError {
+export function withDetailsOf(error: LoggedError, other: LoggedError): LoggedError {
+  const { details } = errorFields(other);
   if (details === undefined) return error;
   const [name, message, stack, code] = error;
   return [name, message, stack, code, details];

@@ -7,7 +7,7 @@
 import { unreachable } from "../../../primitives/assert.ts";
 import { type DurationInput, maxDurationMs, parseDuration } from "../../time/duration.ts";
 import { parseHttpDate, parseInstant } from "../../time/instant.ts";
-import { type LoggedError, retryInstruction } from "../runs/logged-error.ts";
+import { errorFields, type LoggedError, retryInstruction } from "../runs/logged-error.ts";
 
 /** How many times a run is attempted, and how long to wait between attempts. */
 export interface RetryPolicy {
@@ -235,7 +235,8 @@ function parseHandlerDelay(delay: unknown, label: string): number {
 }
 
 /** Returns how long to snooze for, or undefined unless this is a `SnoozeError`. */
-export function snoozeMsOf({ 4: details }: LoggedError): number | undefined {
+export function snoozeMsOf(error: LoggedError): number | undefined {
+  const { details } = errorFields(error);
   const snoozeMs = details?.snoozeMs;
   return typeof snoozeMs === "number" && Number.isSafeInteger(snoozeMs) && snoozeMs >= 0 ? snoozeMs : undefined;
 }
@@ -244,12 +245,14 @@ export function snoozeMsOf({ 4: details }: LoggedError): number | undefined {
  * Whether a task's schema rejected the payload. If the handler itself passes an invalid payload to Kron, the error has
  * another name.
  */
-export function isSchemaMismatch({ 0: name, 3: code }: LoggedError): boolean {
+export function isSchemaMismatch(error: LoggedError): boolean {
+  const { name, code } = errorFields(error);
   return name === nonRetriableName && code === "KRON_PAYLOAD_INVALID";
 }
 
 /** Whether this error rules out further attempts. */
-export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
+export function isNonRetriable(error: LoggedError): boolean {
+  const { name, details } = errorFields(error);
   return name === nonRetriableName || details?.noRetry === true;
 }
 
@@ -262,7 +265,8 @@ export function hasRetryDelay(error: LoggedError): boolean {
  * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's
  * `Retry-After` header, in seconds, can only lengthen it.
  */
-export function retryDelayMs({ 4: details }: LoggedError, policyMs: number, nowMs: number): number {
+export function retryDelayMs(error: LoggedError, policyMs: number, nowMs: number): number {
+  const { details } = errorFields(error);
   const { retryAfterMs, retryAtMs, retryAfter } = details ?? {};
   if (typeof retryAfterMs === "number" && Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 0) return retryAfterMs;
   if (typeof retryAtMs === "number" && Number.isSafeInteger(retryAtMs))
