@@ -102,13 +102,13 @@ function targetOptionsOf(target: TargetSpec): TargetOptions {
     case "callback":
       return {};
     case "module": {
-      const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = upgradeIsolation(target);
+      const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = target;
       return {
         module: path,
         export: target.export,
-        isolate,
         ...(maxHeapMb > 0 && { maxHeap: maxHeapMb * bytesPerMiB }),
         ...(maxRunsPerThread > 0 && { maxRunsPerThread }),
+        ...(isolate === "thread-per-run" ? threadPerRunOptions : { isolate }),
         ...(maxMemoryBytes > 0 && { maxMemory: maxMemoryBytes }),
       };
     }
@@ -131,7 +131,5 @@ function targetOptionsOf(target: TargetSpec): TargetOptions {
   }
 }
 
-/** Replaces the `isolate: "thread-per-run"` in a target or an export from 1.0.0-rc.1 with its equivalent. */
-export function upgradeIsolation<Module extends { readonly isolate?: unknown }>(module: Module): Module {
-  return module.isolate === "thread-per-run" ? { ...module, isolate: "thread", maxRunsPerThread: 1 } : module;
-}
+/** The options that replace `isolate: "thread-per-run"` in data from 1.0.0-rc.1. */
+export const threadPerRunOptions = { isolate: "thread", maxRunsPerThread: 1 } as const;
