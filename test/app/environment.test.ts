@@ -79,7 +79,7 @@ test("explicit options win over the environment", async () => {
     const { kron, email } = await importApp({ ...options, role: "worker" });
     await kron.start(startOptions);
     assert.equal((await (await email.enqueue("hello")).finished()).state, "completed");
-    assert.equal((await kron.timers.list()).length, 2);
+    assert.equal((await kron.timers.list()).items.length, 2);
     await kron.shutdown();
   }
 });

@@ -1,9 +1,11 @@
 /** The read-only timer commands: `kron timer list`, `status`, `history`, and `next`. */
 
+import type { InputOf } from "../../../src/api/contract/operations.ts";
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
+import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
-import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../../src/core/views/views.ts";
+import type { HistoryEntry, RunView, TimerRow } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { formatBytes, formatElapsed, pluralize } from "../../../src/text/format.ts";
 import { toneOf } from "../../../src/text/palette.ts";
@@ -44,6 +46,7 @@ import {
   reportHistoryGaps,
   reportPauses,
 } from "../../format/times.ts";
+import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
 
 const maxValueLength = 200;
 /** Limits the runs in `kron timer status`. `kron job list --timer` shows them all. */
@@ -56,14 +59,13 @@ const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "l
 /** Lists timers, sorted by ID. */
 export async function timerList(
   context: CommandContext,
-  options: Options<"task" | "prefix" | "since" | "limit"> & {
-    readonly state?: readonly TimerState[];
-    readonly tag?: readonly string[];
-  },
+  options: FilterFlags & Options<"limit">,
 ): Promise<ExitCodeValue> {
-  const { state, task, prefix } = options;
-  const tags = options.tag?.flatMap((list) => list.split(","));
-  const since = options.since === undefined ? undefined : parseTimeOption(options.since, "--since", context);
+  const {
+    filter: { timer: _, allTenants, state, ...conditions },
+    hasCondition,
+  } = parseFilterFlags(context, options);
+  const tenant = options.tenant ?? (hasCondition && !allTenants ? noTenant : undefined);
   const limit =
     options.limit === undefined
       ? undefined
@@ -71,7 +73,7 @@ export async function timerList(
   const maxPayloadSize = context.output.options.isJson ? undefined : maxPreviewedBytes;
 
   // Fetch one extra row to find out whether there are more.
-  const filter = { state, task, prefix, tags, since, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
+  const filter = { ...conditions, state: state as InputOf<"timer.list">["state"], tenant, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
   const { provenance, items: all } = await query(context, async (client) => ({
     items: await callOperation(client, "timer.list", filter),
   }));
@@ -79,7 +81,7 @@ export async function timerList(
   const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
   let emptyMessage = state === undefined ? "(no timers registered)" : "(no timers in that state)";
-  if ([task, prefix, tags, since].some((value) => value !== undefined))
+  if (Object.values(conditions).some((value) => value !== undefined))
     emptyMessage = "(no matching timers; for enqueued jobs, use `kron job list`)";
 
   printList(context, { runtime: provenance.runtime }, ["timers", timers], emptyMessage, () =>

@@ -6,23 +6,19 @@
  * can change between slices.
  */
 
-import { decodeTenantScope, hasPrefix, splitScopedId, type TenantScope } from "../../core/model/ids.ts";
+import { lazily } from "../../system/process/package-files.ts";
 import type { HistoryGaps } from "../../core/model/runs/history.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
-import { hasTags, parseTags } from "../../core/model/tags.ts";
-import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
-import type { Engine } from "../../engine/engine.ts";
 import {
   createEvictedViewer,
   type EvictedTimer,
   evictedTimerOf,
   lastRowOf,
-  lastRowsOf,
   readEvictedTimer,
 } from "../../engine/retention/evicted-timers.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
@@ -32,9 +28,9 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
 import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
+import type { JobMatcher } from "../jobs/job-filter.ts";
 import type { QueryContext } from "./query-context.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
-import { scanTimers } from "./scan-timers.ts";
 
 /**
  * Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull`
@@ -66,10 +62,6 @@ export async function getTimer(
       ...(progress !== undefined && { progress }),
     },
   };
-}
-
-function belongsToTenant({ state }: Engine, timerIndex: number, scope: TenantScope): boolean {
-  return scope === undefined || state.timers.tenantOf(timerIndex) === scope;
 }
 
 /**
@@ -178,31 +170,18 @@ export async function listAll<Name extends ListName>(
  */
 async function* listTimers(context: QueryContext, input: InputOf<"timer.list">): AsyncIterable<Chunk<TimerRow>> {
   const { engine, history } = context;
-  const { state, prefix, task, cursor = "" } = input;
-  const tenant = decodeTenantScope(input.tenant);
-  const since = parseTimeParam(engine, input.since, "since");
-  const tags = input.tags && parseTags(input.tags);
-  const { state: engineState, scheduler } = engine;
+  const { state: engineState, clock } = engine;
   const { timers } = engineState;
-
-  const matches = (timerIndex: number): boolean =>
-    !(input.omitJobs === true && engineState.isEnqueued(timerIndex)) &&
-    (task === undefined || scheduler.router.taskOf(timerIndex) === task) &&
-    (since === undefined || timers.createdAtMs.get(timerIndex) >= since) &&
-    (tags === undefined || hasTags(engineState.tagsOf(timerIndex), tags)) &&
-    (state === undefined || state.includes(timerStateOf(engine, timerIndex)));
-  const isWanted = (id: string): boolean =>
-    id > cursor && (prefix === undefined || hasPrefix(splitScopedId(id), prefix));
+  const { cursor = "" } = input;
+  const matcher = await matchTimers(context, input);
 
   const ids: string[] = [];
-  const collect = (timerIndex: number): void => {
-    if (!belongsToTenant(engine, timerIndex, tenant) || !matches(timerIndex)) return;
-    const id = timers.idOf(timerIndex) ?? "";
-    if (isWanted(id)) ids.push(id);
-  };
-  await scanTimers(engineState, collect, { isCheap: true });
+  await matcher.scan((timerIndex) => {
+    const id = timers.ids.read(timerIndex);
+    if (id > cursor) ids.push(id);
+  });
 
-  const evicted = yield* findEvicted(context, { ...input, since }, isWanted, ids);
+  const evicted = yield* findEvicted(matcher, input, ids);
   const view = createTimerViewer(engineState, input.maxPayloadSize);
   const viewEvicted = createEvictedViewer(input.maxPayloadSize);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
@@ -225,10 +204,10 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     const evictedTimer =
       timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(engineState, history, id))) : undefined;
     const row =
-      timerIndex !== undefined && matches(timerIndex)
+      timerIndex !== undefined && matcher.match(timerIndex, clock.nowMs()) !== undefined
         ? view(timerIndex, timerStateOf(engine, timerIndex))
         : evictedTimer && viewEvicted(evictedTimer);
-    if (row === undefined || state?.includes(row.timer.state) === false) continue;
+    if (row === undefined || !matcher.states.includes(row.timer.state)) continue;
 
     chunk.push([row, id]);
     chunkBytes += roughBytes(row.timer.payload);
@@ -236,6 +215,17 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     if (remaining === 0) break;
   }
   yield chunk;
+}
+
+const loadFilter = lazily(() => import("../jobs/job-filter.ts"));
+const loadQueues = lazily(() => import("../queues/queue-handlers.ts"));
+
+async function matchTimers(context: QueryContext, input: InputOf<"timer.list">): Promise<JobMatcher> {
+  const { queue, tenant, prefix, omitJobs } = input;
+  if (queue !== undefined) await (await loadQueues()).getQueue(context, { queue, tenant });
+
+  const conditions = { ...input, prefix: prefix || undefined, includesEnqueued: omitJobs !== true };
+  return (await loadFilter()).JobMatcher.create(context, "timers", conditions);
 }
 
 /** The maximum number of timers per chunk. */
@@ -251,35 +241,21 @@ const evictedOverheadBytes = 512;
  * unfiltered list includes only dead ones, because the history may hold millions of others.
  */
 async function* findEvicted(
-  { engine: { state: engineState }, history }: QueryContext,
-  {
-    tenant,
-    state,
-    prefix,
-    task,
-    tags,
-    since,
-    omitJobs,
-  }: InputOf<"timer.list"> & { readonly since: number | undefined },
-  isWanted: (id: string) => boolean,
+  matcher: JobMatcher,
+  { state, queue, prefix, cursor = "" }: InputOf<"timer.list">,
   ids: string[],
 ): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedTimer>> {
-  const isFiltered = [prefix, task, tags, since].some((filterValue) => filterValue !== undefined);
-  const states = finishedStates.filter(
-    (candidate) => state?.includes(candidate) ?? (isFiltered || candidate === "dead"),
-  );
-  const filter = { tenant: decodeTenantScope(tenant), task, tags, sinceMs: since };
+  const isFiltered = matcher.hasTerms || (matcher.ids ?? state ?? queue ?? prefix) !== undefined;
 
   const evictedById = new Map<string, EvictedTimer>();
   let bytes = 0;
-  for await (const rows of lastRowsOf(engineState, history, states, filter)) {
-    for (const [row, tombstone] of rows) {
-      if (!isWanted(row.timerId) || row.createdAtMs < (since ?? 0)) continue;
-      if (omitJobs === true && row.definition !== undefined && isEnqueued(row.definition)) continue;
+  for await (const { jobs } of matcher.readEvicted(isFiltered ? finishedStates : ["dead"])) {
+    for (const { row, tombstone } of jobs) {
+      if (row.timerId <= cursor) continue;
       ids.push(row.timerId);
 
       const evicted =
-        bytes < maxEvictedBytes && tombstone.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
+        bytes < maxEvictedBytes && tombstone?.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
       if (evicted === undefined) continue;
       evictedById.set(row.timerId, evicted);
       bytes += evictedOverheadBytes + (row.payload?.length ?? 0);

@@ -7,7 +7,7 @@
 import { restoreTimer } from "../../core/apply/apply-eviction.ts";
 import { maxFormat } from "../../core/model/format.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
-import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
+import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
 import type { FinishedState, RunOutcome } from "../../core/model/runs/outcome.ts";
 import { keyRunOf } from "../../core/model/runs/run.ts";
 import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
@@ -138,13 +138,12 @@ export async function* lastRowsOf(
   { tombstones }: State,
   history: HistorySource,
   states: readonly FinishedState[],
-  filter: Pick<HistoryFilter, "tenant" | "task" | "tags" | "sinceMs">,
 ): AsyncGenerator<readonly LastRow[], void> {
   if (states.every((state) => tombstones.counts[state] === 0)) return;
 
   // Most rows are successes, and the history can skip those quickly.
   const outcomes = states.includes("completed") ? undefined : (["DEAD", "CANCELLED", "MISSED"] as const);
-  for await (const { rows } of history.read({ ...filter, outcomes })) {
+  for await (const { rows } of history.read({ outcomes })) {
     yield rows.flatMap((row) => {
       const tombstone = row.isOneShot ? tombstones.get(row.timerId) : undefined;
       return tombstone?.lastRow === row.seq && states.includes(stateOfTombstone(tombstone))

@@ -1,7 +1,8 @@
 /** The object behind `kron.timers`, and the same property of a `Client` and a tenant. */
 
+import { scopedId } from "../../../core/model/ids.ts";
 import { copyPayload } from "../../../core/model/payload.ts";
-import { parseTriggerOptions } from "../../../core/options/option-parser.ts";
+import { parseInteger, parseTriggerOptions } from "../../../core/options/option-parser.ts";
 import type { Storable } from "../../../core/options/storable.ts";
 import type { HistoryEntry, TimerState, TimerView } from "../../../core/views/views.ts";
 import { withActiveTrace } from "../../../engine/execution/tracing.ts";
@@ -10,8 +11,8 @@ import type { Received } from "../../../runners/received.ts";
 import { withCallerStacks } from "../../../system/caller-stack.ts";
 import { toDate } from "../../../system/system.ts";
 import { type EnqueuedJob, toEnqueuedJob } from "../finished.ts";
-import { timerChanges } from "../operations.ts";
-import { type HistoryQuery, parseTimerChange, type TimerChanges, type TimersFilter } from "../params.ts";
+import { defaultJobsPerPage, timerChanges } from "../operations.ts";
+import { type HistoryQuery, parseInput, parseTimerChange, type TimerChanges } from "../params.ts";
 import {
   type BulkFilter,
   type BulkOptions,
@@ -19,13 +20,25 @@ import {
   type Change,
   changeMatches,
   type HandleBackend,
+  type JobListQuery,
   type Jobs,
   parseId,
+  parseReadFilter,
   rejectDryRun,
 } from "./job-handle.ts";
 
 /** Selects timers for a bulk change. It only matches an enqueued job if that's in `ids`. */
 export type TimerBulkFilter = Omit<BulkFilter<TimerState>, "timer">;
+
+/** Selects timers as a bulk change does, and says which page of them to return. */
+export interface TimerListQuery extends Omit<TimerBulkFilter, "all" | "asOf">, Pick<JobListQuery, "limit" | "cursor"> {}
+
+/** A page of timers. */
+export interface TimerList {
+  readonly items: readonly TimerView[];
+  /** Pass this to get the next page. Undefined on the last one. */
+  readonly cursor?: string | undefined;
+}
 
 /** Options for `timers.trigger`. */
 export interface TriggerOptions<Payload = unknown> {
@@ -39,14 +52,16 @@ export interface TriggerOptions<Payload = unknown> {
  * Reads and changes the timers that `schedule` created. To act on what they've started, use `jobs`. A call with an ID
  * rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the change doesn't apply.
  */
-export interface Timers<Filter = TimersFilter> {
+export interface Timers<Query = TimerListQuery> {
   /** Returns a timer, or undefined if no timer has this ID. */
   get(id: string): Promise<TimerView | undefined>;
   /**
-   * Lists timers, sorted by ID. Without a filter, it leaves out one-time timers that finished long ago, unless they're
-   * dead.
+   * Returns a page of timers, sorted by ID. A string is a search, as in `{ query }`. Without a filter, it leaves out
+   * one-time timers that finished long ago, unless they're dead.
+   *
+   * @throws `KRON_OPTION_INVALID`, `KRON_QUEUE_NOT_FOUND`
    */
-  list(filter?: Filter): Promise<TimerView[]>;
+  list(query?: Query | string): Promise<TimerList>;
   /** Returns a timer's occurrences, newest first, including the missed and skipped ones, which aren't jobs. */
   history(id: string, query?: HistoryQuery): Promise<HistoryEntry[]>;
   /** Returns a timer's next `count` due times (default 10, maximum 10,000). A fixed-delay timer has at most one. */
@@ -90,7 +105,7 @@ export interface Timers<Filter = TimersFilter> {
 }
 
 /** Creates a `timers` handle. The jobs that it triggers use `jobs`. */
-export function createTimersHandle<Filter>(backend: HandleBackend<Filter>, jobs: Jobs): Timers<Filter> {
+export function createTimersHandle(backend: HandleBackend, jobs: Jobs): Timers {
   const changes = timerChanges.map(({ name, verb }) => [
     verb,
     async (target: unknown, options: object = {}) => {
@@ -109,14 +124,28 @@ export function createTimersHandle<Filter>(backend: HandleBackend<Filter>, jobs:
     return toEnqueuedJob({ id: jobId, isDuplicate: action !== undefined }, jobs);
   };
 
-  return withCallerStacks<Timers<Filter>>({
+  return withCallerStacks<Timers>({
     ...Object.fromEntries(changes),
     trigger,
     get: async (id: string) => backend.getTimer(parseId(id)),
-    list: async (filter = {} as Filter) => backend.listTimers(filter),
+    list: (query = {}) => listPage(backend, query),
     history: async (id: string, query = {}) => backend.history(parseId(id), query),
     nextRuns: async (id: string, count = 10) =>
       (await backend.call("timer.next", { id: parseId(id), count })).map(toDate),
     update: async (id: string, options: TimerChanges) => backend.updateTimer(parseId(id), options),
   });
+}
+
+async function listPage(backend: HandleBackend, query: unknown): Promise<TimerList> {
+  const { allTenants, ...fields } = parseReadFilter(query, "limit", "cursor", "allTenants");
+  const limit = parseInteger(fields.limit ?? defaultJobsPerPage, "limit", 1, 1_000);
+  const given = Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
+
+  // The extra timer shows whether there's another page.
+  const input = parseInput("timer.list", { ...given, limit: limit + 1 });
+  // A query string can't express an empty list, so a server would match every timer.
+  const timers = input.ids?.length === 0 ? [] : await backend.listTimers(input, allTenants);
+
+  const last = timers.length > limit ? timers[limit - 1] : undefined;
+  return { items: timers.slice(0, limit), cursor: last && scopedId(last.tenant ?? null, last.id) };
 }

@@ -2,10 +2,9 @@
 
 import { maxTimerIdBytes } from "../../../core/model/ids.ts";
 import { lineLevels, type WaitReason, waitReasons } from "../../../core/model/runs/run-details.ts";
-import { maxTags } from "../../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../../core/options/job-options.ts";
 import { timerStates } from "../../../core/views/views.ts";
-import { requestId, traceparent } from "../operations.ts";
+import { requestId, timerFilterFields, traceparent } from "../operations.ts";
 import { jobSchemas, timerSchemas } from "./option-schemas.ts";
 import {
   anything,
@@ -236,13 +235,7 @@ export const timerRouteSchemas = {
     query: object({
       limit: pageLimit("Defaults to all"),
       cursor,
-      prefix: optional(string("Match IDs that start with this prefix", { max: maxTimerIdBytes })),
-      state: optional(oneOf(timerStates)),
-      task: optional(string("", { max: 200 })),
-      tags: optional(
-        array(string(), "Match only timers that have all of these tags. Repeat the parameter for each tag", maxTags),
-      ),
-      since: optional(string("Only timers created at or after this time. Same format as in `search`")),
+      ...timerFilterFields,
       allTenants,
       omitJobs: optional(boolean("Leave out enqueued jobs")),
       payloads: optional(boolean("Include payloads larger than 4 KiB")),
