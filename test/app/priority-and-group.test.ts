@@ -86,7 +86,7 @@ test("rejects invalid values without creating anything", async () => {
     { priority: "1" },
     { priority: 2 ** 31 },
     { group: "" },
-    { group: 7 },
+    { group: Number.NaN },
     { group: "é".repeat(101) },
     { group: "a\n" },
   ];

@@ -8,18 +8,27 @@ import type { Tenant } from "./ids.ts";
 /** The longest group name, in UTF-8 bytes. */
 export const maxGroupBytes = 200;
 
-/** Validates a group name. `label` is the option's name in errors. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Validates a group name. A number, such as a customer's ID, names the same group as its string. `label` is the
+ * option's name in errors. Throws `KRON_OPTION_INVALID`.
+ */
 export function parseGroup(value: unknown, label = "group"): string {
+  if (Number.isFinite(value)) return String(value);
   if (typeof value === "string" && value.length <= maxGroupBytes && unsafeCharacterAt(value) < 0) {
     const bytes = utf8Length(value);
     if (bytes > 0 && bytes <= maxGroupBytes) return value;
   }
-  const expected = `a string of 1 to ${maxGroupBytes} bytes with no control characters`;
+  const expected = `a number, or a string of 1 to ${maxGroupBytes} bytes with no control characters`;
   throw optionError(
     "group",
     `Expected ${label} to be ${expected}, got ${describe(value)}`,
     'For example, group: "customer:4711"',
   );
+}
+
+/** Like `parseGroup`, for a group that may be left out. */
+export function parseOptionalGroup(value: unknown): string | undefined {
+  return value === undefined ? undefined : parseGroup(value);
 }
 
 /** Identifies a group within a queue. */

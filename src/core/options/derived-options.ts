@@ -77,7 +77,7 @@ export function withDerived<Options extends RawOptions>(
   try {
     const value = derive(payload as never);
     if (option === "cost") return { ...options, cost: parseCost(value) };
-    return { ...options, group: parseGroup(Number.isFinite(value) ? String(value) : value, "its result") };
+    return { ...options, group: parseGroup(value, "its result") };
   } catch (cause) {
     const reason = cause instanceof Error ? cause.message : describe(cause);
     throw new KronError("KRON_PAYLOAD_INVALID", `The ${option} function of task "${name}" failed: ${reason}`, {

@@ -46,7 +46,7 @@ export function auditTarget(input: unknown, tenant: unknown): string | undefined
     // In a selection, `error` is a filter. In a worker's report, it's the failure message.
     if (field === "error" && request.action === undefined) continue;
     for (const value of items.flatMap((item) => item[field])) {
-      if (typeof value === "string" || value === true)
+      if (typeof value === "string" || value === true || (field === "group" && typeof value === "number"))
         values.set(label, (values.get(label) ?? new Set()).add(String(value)));
     }
   }

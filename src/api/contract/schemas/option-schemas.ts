@@ -14,6 +14,7 @@ import {
   boolean,
   duration,
   either,
+  groupName,
   integer,
   nullable,
   type Optional,
@@ -47,9 +48,10 @@ function optionSchema(name: string, { type, help, requires }: OptionSpec): Optio
     capitalize(help),
     requires !== undefined && `Requires \`${requires}\``,
     privilegedNames.includes(name) && "Requires an admin token that isn't scoped to a tenant",
-  ];
+  ].filter(Boolean).join(". ");
+
   // Kron for Python sends null for missing values, and in a PATCH, null removes an option.
-  return optional(nullable(typeSchema(type, description.filter(Boolean).join(". "))));
+  return optional(nullable(name === "group" ? groupName(description) : typeSchema(type, description)));
 }
 
 function typeSchema(type: OptionType, description = ""): Schema<unknown> {

@@ -73,6 +73,11 @@ export function number(description = "", min = 0): Schema<number> {
   return { json: { type: "number", ...descriptionKeyword(description), minimum: min } };
 }
 
+/** A group's name, in any form that `parseGroup` accepts. */
+export function groupName(description: string): Schema<string | number> {
+  return either<string, number>(string("", { min: 1, max: 200 }), { json: { type: "number" } }, description);
+}
+
 /** A duration in any format that `parseDuration` accepts. */
 export function duration(description = "A duration string, or milliseconds"): Schema<string | number> {
   return either(string("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), number("Milliseconds"), description);
