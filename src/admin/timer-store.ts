@@ -7,6 +7,7 @@ import { callOperation } from "../api/contract/call-operation.ts";
 import { type Caller, maxMarksPerCall } from "../api/contract/operations.ts";
 import type { DeclaredTimerOptions } from "../config/kron-options.ts";
 import type { TimerStore } from "../config/sync.ts";
+import { parseOptionalGroup } from "../core/model/group.ts";
 import { Status } from "../core/model/runs/outcome.ts";
 import type { StoredTimer } from "../core/plan/sync-plan.ts";
 import type { State } from "../core/state/state.ts";
@@ -136,7 +137,16 @@ export function toStoredTimer(row: TimerRow | null): StoredTimer | undefined {
   const { id, definition, anchorMs, timer } = row;
   const { tags, group } = timer.options;
   const isCancelled = timer.state === "cancelled";
-  return { id, definition, anchorMs, payload: timer.payload, tags, group, isCancelled, hasRedactedSecrets: true };
+  return {
+    id,
+    definition,
+    anchorMs,
+    payload: timer.payload,
+    tags,
+    group: parseOptionalGroup(group),
+    isCancelled,
+    hasRedactedSecrets: true,
+  };
 }
 
 /** Like `toStoredTimer`, but reads from `state`, so secrets are included and evicted jobs aren't found. */

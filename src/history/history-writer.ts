@@ -41,6 +41,8 @@ export class HistoryWriter implements CheckpointedHistory {
   /** False while `History.pruneRecord` has changes that aren't in the archive yet. */
   #isPruneRecordSaved = true;
   /** The size of the prunable segments after the last `prune`, plus the blocks appended since. */
+  /** Every row through this one has reached the archive. */
+  #flushedCount = 0;
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
   /**
@@ -73,6 +75,7 @@ export class HistoryWriter implements CheckpointedHistory {
     try {
       while (this.#history.recent.waiting.some(({ header }) => header.firstSeq <= count)) await this.#writeBatch();
       await this.#archive.sync();
+      this.#flushedCount = count;
     } catch (error) {
       throw writeError("the history", error);
     }
@@ -82,6 +85,7 @@ export class HistoryWriter implements CheckpointedHistory {
     const history = this.#history;
     await history.verify();
 
+    const flushedCount = this.#flushedCount;
     const segments = await this.#archive.segments();
     const needed = findNeededSegments(segments, history.recent.state);
     const prunable = segments.filter((segment) => !needed.has(segment));
@@ -111,6 +115,9 @@ export class HistoryWriter implements CheckpointedHistory {
     const jobs = prunedThrough("jobs");
     const completed = Math.max(jobs, findLastExpiredSuccess(segments, history.recent.state, history.retention, nowMs));
     history.droppedThrough = { jobs, dead: prunedThrough("dead"), completed };
+    history.timersDroppedThrough = [...retained, ...needed]
+      .filter(({ series }) => series !== "jobs")
+      .reduce((through, { firstSeq }) => Math.min(through, firstSeq - 1), flushedCount);
     history.prunedAtMs = nowMs;
 
     const recheckAtMs = needed.size > 0 ? nowMs + hourMs : Number.POSITIVE_INFINITY;

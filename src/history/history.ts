@@ -70,6 +70,7 @@ export class History implements HistorySource {
   readonly archive: Archive | undefined;
   readonly retention: Retention;
   droppedThrough = { jobs: 0, dead: 0, completed: 0 };
+  timersDroppedThrough = 0;
   prunedAtMs = 0;
   catchingUp: Promise<void> | undefined;
   /** Loaded by `verify`, then kept current by `HistoryWriter`. */

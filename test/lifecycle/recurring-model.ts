@@ -90,7 +90,8 @@ export class RecurringModel extends TimerModel {
     const job = this.finishedJobs.find(({ work }) => work?.key === key);
     if (job === undefined) return "KRON_JOB_NOT_FOUND";
     if (action === "cancel" || (action === "dismiss" && job.state === "dismissed")) return "unchanged";
-    if (action === "promote" || (job.state !== "dead" && job.state !== "dismissed")) return wrongState;
+    const hasDied = job.state === "dead" || job.state === "dismissed";
+    if (action === "promote" || (action !== "remove" && !hasDied)) return wrongState;
     if (action === "retry" && (this.isCancelled || this.settings === undefined)) return wrongState;
 
     if (action === "dismiss") job.state = "dismissed";
@@ -105,6 +106,13 @@ export class RecurringModel extends TimerModel {
       if (isActive) this.cancelActive(true);
       else this.cancelQueued(run);
       return "accepted";
+    }
+
+    if (action === "remove" && !isActive) {
+      if (this.finished === "pending" && run.work.key === this.awaitedKey) this.finished = "KRON_JOB_NOT_FOUND";
+      this.cancelQueued(run);
+      this.finishedJobs.pop();
+      return "changed";
     }
 
     if (action === "dismiss" || action === "remove") return wrongState;

@@ -213,6 +213,34 @@ export const scripts: Readonly<Record<string, Script>> = {
     }
   },
 
+  async "two calls delete a customer, whose group may be a number"({ writer, kron }) {
+    for (const group of [7, 8]) {
+      const options = { every: "30d", group, payload: createOrder(group) };
+      await writer.schedule(`digest:${group}`, { task: "mirror", ...options });
+      await writer.schedule(`audit:${group}`, { task: "audit", ...options });
+      await writer.enqueue("mirror", options.payload, { group, at });
+      await (await writer.enqueue("mirror", options.payload, { group })).result();
+      await (await kron.timers.trigger(`digest:${group}`)).result();
+      await kron.timers.trigger(`audit:${group}`);
+    }
+
+    const first = await kron.timers.list({ group: 7, limit: 1 });
+    const second = await kron.timers.list({ group: "7", limit: 1, cursor: first.cursor });
+    const ids = [...first.items, ...second.items].map(({ id }) => id);
+    assert.deepEqual([ids, second.cursor], [["audit:7", "digest:7"], undefined]);
+
+    assert.equal((await kron.timers.remove({ group: 7 })).changedCount, 2);
+    assert.equal((await kron.jobs.remove({ group: 7 })).changedCount, 4);
+    for (const { list } of [kron.timers, kron.jobs]) {
+      assert.deepEqual((await list({ group: 7 })).items, []);
+      assert.equal(await codeOf(() => list({ group: undefined })), "KRON_OPTION_INVALID");
+    }
+
+    // Removing only the jobs leaves their timers.
+    assert.equal((await kron.jobs.remove({ group: 8 })).changedCount, 4);
+    assert.deepEqual([await kron.jobs.count(), (await kron.timers.list()).items.length], [0, 2]);
+  },
+
   async "no change to a timer's jobs alters its schedule"({ writer, kron }) {
     await writer.schedule("audit-books", { task: "audit", every: "30d" });
     const schedule = await kron.timers.nextRuns("audit-books");

@@ -1,6 +1,5 @@
 /** The read-only timer commands: `kron timer list`, `status`, `history`, and `next`. */
 
-import type { InputOf } from "../../../src/api/contract/operations.ts";
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
 import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
@@ -73,7 +72,7 @@ export async function timerList(
   const maxPayloadSize = context.output.options.isJson ? undefined : maxPreviewedBytes;
 
   // Fetch one extra row to find out whether there are more.
-  const filter = { ...conditions, state: state as InputOf<"timer.list">["state"], tenant, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
+  const filter = { ...conditions, state, tenant, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
   const { provenance, items: all } = await query(context, async (client) => ({
     items: await callOperation(client, "timer.list", filter),
   }));

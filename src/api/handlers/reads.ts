@@ -6,7 +6,6 @@
  * can change between slices.
  */
 
-import { lazily } from "../../system/process/package-files.ts";
 import type { HistoryGaps } from "../../core/model/runs/history.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -23,6 +22,7 @@ import {
 } from "../../engine/retention/evicted-timers.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
 import { timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
+import { lazily } from "../../system/process/package-files.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
@@ -337,7 +337,8 @@ async function* listHistory(
   const removedJobs = new RemovedJobs({ engine, history });
   for await (const batch of history.read(filter)) {
     const rows = [];
-    for (const row of batch.rows) if (!(await removedJobs.hasRow(row))) rows.push(row);
+    // A recurring timer's history accounts for every occurrence, even if its job has been removed.
+    for (const row of batch.rows) if (!row.isOneShot || !(await removedJobs.hasRow(row))) rows.push(row);
 
     const wanted = rows
       .slice(0, visibleRows)

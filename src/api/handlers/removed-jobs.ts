@@ -1,4 +1,6 @@
 import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { isJobRow, jobIdOfRow, missedOccurrencesKeyOf } from "../../core/model/runs/timer-job-id.ts";
+import type { State } from "../../core/state/state.ts";
 import type { QueryContext } from "./query-context.ts";
 
 type Context = Pick<QueryContext, "engine" | "history">;
@@ -7,8 +9,8 @@ type Context = Pick<QueryContext, "engine" | "history">;
  * Recognizes the history rows of removed jobs. History files are immutable, so readers have to skip them. Create one
  * per request.
  *
- * Nothing is stored about a removed job. But whatever has its ID now knows how many rows it has written, and any older
- * ones aren't its own. A tombstone stops counting at 255, so the runs before those are hidden too.
+ * Nothing is stored about a removed one-time job. But whatever has its ID now knows how many rows it has written, and
+ * any older ones aren't its own. A tombstone stops counting at 255, so the runs before those are hidden too.
  */
 export class RemovedJobs {
   readonly #context: Context;
@@ -19,8 +21,9 @@ export class RemovedJobs {
   }
 
   /** Whether the row belongs to a removed job. Rejects with a history read error. */
-  async hasRow({ isOneShot, timerId, seq }: FinishedRun): Promise<boolean> {
-    if (!isOneShot) return false;
+  async hasRow(row: FinishedRun): Promise<boolean> {
+    const { isOneShot, timerId, seq } = row;
+    if (!isOneShot) return isRemovedTimerRow(this.#context.engine.state, row);
 
     const { rowCount, lastRow } = this.#rowsOf(timerId);
     if (seq === lastRow) return false;
@@ -54,4 +57,10 @@ export class RemovedJobs {
     }
     return 0;
   }
+}
+
+/** Whether a recurring timer's row has been removed, along with its job or, if it has none, its timer. */
+export function isRemovedTimerRow({ tombstones }: State, row: FinishedRun): boolean {
+  if (tombstones.removalCount === 0) return false;
+  return tombstones.isRemoved(isJobRow(row) ? jobIdOfRow(row) : missedOccurrencesKeyOf(row.timerId), row.seq);
 }

@@ -2,6 +2,7 @@
 
 import { taskHashOf } from "../../primitives/hash.ts";
 import { fieldsOf, type TimerRestored } from "../model/record.ts";
+import { missedOccurrencesKeyOf } from "../model/runs/timer-job-id.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
@@ -48,6 +49,10 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
     if (!state.evictable.has(timerIndex) || applied.timerIndexes.includes(timerIndex)) {
       return rejected("KRON_CONFLICT", "the timer has changed");
     }
+
+    // Its jobs outlive it, but nothing else could remove the occurrences that never became jobs.
+    if (state.format >= 4 && !state.isJob(timerIndex) && state.timers.historyCount.get(timerIndex) > 0)
+      state.tombstones.addRemoval(missedOccurrencesKeyOf(id), state.historyCount, state.runtimeId);
     detach(state, timerIndex);
     state.timers.remove([timerIndex]);
   }

@@ -542,4 +542,26 @@ test("a page that runs out of time ends early, and the next one picks up from th
   }
 });
 
+test("a request's numeric group selects evicted jobs, pauses, and limits", async () => {
+  const shop = new Shop();
+  await shop.enqueue(["a", "b"], { group: 7 });
+  await shop.evict();
+  is((await shop.change("remove", { group: 7 })).changedCount, 2);
+  is((await shop.call("job.count", {})).count, 0);
+
+  await shop.call("queue.pause", { queue: "mail", group: 7 });
+  is((await shop.call("queue.resume", { queue: "mail", group: "7" })).changed, true);
+  await shop.call("queue.update", { queue: "mail", group: 7, limits: { groupConcurrency: 2 } });
+  is((await shop.call("queue.get", { queue: "mail", group: 7 })).groupLimits?.[0]?.group, "7");
+});
+
+test("format 3 refuses to remove a timer's completed job", async () => {
+  const shop = new Shop();
+  await shop.call("timer.schedule", { id: "hourly", options: { task: "mail", every: "1h" } });
+  await shop.rig.clock.advance("90m");
+
+  shop.rig.engine.state.format = 3;
+  is((await shop.change("remove", {})).items[0]?.code, "KRON_DATA_VERSION");
+});
+
 test.run();

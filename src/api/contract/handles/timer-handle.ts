@@ -100,7 +100,7 @@ export interface Timers<Query = TimerListQuery> {
   readonly cancel: Change<TimerBulkFilter, { readonly abort?: boolean | undefined }>;
   /** Acknowledges a timer's dead, missed, or late occurrence, so that it isn't a health issue until the next one. */
   readonly dismiss: Change<TimerBulkFilter>;
-  /** Deletes a timer that isn't running, and frees its ID. Its finished jobs stay until they expire. */
+  /** Deletes a timer that isn't running, and frees its ID. Its finished jobs stay until you remove them too. */
   readonly remove: Change<TimerBulkFilter>;
 }
 

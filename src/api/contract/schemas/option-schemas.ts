@@ -48,7 +48,9 @@ function optionSchema(name: string, { type, help, requires }: OptionSpec): Optio
     capitalize(help),
     requires !== undefined && `Requires \`${requires}\``,
     privilegedNames.includes(name) && "Requires an admin token that isn't scoped to a tenant",
-  ].filter(Boolean).join(". ");
+  ]
+    .filter(Boolean)
+    .join(". ");
 
   // Kron for Python sends null for missing values, and in a PATCH, null removes an option.
   return optional(nullable(name === "group" ? groupName(description) : typeSchema(type, description)));

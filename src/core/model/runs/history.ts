@@ -158,6 +158,8 @@ export interface HistorySource {
    * first checkpoint. Through `completed`, every successful job has expired, though its file may be kept for other rows.
    */
   readonly droppedThrough: { readonly jobs: number; readonly dead: number; readonly completed: number };
+  /** The sequence number through which no recurring timer has a row left, or 0 until the first checkpoint. */
+  readonly timersDroppedThrough: number;
   /** The trusted time as of which retention was last enforced, or 0 if it hasn't been yet. */
   readonly prunedAtMs: number;
   /** Whether rows are known to be damaged or missing. Missing files only show up here once `gaps` has resolved. */

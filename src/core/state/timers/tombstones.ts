@@ -5,6 +5,9 @@
  * A recurring timer's dead job has a tombstone too, which records whether it has been dismissed. Its `rowCount` is 0,
  * because its rows belong to the timer, and only `ofTimerJob` returns it.
  *
+ * History rows are immutable, so a *removal* hides those of a recurring timer's job, through its `lastRow`. It's a
+ * cancelled tombstone with a `rowCount` of 0, which only `isRemoved` reads, and it lasts until the rows are pruned.
+ *
  * A live timer with the same ID, such as one re-created after a cancellation, takes precedence. The stale tombstone
  * stays until that timer is evicted, which saves a lookup for every new job.
  *
@@ -22,7 +25,7 @@
  */
 
 import { keyedHash, stableHash } from "../../../primitives/hash.ts";
-import { type FinishedState, finishedStateOf, outcomeCode } from "../../model/runs/outcome.ts";
+import { type FinishedState, finishedStateOf, outcomeCode, Status } from "../../model/runs/outcome.ts";
 
 /** What's retained about an evicted timer. */
 export interface Tombstone {
@@ -162,7 +165,22 @@ export class Tombstones {
 
   ofTimerJob(id: string): Tombstone | undefined {
     const tombstone = this.#find(id);
-    return tombstone?.rowCount === 0 ? tombstone : undefined;
+    return tombstone?.rowCount === 0 && !isRemoval(tombstone) ? tombstone : undefined;
+  }
+
+  get removalCount(): number {
+    return this.timerJobCounts.cancelled;
+  }
+
+  /** Whether `id` has been removed since this history row was added. */
+  isRemoved(id: string, row: number): boolean {
+    const tombstone = this.#find(id);
+    return tombstone !== undefined && isRemoval(tombstone) && row <= tombstone.lastRow;
+  }
+
+  /** Hides the rows of `id` through `lastRow`. `secret` is as in `add`. */
+  addRemoval(id: string, lastRow: number, secret: string): void {
+    this.add([{ id, lastRow, status: Status.CANCELLED, lastOutcome: 0, rowCount: 0, taskHash: 0 }], secret);
   }
 
   #find(id: string): Tombstone | undefined {
@@ -250,17 +268,22 @@ export class Tombstones {
 
   /**
    * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run, or
-   * `completedThrough` if it's a success. Scans the whole table. Returns how many of them were dead jobs.
+   * `completedThrough` if it's a success, or `timersThrough` if it's a removal. Scans the whole table.
+   * Returns how many of them were dead jobs.
    */
-  drop(jobsThrough: number, deadThrough: number, completedThrough = 0): number {
+  drop(jobsThrough: number, deadThrough: number, completedThrough = 0, timersThrough = 0): number {
     const deadCount = this.counts.dead;
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
     this.#completedThrough = Math.max(this.#completedThrough, completedThrough, jobsThrough);
 
-    const through = Math.max(this.#completedThrough, this.#deadThrough);
-    const isDropped = (part: Entries, at: number): boolean =>
-      part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
+    const through = Math.max(this.#completedThrough, this.#deadThrough, timersThrough);
+    const isDropped = (part: Entries, at: number): boolean => {
+      if (part.lastRowAt(at) > through) return false;
+
+      const tombstone = part.read(at);
+      return isRemoval(tombstone) ? tombstone.lastRow <= timersThrough : this.#isDropped(tombstone);
+    };
 
     for (const [number, existing] of this.#parts.entries()) {
       if (existing === undefined) continue;
@@ -371,6 +394,7 @@ export class Tombstones {
 
   #isDropped(tombstone: Tombstone): boolean {
     if (tombstone.lastRow > this.#completedThrough && tombstone.lastRow > this.#deadThrough) return false;
+    if (isRemoval(tombstone)) return false;
 
     const state = stateOfTombstone(tombstone);
     if (tombstone.lastOutcome === deadCode || state === "dead") return tombstone.lastRow <= this.#deadThrough;
@@ -390,6 +414,11 @@ export class Tombstones {
       if (state === "dead" || state === "missed") this.failedRevision += 1;
     }
   }
+}
+
+/** A cancelled one-time timer may have no rows either, but then it has no `lastRow`. */
+function isRemoval({ rowCount, status, lastRow }: Tombstone): boolean {
+  return rowCount === 0 && status === Status.CANCELLED && lastRow > 0;
 }
 
 function createCounts(): Record<FinishedState, number> {

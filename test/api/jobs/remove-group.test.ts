@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { readStateOrEmpty } from "../../../src/admin/offline.ts";
+import { internalsOf } from "../../../src/app/kron-internals.ts";
+import { VirtualClock } from "../../../src/testing.ts";
+import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("removing a group");
+test.after(removeDirectories);
+
+test.slow("nothing is listed or found, through restarts and until the rows are pruned", async () => {
+  const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+  const start = async () => {
+    const kron = createKron({ clock, dataDir });
+    kron.task("digest", { retry: false }, ({ payload }) => assert.ok(payload));
+    await kron.start();
+    return kron;
+  };
+  const countRemovals = async () =>
+    (await readStateOrEmpty({ dataDir, progress: { begin: noop, add: noop }, nowMs: () => clock.nowMs() })).tombstones
+      .removalCount;
+
+  let kron = await start();
+  const countFound = async () => {
+    const { items } = await internalsOf(kron).execute("search", { query: "group:7" }, null);
+    return [await kron.jobs.count({ group: 7 }), items.length];
+  };
+
+  // Each timer has two finished jobs, and a missed occurrence.
+  for (const payload of [true, false])
+    await kron.schedule(`digest:${payload}`, { task: "digest", cron: "0 2 * * *", group: 7, payload });
+  await clock.advance("2d");
+  await kron.timers.pause({ group: 7 });
+  await clock.advance("1d");
+  await kron.timers.resume({ group: 7 });
+
+  await kron.timers.remove({ group: 7 });
+  assert.deepEqual(await countFound(), [4, 4]);
+  const { items } = await kron.jobs.remove({ group: 7 });
+  for (const { id } of items) assert.equal(await kron.jobs.get(id), undefined);
+
+  for (const downtime of ["1d", "40d"] as const) {
+    assert.deepEqual(await countFound(), [0, 0]);
+    await kron.shutdown();
+    assert.ok((await countRemovals()) > 0);
+
+    await clock.advance(downtime);
+    kron = await start();
+    await clock.advance("2d");
+    await kron.checkpoint();
+  }
+
+  assert.deepEqual(await countFound(), [0, 0]);
+  await kron.shutdown();
+  assert.equal(await countRemovals(), 0);
+});
+
+test.run();
