@@ -70,6 +70,17 @@ export class KronCommand extends Command {
     return this;
   }
 
+  /** Says in the help that semantic versioning doesn't cover this command. Call it after `description`. */
+  experimental(): this {
+    this.description(`${this.description()} (experimental)`);
+    return this.note("This command is experimental: a minor version may change or remove it.");
+  }
+
+  /** Says in the help that semantic versioning covers this command, but not its JSON. */
+  experimentalJson(): this {
+    return this.note("The --json output is experimental: a minor version may change it.");
+  }
+
   /**
    * Skips the search for an installed service's data directory. For commands that pick their own directory or don't use
    * one.

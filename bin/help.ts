@@ -36,6 +36,8 @@ Set up:    install-service, completion
 Servers:   server, worker, cluster, token, audit, mcp
 Data:      backup, restore, export, import, store, journal (or log)
 
+Experimental: search, mcp, install-service, import crontab
+
 Options:   --data-dir <path>, --store <url>, --json, --tz <zone>, --version
 Run \`kron help <command>\` for examples, or \`kron help --all\` for everything.
 `;

@@ -1,6 +1,6 @@
 /**
  * The API report: every declaration that the package ships, including the types that an export only refers to. They're
- * sorted and have no comments, so the report only changes when the API does.
+ * sorted and have no comments except `@experimental`, so the report only changes when the API does.
  */
 
 import { readdirSync, readFileSync } from "node:fs";
@@ -8,7 +8,7 @@ import ts from "@typescript/typescript6";
 import { blocks, code, fence } from "./markdown.ts";
 
 const directory = "dist/types";
-const printer = ts.createPrinter({ removeComments: true, newLine: ts.NewLineKind.LineFeed });
+const printer = ts.createPrinter({ newLine: ts.NewLineKind.LineFeed });
 
 /** Reads the declarations that `npm run build` bundled. */
 export function apiReportPage(): string {
@@ -16,14 +16,16 @@ export function apiReportPage(): string {
 
   return blocks(
     "# API report",
-    "These are the package's type declarations, which [semantic versioning covers](../operations/upgrading.md#what-a-version-promises). " +
+    "These are the package's type declarations, which [semantic versioning covers](../operations/upgrading.md#what-a-version-promises), " +
+      "unless they're marked `@experimental`. " +
       "Compare this page between two releases to see what changed. To learn the API, read the [API reference](api.md).",
     ...files.sort().map(fileSection),
   );
 }
 
 function fileSection(name: string): string {
-  const file = ts.createSourceFile(name, readFileSync(`${directory}/${name}`, "utf8"), ts.ScriptTarget.Latest, true);
+  const text = stripDocstrings(readFileSync(`${directory}/${name}`, "utf8"));
+  const file = ts.createSourceFile(name, text, ts.ScriptTarget.Latest, true);
   const isEntry = name !== "types.d.cts";
 
   const exports = isEntry ? file.statements.filter(ts.isExportDeclaration).flatMap(exportLines).sort() : [];
@@ -37,6 +39,12 @@ function fileSection(name: string): string {
   return blocks(
     `## ${isEntry ? code(importPath) : "Shared declarations"}`,
     fence("ts", [blocks(exports.join("\n"), ...declarations)]),
+  );
+}
+
+function stripDocstrings(text: string): string {
+  return text.replace(/\/\*\*.*?\*\//gs, (docstring) =>
+    docstring.includes("@experimental") ? "/** @experimental */" : "",
   );
 }
 

@@ -13,6 +13,8 @@ export const entryPoints = {
   "kron-scheduler/nestjs": "src/nestjs.ts",
 } as const;
 
+const experimentalLabel = "**[Experimental](docs/operations/upgrading.md#experimental-features).**";
+
 const { config } = ts.readConfigFile("tsconfig.json", ts.sys.readFile);
 const { options } = ts.convertCompilerOptionsFromJson(config.compilerOptions, ".");
 // Without stable ordering, an unrelated edit can reorder the members of a union.
@@ -51,7 +53,7 @@ export function propertyDocs(constant: string): Map<string, string> {
   return new Map(properties.map((property) => [property.name, docsOf(property)]));
 }
 
-/** A docstring as Markdown, including its `@default`, `@throws` and `@example` tags. */
+/** A docstring as Markdown, including its `@default`, `@experimental`, `@throws` and `@example` tags. */
 export function docsOf(documented: ts.Symbol | ts.Signature): string {
   const tags = (name: string): string[] =>
     documented
@@ -61,6 +63,7 @@ export function docsOf(documented: ts.Symbol | ts.Signature): string {
   const description = ts.displayPartsToString(documented.getDocumentationComment(checker));
   const markdown = blocks(
     [description, ...tags("default").map((value) => `Default: ${value}.`)].join(" ").trim(),
+    ...tags("experimental").map((scope) => `${experimentalLabel} ${scope}`.trim()),
     ...tags("throws").map((errors) => `**Errors:** ${errors}`),
     ...tags("example"),
   );

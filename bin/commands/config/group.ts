@@ -48,6 +48,7 @@ function addServiceCommand(program: KronCommand): void {
     .command("install-service [args...]")
     .withoutStore()
     .description("Write a systemd unit for the scheduler or an app")
+    .experimental()
     .option(...configFileOption)
     .option("--app <file>", "Run this app with `kron supervise` instead of running `kron runtime start`")
     .option("--node <file>", "Run this app without a supervisor (for apps that set the cluster option)")

@@ -11,6 +11,7 @@ export function addDataCommands(program: KronCommand): void {
   program
     .command("doctor")
     .description("Check for corruption and unaccounted-for runs")
+    .experimentalJson()
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a data directory (safe while Kron is running)")
     .example("kron doctor --json", "Run from a monitoring script; exit code 6 means problems were found")
     .handler(() => import("./doctor.ts"), "doctor");
@@ -58,12 +59,14 @@ function addJournalCommands(program: KronCommand): void {
   group
     .command("verify")
     .description("Verify every checksum in the journal and snapshots")
+    .experimentalJson()
     .example("kron journal verify --data-dir /mnt/copy/.kron", "Verify a copy of a data directory")
     .handler(loadJournal, "journalVerify");
 
   group
     .command("dump")
     .description("Print journal entries as JSON Lines")
+    .experimentalJson()
     .option("--from <index>", "First entry to print")
     .option("--to <index>", "Last entry to print")
     .option("-n, --limit <count>", "Maximum number of entries")
@@ -74,6 +77,7 @@ function addJournalCommands(program: KronCommand): void {
     .command("compact")
     .withoutStore()
     .description("Write a checkpoint and delete obsolete journal segments")
+    .experimentalJson()
     .example("kron journal compact", "Reclaim disk space")
     .example("kron log compact", "The same command, under its Kron for Python name")
     .handler(() => import("./journal.ts"), "journalCompact");
@@ -82,6 +86,7 @@ function addJournalCommands(program: KronCommand): void {
     .command("repair")
     .withoutStore()
     .description("Truncate a corrupt journal (Kron must be stopped)")
+    .experimentalJson()
     .option("--accept-loss", "Discard the damaged entry and everything after it")
     .example("kron journal repair", "See what's damaged without changing anything")
     .example("kron journal repair --accept-loss", "Truncate the journal, if you have no backup to restore")
@@ -109,6 +114,7 @@ function addImportCommands(program: KronCommand): void {
   addSyncOptions(imports.command("crontab [files...]"))
     .optionAlias("--zone", "--tz")
     .description("Import crontab entries from files, directories, standard input (-), or `crontab -l` (--user)")
+    .experimental()
     .option("--user", "Read your own crontab with `crontab -l`")
     .option("--system", "Expect a user field on each line (automatic for /etc/crontab and /etc/cron.d)")
     .choice(

@@ -128,6 +128,7 @@ export function addRuntimeCommands(program: KronCommand): void {
   program
     .command("mcp")
     .description("Start an MCP server on stdio for AI agents")
+    .experimental()
     .option("--allow-changes", "Let the agent create, change, run, and delete timers and jobs")
     .repeatableOption("--allow <kind>", "Target kinds that the agent may schedule besides tasks (repeatable)", [
       "http",

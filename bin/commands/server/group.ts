@@ -42,17 +42,19 @@ function addClusterCommands(program: KronCommand): void {
   cluster
     .command("status")
     .description("List cluster nodes and their health")
+    .experimentalJson()
     .example("kron cluster status", "See each node's role and replication lag")
     .handler(loadCluster, "clusterStatus");
 
   cluster
     .command("transfer [node]")
     .description("Transfer leadership to another node (default: the most up-to-date one)")
+    .experimentalJson()
     .example("kron cluster transfer 2", "Make node 2 the leader before doing maintenance on the current one")
     .handler(loadCluster, "clusterTransfer");
 
-  configureJoin(cluster.command("join <address...>"));
-  configureLeave(cluster.command("leave [node]"));
+  configureJoin(cluster.command("join <address...>").experimentalJson());
+  configureLeave(cluster.command("leave [node]").experimentalJson());
 }
 
 function configureLeave(command: KronCommand): void {
@@ -195,6 +197,7 @@ function addAuditCommands(program: KronCommand): void {
   audit
     .command("verify")
     .description("Check the audit log for tampering and gaps")
+    .experimentalJson()
     .option("--known <seq:hash>", "Require this record from an earlier `verify --json` to still be in the log")
     .example("kron audit verify", "Exit with 6 if the hash chain is broken")
     .example("kron audit verify --json", "Get the last record's sequence number and hash, to pass to --known later")

@@ -33,22 +33,48 @@ export interface PauseResult {
   readonly pause?: Pause | undefined;
   /** When the pause ends: now for `resumeAll`, or an hour from now for an indefinite pause. */
   readonly asOfMs: number;
-  /** Timers and jobs covered by the pause, excluding those in `pausedCount`. */
+  /**
+   * Timers and jobs covered by the pause, excluding those in `pausedCount`.
+   *
+   * @experimental
+   */
   readonly timerCount: number;
-  /** Timers that are paused individually and will stay paused. */
+  /**
+   * Timers that are paused individually and will stay paused.
+   *
+   * @experimental
+   */
   readonly pausedCount: number;
-  /** Attempts in progress, which keep running. */
+  /**
+   * Attempts in progress, which keep running.
+   *
+   * @experimental
+   */
   readonly runningCount: number;
-  /** Runs that will start an attempt when the pause ends. */
+  /**
+   * Runs that will start an attempt when the pause ends.
+   *
+   * @experimental
+   */
   readonly waitingCount: number;
   /**
    * Occurrences that fall within the pause, including jobs. Misfire policies split them into `runCount` and
    * `missedCount`.
+   *
+   * @experimental
    */
   readonly dueCount: number;
-  /** Occurrences in `dueCount` that will run when the pause ends. */
+  /**
+   * Occurrences in `dueCount` that will run when the pause ends.
+   *
+   * @experimental
+   */
   readonly runCount: number;
-  /** Occurrences in `dueCount` that will be missed. */
+  /**
+   * Occurrences in `dueCount` that will be missed.
+   *
+   * @experimental
+   */
   readonly missedCount: number;
   /** The 20 affected timers that miss the most occurrences. */
   readonly timers: readonly PausedTimer[];
@@ -261,7 +287,11 @@ export interface TestNotification {
 
 // Events that a server streams to clients. Each client reads at its own pace, and gets a count of any events it missed.
 
-/** The event types that the API reports. */
+/**
+ * The event types that the API reports.
+ *
+ * @experimental Only the types that Kron for Python also has are stable.
+ */
 export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "queue" | "node" | "health">;
 
 /** A durable event. */

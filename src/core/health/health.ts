@@ -62,7 +62,11 @@ export interface IssueSubject {
   readonly timerId?: string | undefined;
 }
 
-/** What's happening to the jobs that an issue is about. */
+/**
+ * What's happening to the jobs that an issue is about.
+ *
+ * @experimental
+ */
 export interface IssueExplanation {
   readonly cause: IssueCause;
   /** How many jobs it applies to. */
@@ -80,6 +84,8 @@ export interface IssueExplanation {
 /**
  * What went wrong. For an issue about jobs, `count` is how many are involved, and `error` is their most common error
  * message.
+ *
+ * @experimental
  */
 export type IssueDetails =
   /** `badCount` of the last `sampleCount` jobs are late, dead, or missed. */

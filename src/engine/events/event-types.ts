@@ -3,7 +3,11 @@
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
-/** Every event type, with its name for `kron.on()`. See CONTRIBUTING.md for how to add one. */
+/**
+ * Every event type, with its name for `kron.on()`. See CONTRIBUTING.md for how to add one.
+ *
+ * @experimental Only the types that Kron for Python also has are stable.
+ */
 export const eventTypes = {
   RUN_DUE: "run",
   RUN_STARTED: "run",
