@@ -27,9 +27,8 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   for (const call of [
     () => kron.enqueueMany([{ task: "upload" }, { task: "upload", payload }]),
     () => kron.schedule("later", { after: "1h", task: "upload", payload }),
-    () => kron.timers.update("job-0", { payload: payload + payload }),
+    () => kron.jobs.update("job-0", { payload: payload + payload }),
     () => kron.timers.trigger("yearly", { payload }),
-    () => kron.timers.trigger("cancelled"),
     () => kron.jobs.retry("cancelled"),
   ]) {
     assert.equal(await codeOf(call), "KRON_BACKLOG_FULL", String(call));

@@ -31,7 +31,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   }
 
   assert.equal(await kron.jobs.count(), ids.length);
-  await Promise.all(ids.map(async (id) => assert.ok((await kron.status(id))?.payload === payload)));
+  await Promise.all(ids.map(async (id) => assert.ok((await kron.jobs.get(id))?.payload === payload)));
 
   assert.equal((await queue.clear()).changedCount, ids.length);
   assert.equal((await kron.jobs.retry({ queue: "large", state: "cancelled" })).changedCount, ids.length);
@@ -40,7 +40,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   await queue.resume();
   for (const run of await finished) assert.ok(run.result === result);
   assert.ok((await search(kron, "task:large")).items.length > 0);
-  assert.equal((await kron.timers.history("job-0")).length, 2);
+  assert.equal((await kron.jobs.history("job-0")).length, 2);
 }
 
 async function returnManyResults(kron: Kron): Promise<void> {

@@ -300,7 +300,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const hung = await kron.enqueue("deaf", "hang", { timeout: 20, grace: 0 });
     await until(() => signals[0]?.aborted, "the attempt has timed out");
     const next = await kron.enqueue("deaf");
-    assert.deepEqual([(await kron.status(hung.id))?.state, signals.length], ["running", 1]);
+    assert.deepEqual([(await kron.jobs.get(hung.id))?.state, signals.length], ["running", 1]);
 
     await kron.jobs.cancel(hung.id);
     assert.deepEqual([(await hung.finished()).state, (await next.finished()).state], ["cancelled", "completed"]);

@@ -1,5 +1,6 @@
 /** Formats timers, runs and events for both the CLI and the terminal dashboard. */
 
+import type { JobHistoryEntry } from "../../src/api/contract/job-views.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
@@ -10,13 +11,7 @@ import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { redactValue } from "../../src/core/views/redact.ts";
-import {
-  type ErrorInfo,
-  type HistoryEntry,
-  minLateMs,
-  type RunDiagnostics,
-  type SearchItem,
-} from "../../src/core/views/views.ts";
+import { type ErrorInfo, minLateMs, type RunDiagnostics, type SearchItem } from "../../src/core/views/views.ts";
 import type { EventType } from "../../src/engine/events/event-types.ts";
 import { isPlainObject } from "../../src/primitives/guards.ts";
 import { dependsOnZone } from "../../src/system/zone-source.ts";
@@ -228,7 +223,7 @@ export function errorSummary({ name, message }: ErrorInfo, maxLength = maxDetail
 }
 
 /** Summarizes anything notable about a history entry on one line. May be empty. */
-export function entryDetail(entry: HistoryEntry): string {
+export function entryDetail(entry: JobHistoryEntry): string {
   const parts: string[] = [];
   if (entry.isManual) parts.push(formatManualTrigger(entry));
   if (entry.count > 1) parts.push(`${entry.count} occurrences`);

@@ -29,20 +29,24 @@ export function EditPayloadDialog(
   const { id, isJob, onRun, close } = props;
   const [text, setText] = useState(formatIndentedJson(props.payload ?? {}));
   // Resubmitting the same payload after a lost response must not start a second run.
+  const updateRequestId = useMemo(newRequestId, [text]);
   const requestId = useMemo(newRequestId, [text]);
 
   const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
-    onRun((await callApi("timer.trigger", { id, payload, requestId })).jobId);
+    if (!isJob) return onRun((await callApi("timer.trigger", { id, payload, requestId })).jobId);
+
+    await callApi("job.update", { id, options: { payload }, requestId: updateRequestId });
+    const [item] = (await callApi("job.change", { action: "retry", ids: [id], requestId })).items;
+    if (item?.code !== undefined) throw new Error(`The payload was saved, but the job wasn't retried. ${item.reason}`);
+    onRun(id);
   };
 
   return (
     <ConfirmDialog
       title="Edit payload and run"
       description={
-        isJob
-          ? "This replaces the job's payload and starts a new run."
-          : "This creates a new job. The timer isn't changed."
+        isJob ? "This replaces the job's payload and retries it." : "This creates a new job. The timer isn't changed."
       }
       confirmLabel="Run"
       close={close}

@@ -7,6 +7,7 @@ import {
   actionsFor,
   appliesTo,
   canCopy,
+  canEditAndRun,
   confirmCopy,
   describeCondition,
   describeJobResult,
@@ -249,7 +250,7 @@ interface ActionProps {
 
 function Actions({ job, payload, onResult }: ActionProps & { readonly payload: unknown }): VNode {
   const { times } = usePageState();
-  const { id, queue, state, task, timerId } = job;
+  const { id, queue, state, timerId } = job;
   const [isBusy, setBusy] = useState(false);
   // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is
   // open.
@@ -279,9 +280,7 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
 
   return (
     <div class="actions">
-      {task !== undefined && (state === "dead" || state === "dismissed" || state === "completed") && (
-        <ActionButton onClick={() => setEditing(true)}>Edit payload and run…</ActionButton>
-      )}
+      {canEditAndRun(job) && <ActionButton onClick={() => setEditing(true)}>Edit payload and run…</ActionButton>}
       {actionsFor(state)
         .filter((action) => appliesTo(job, action))
         .map((action) => {

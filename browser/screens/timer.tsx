@@ -52,15 +52,17 @@ interface TimerData {
 /** Route: `#/timer/report?cron=…`. A one-time timer that targets a task redirects to the Job screen. */
 export async function timerScreen(route: Route): Promise<ScreenView> {
   const { id } = route;
-  const [row, history, runs, dueMs] = await Promise.all([
-    callApi("timer.get", { id }),
+  const row = await callApi("timer.get", { id, orNull: true });
+  const isJob = row === null ? (await callApi("job.explain", { id }).catch(() => null)) !== null : hasJobPage(row);
+  if (isJob) return redirect(route, jobHref(id));
+  if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
+
+  const [history, runs, dueMs] = await Promise.all([
     callApi("timer.history", { id, limit: historyCount }),
     callApi("run.list", { timerId: id, limit: 1 }),
     callApi("timer.next", { id, count: nextRunCount }),
   ]);
 
-  if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
-  if (hasJobPage(row)) return redirect(route, jobHref(id));
   return { title: id, content: <Timer row={row} entries={history.items} runs={runs} dueMs={dueMs} /> };
 }
 

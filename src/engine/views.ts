@@ -8,6 +8,7 @@ import { Status } from "../core/model/runs/outcome.ts";
 import { attemptLimitOf, formatRunId, type Run } from "../core/model/runs/run.ts";
 import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/runs/run-details.ts";
 import { isJobRow, jobIdOfRow } from "../core/model/runs/timer-job-id.ts";
+import { isEnqueued } from "../core/model/timers/timer-definition.ts";
 import type { State } from "../core/state/state.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import {
@@ -108,6 +109,9 @@ export function timerStateOf(engine: Engine, timerIndex: number): TimerState {
 /** Converts a history row to its public view. */
 export function viewRow(row: FinishedRun): HistoryEntry {
   const { detail } = row;
+  // The log records a job's cancellation as its timer's.
+  const isOwnCancellation =
+    detail?.reason === "timer-cancelled" && row.definition !== undefined && isEnqueued(row.definition);
   return {
     timerId: splitScopedId(row.timerId).name,
     jobId: isJobRow(row) ? splitScopedId(jobIdOfRow(row)).name : undefined,
@@ -126,7 +130,7 @@ export function viewRow(row: FinishedRun): HistoryEntry {
     failures: (detail?.failures ?? []).map(viewFailure),
     ...(detail?.encodedResult !== undefined && { result: decodeValue(detail.encodedResult) }),
     ...(detail?.resultOmittedReason !== undefined && { resultOmittedReason: detail.resultOmittedReason }),
-    ...(detail?.reason !== undefined && { reason: detail.reason }),
+    ...(detail?.reason !== undefined && { reason: isOwnCancellation ? "requested" : detail.reason }),
     ...(detail?.termination !== undefined && { termination: detail.termination }),
     ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),

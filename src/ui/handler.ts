@@ -11,7 +11,7 @@ import { parseInput } from "../api/contract/params.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import { encodeTenant, lookupId, noTenant, parseName, type Tenant, withoutTenant } from "../core/model/ids.ts";
 import { maxPayloadBytes } from "../core/model/payload.ts";
-import { optionError } from "../core/options/option-parser.ts";
+import { optionError, validateOptions } from "../core/options/option-parser.ts";
 import { TenantQuota } from "../core/policy/fair-share.ts";
 import { applicationTargets } from "../core/policy/privileges.ts";
 import { fromTaggedJson, stringifyJson } from "../core/values/json.ts";
@@ -62,7 +62,7 @@ export const allowedOperations = [
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger"] as const),
   ...(["job.change", "timer.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
-  ...(["job.table", "job.explain", "job.copy", "timer.dismiss"] as const),
+  ...(["job.table", "job.explain", "job.copy", "job.update", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
   ...(["search", "job.states", "tenant.list", "pulse", "health"] as const),
 ] satisfies readonly HandlerName[];
@@ -356,6 +356,8 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
 
   // `isDeclared` skips the check that the queue exists, so it's reserved for processes that define the queue.
   if ("isDeclared" in properties) input.isDeclared = undefined;
+  // Other options could point a job at another task.
+  if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload"]));
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";

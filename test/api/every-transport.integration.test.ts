@@ -211,7 +211,7 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     for (const id of ["a", "b", "c"]) await api.enqueue("idle", payload, { id, group: id });
     await api.schedule("once", { task: "idle", after: "1h" });
     await api.schedule("hourly", { task: "idle", every: "1h" });
-    for (const id of ["a", "once"]) await api.timers.update(id, { priority: 1 });
+    for (const id of ["a", "once"]) await api.jobs.update(id, { priority: 1 });
     equal(
       (await api.list()).map(({ id }) => id),
       ["hourly", "once"],
@@ -257,7 +257,7 @@ test("jobs are read, paged and changed in the same way on every transport, apart
 test("a job's update takes only a job's options on every transport", async () => {
   using client = new Client(rig.address, { token: adminToken, tenant: "edits" });
   await client.enqueue("idle", 1, { id: "a", after: "1d" });
-  const before = await client.timers.get("a");
+  const before = await client.jobs.get("a");
 
   const url = `${rig.address.replace(/^(?!http)/, "http://")}/v1/jobs/a?tenant_id=edits`;
   const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
@@ -268,7 +268,7 @@ test("a job's update takes only a job's options on every transport", async () =>
     is(await codeOf(() => client.jobs.update("a", options as object)), "KRON_OPTION_INVALID");
     is((await fetch(url, { method: "PATCH", headers, body: JSON.stringify(options) })).status, 422);
   }
-  equal(await client.timers.get("a"), before);
+  equal(await client.jobs.get("a"), before);
 
   const { task, payload, maxAttempts } = await client.jobs.update("a", { task: "other", payload: 2, maxAttempts: 7 });
   equal([task, payload, maxAttempts], ["other", 2, 7]);
@@ -360,7 +360,7 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   embedded.task("fail", { retry: false, onDead: "refund" }, () => Promise.reject(new Error("declined")));
   await (await embedded.enqueue("fail")).finished();
   const [refund] = (await embedded.jobs.list({ prefix: "kron:dead:" })).items;
-  is((await embedded.timers.update(refund?.id ?? "", { payload: 1 })).payload, 1);
+  is((await embedded.jobs.update(refund?.id ?? "", { payload: 1 })).payload, 1);
   const stateDir = freshDirectory();
   const exported = join(rig.directory, "reserved.jsonl");
   const line = { kind: "timer", id, options: { task: "refund", after: "1h" } };
@@ -374,7 +374,7 @@ test("an attached process can log fields that aren't an object", async () => {
   attached.task("log-array", ({ log }) => log.info("ids", [1, 2]));
   const job = await attached.enqueue("log-array");
   is((await job.finished()).state, "completed");
-  equal((await attached.timers.history(job.id))[0]?.log?.[0]?.fields, { value: [1, 2] });
+  equal((await attached.jobs.history(job.id))[0]?.log?.[0]?.fields, { value: [1, 2] });
 });
 
 test.run();

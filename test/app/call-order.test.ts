@@ -29,7 +29,7 @@ test("calls keep their order through validation, the start, and the shutdown", a
 
   const early = [mail.schedule("a", { after: 0 }), kron.start({ setup: () => kron.timers.pause("a") })];
   await Promise.all([...early, mail.enqueue(1, { id: "b", after: "1h" }), kron.jobs.cancel("b")]);
-  assert.deepEqual([(await kron.status("a"))?.state, (await kron.status("b"))?.state], ["paused", "cancelled"]);
+  assert.deepEqual([(await kron.jobs.get("a"))?.state, (await kron.jobs.get("b"))?.state], ["paused", "cancelled"]);
 
   const [, cleared] = await Promise.all([mail.enqueue(1, { after: "1h" }), mail.queue.clear(), kron.shutdown()]);
   assert.equal(cleared.changedCount, 2);
@@ -57,7 +57,7 @@ test("a handler can await changes that conflict with its own job", async () => {
   const kron = createKron();
   const queue = kron.queue("mail");
   const mail = kron.task("mail", async () => {
-    await Promise.all([queue.pause(), kron.timers.update("a", { priority: 1 }), queue.clear(), kron.pauseAll()]);
+    await Promise.all([queue.pause(), kron.jobs.update("a", { priority: 1 }), queue.clear(), kron.pauseAll()]);
     return "done";
   });
   await kron.start();
@@ -80,7 +80,7 @@ test("a job that moves to a full group doesn't start on its old group's slot", a
 
   finishers.get("bob")?.();
   await Promise.all([work.enqueue("moved", { id: "a", group: "ada", unique: "waiting" }), work.jobs.finished("bob")]);
-  assert.deepEqual([(await queue.counts()).running, await kron.timers.history("a")], [1, []]);
+  assert.deepEqual([(await queue.counts()).running, await kron.jobs.history("a")], [1, []]);
 
   finishers.get("ada")?.();
   await work.jobs.finished("a");
@@ -123,7 +123,7 @@ test("calls keep their order while their process takes over as the leader", asyn
   }
 
   assert.equal((await Promise.all(calls)).lastIndexOf(false), 0);
-  assert.equal((await kron.status("b"))?.payload, calls.length - 1);
+  assert.equal((await kron.jobs.get("b"))?.payload, calls.length - 1);
   await kron.shutdown();
 });
 

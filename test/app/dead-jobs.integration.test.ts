@@ -31,12 +31,12 @@ test("dismissals survive a snapshot", async () => {
   await first.schedule("timer", { every: "1h", retry: false }, fail);
   await (await first.timers.trigger("timer")).finished();
   await first.jobs.finished("job");
-  equal([(await first.timers.dismiss("job")).changed, (await first.timers.dismiss("timer")).changed], [true, true]);
+  equal([(await first.jobs.dismiss("job")).changed, (await first.timers.dismiss("timer")).changed], [true, true]);
   is((await kronAsync(["journal", "compact", "--data-dir", dataDir])).exitCode, 0);
   await first.shutdown();
   const second = createKron({ dataDir });
   await second.start();
-  equal([(await second.status("job"))?.state, (await second.timers.dismiss("timer")).changed], ["dismissed", false]);
+  equal([(await second.jobs.get("job"))?.state, (await second.timers.dismiss("timer")).changed], ["dismissed", false]);
   await second.shutdown();
 });
 

@@ -124,7 +124,7 @@ test("onDead runs once for a job that never started, even if its task was define
   await kron.enqueue("send", 2, { id: "dependent", dependsOn: ["early"] });
   const send = kron.task("send", { expireAfter: "1m", onDead: "fallback" }, noop);
   await send.enqueue(3, { id: "plain" });
-  await send.enqueue(4, { id: "triggered" });
+  await send.schedule("triggered", { after: 0, payload: 4 });
   await kron.timers.trigger("triggered");
   await send.enqueue(5, { id: "cancelled" });
   await kron.jobs.cancel("cancelled");

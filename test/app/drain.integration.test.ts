@@ -50,7 +50,7 @@ async function checkFollowUpsRun(next: Kron): Promise<void> {
   equal(ran.sort(), ["digest", "enqueued", "from-tenant", "scheduled"]);
   is((await next.status("reminder"))?.state, "cancelled");
   equal(
-    (await next.timers.history("held")).map(({ outcome, attempts }) => [outcome, attempts]),
+    (await next.jobs.history("held")).map(({ outcome, attempts }) => [outcome, attempts]),
     [["SUCCEEDED", 1]],
   );
   await next.shutdown();
@@ -151,7 +151,7 @@ test("an aborted job can still enqueue its remaining work", async () => {
   await kron.start();
   await kron.timers.trigger("import");
   await kron.shutdown({ drain: 0 });
-  is((await readStored(dataDir, (next) => next.status("rest")))?.id, "rest");
+  is((await readStored(dataDir, (next) => next.jobs.get("rest")))?.id, "rest");
 });
 
 test("an attached app's unawaited calls complete before it shuts down", async () => {

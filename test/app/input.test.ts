@@ -5,6 +5,7 @@ import { Client } from "../../src/client.ts";
 import { type JobOptions, Kron, RetryAfterError, SnoozeError } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
+import { storedView } from "../support/stored-view.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("input");
@@ -53,7 +54,7 @@ for (const role of ["leader", "attached"] as const) {
     await instances.attached.start({ attach: true });
     const common = { unique: "waiting", after: "1h" } as const;
     const enqueue = (id: string, options: JobOptions) => kron.enqueue("sync", 1, { ...common, ...options, id });
-    const optionsOf = async (id: string) => (await kron.status(id))?.options;
+    const optionsOf = async (id: string) => (await storedView(kron, id))?.options;
 
     const calls: JobOptions[] = [
       { group: "acme", timeout: "1m", retry: { base: "5s" }, priority: 7 },

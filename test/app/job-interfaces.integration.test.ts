@@ -36,11 +36,11 @@ for (const mode of ["embedded", "attached"] as const) {
     await index.enqueue(1, { id: "page", unique: "waiting", after: "1h" });
     is((await index.enqueue(2, { id: "page", unique: "waiting" })).isDuplicate, true);
     is((await kron.jobs.promote("page")).changed, true);
-    await until(async () => calls.length === 1 && (await kron.status("page"))?.state === "scheduled", "a snooze");
+    await until(async () => calls.length === 1 && (await kron.jobs.get("page"))?.state === "scheduled", "a snooze");
     equal((await kron.metrics()).match(/^kron_\w+\{.*state="retrying".*\} [1-9]/gm), null);
     is((await kron.jobs.promote({ task: "index" })).changedCount, 1);
     await kron.jobs.finished("page");
-    const [{ outcome, failures } = {}] = await kron.timers.history("page");
+    const [{ outcome, failures } = {}] = await kron.jobs.history("page");
     equal([outcome, failures, keys.size, warnings], ["SUCCEEDED", [], 1, []]);
     equal(calls, [
       [2, 1, 0],
@@ -48,12 +48,12 @@ for (const mode of ["embedded", "attached"] as const) {
     ]);
     is(await codeOf(() => kron.jobs.promote("page")), "KRON_JOB_STATE");
     await kron.jobs.remove("page");
-    is(await kron.status("page"), undefined);
+    is(await kron.jobs.get("page"), undefined);
     equal((await search(kron, "page")).items, []);
     is(await codeOf(() => kron.jobs.finished("page")), "KRON_JOB_NOT_FOUND");
 
     const { id, result, finished } = await kron.enqueue("index", null, { after: "1d" });
-    await kron.timers.remove(id);
+    await kron.jobs.remove(id);
     for (const wait of [result, finished]) is(await codeOf(() => wait()), "KRON_JOB_NOT_FOUND");
     await close();
   });
@@ -75,17 +75,17 @@ test("the CLI coalesces, promotes, exports and removes jobs", async () => {
   const cli = async (...args: string[]): Promise<string> => (await kronAsync([...args, ...cliFlags])).stdout;
   await cli("enqueue", "index", "1", "--id", "page", "--after", "1h");
   await cli("enqueue", "index", "2", "--id", "page", "--unique", "waiting");
-  is((await kron.status("page"))?.payload, 2);
+  is((await kron.jobs.get("page"))?.payload, 2);
   is(JSON.parse(await cli("job", "promote", "page", "--json")).changedCount, 1);
   const [file, otherDir] = [join(scratchDirectory(), "export.jsonl"), freshDirectory()];
   writeFileSync(file, await cli("export"));
   await kronAsync(["import", file, "--data-dir", otherDir]);
-  const imported = JSON.parse((await kronAsync(["timer", "status", "page", "--json", "--data-dir", otherDir])).stdout);
-  is(imported.timer.nextRunAtMs, (await kron.status("page"))?.nextRunAtMs);
+  const imported = JSON.parse((await kronAsync(["job", "status", "page", "--json", "--data-dir", otherDir])).stdout);
+  is(imported.job.dueAtMs, (await kron.jobs.get("page"))?.dueAtMs);
   const declare = () => cli("timer", "add", "once", "--after", "1h", "--task", "once", "--declare", "--json");
   equal([JSON.parse(await declare()).action, JSON.parse(await declare()).action], ["created", "unchanged"]);
   is(JSON.parse(await cli("job", "remove", "--task", "index", "--json")).changedCount, 1);
-  is(await kron.status("page"), undefined);
+  is(await kron.jobs.get("page"), undefined);
   await close();
 });
 

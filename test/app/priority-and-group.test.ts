@@ -7,6 +7,7 @@ import { equal, is } from "uvu/assert";
 import type { RunContext } from "../../src/index.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { storedView } from "../support/stored-view.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("priority and group");
@@ -46,20 +47,20 @@ test("update() changes priority and group independently, and both survive a rest
   const dataDir = freshDirectory();
   let kron = createKron({ dataDir });
   const read = async () => {
-    const timer = await kron.status("a");
+    const timer = await storedView(kron, "a");
     return [timer?.priority, timer?.group, timer?.options.group, timer?.tags];
   };
   await kron.start();
   await kron.schedule("a", { task: "mail", after: "1h", priority: 5, group: "acme" });
-  await kron.timers.update("a", { priority: 1 });
+  await kron.jobs.update("a", { priority: 1 });
   equal(await read(), [1, "acme", "acme", []]);
-  await kron.timers.update("a", { tags: ["vip"] });
-  await kron.timers.update("a", { group: "globex" });
+  await kron.jobs.update("a", { tags: ["vip"] });
+  await kron.jobs.update("a", { group: "globex" });
   await kron.shutdown();
   kron = createKron({ dataDir });
   await kron.start();
   equal(await read(), [1, "globex", "globex", ["vip"]]);
-  await kron.timers.update("a", { group: null, priority: null });
+  await kron.jobs.update("a", { group: null, priority: null });
   equal(await read(), [0, undefined, undefined, ["vip"]]);
   await kron.shutdown();
 });
@@ -73,7 +74,7 @@ test.slow("a job that has been evicted to the history keeps its priority and gro
     const jobs = await kron.enqueueMany(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
     await jobs.at(-1)?.finished();
   }
-  const timer = await kron.status("first");
+  const timer = await storedView(kron, "first");
   equal([timer?.priority, timer?.group], [2, "acme"]);
   await kron.shutdown();
 });

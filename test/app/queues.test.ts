@@ -52,8 +52,8 @@ test("counts follow jobs through every state, and as time passes", async () => {
   await kron.enqueue("hold", null, { id: "hold" });
   await until(() => finishers.length > 0, "the job has started");
   is((await media.counts()).running, 1);
-  equal((await kron.status("hold"))?.progress, (await liveRuns(kron))[0]?.progress);
-  ok((await kron.status("hold"))?.progress);
+  equal((await kron.jobs.get("hold"))?.progress, (await liveRuns(kron))[0]?.progress);
+  ok((await kron.jobs.get("hold"))?.progress);
   finishers[0]?.();
   await kron.shutdown();
 });
@@ -175,14 +175,14 @@ test.slow("clear() cancels pending jobs with a history entry each, and leaves ev
   is((await mail.clear()).changedCount, 2_701);
   equal([await mail.counts(), (await kron.status("digest"))?.state], [none, "scheduled"]);
   equal(
-    (await kron.timers.history("later")).map(({ outcome }) => outcome),
+    (await kron.jobs.history("later")).map(({ outcome }) => outcome),
     ["CANCELLED"],
   );
   is((await kron.queue("other").counts()).waiting, 1);
   await (await kron.enqueue("doomed", null, { id: "dead" })).finished();
   is((await kron.queue("doomed").clear()).changedCount, 0);
   is((await kron.queue("doomed").clear({ state: "dead" })).changedCount, 1);
-  equal([await kron.queue("doomed").counts(), await kron.status("dead")], [none, undefined]);
+  equal([await kron.queue("doomed").counts(), await kron.jobs.get("dead")], [none, undefined]);
   ok((await kron.metrics()).includes('kron_queue_jobs{queue="other",state="waiting"} 1'));
   await kron.shutdown();
 });

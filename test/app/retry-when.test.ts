@@ -112,7 +112,7 @@ test("retry.when may be async, and a faulty one doesn't hide the handler's error
       throw new HttpError(500);
     });
     const { error } = await kron.jobs.finished(id);
-    assert.equal([id, error?.name, (await kron.timers.history(id))[0]?.attempts], [id, "HttpError", attempts]);
+    assert.equal([id, error?.name, (await kron.jobs.history(id))[0]?.attempts], [id, "HttpError", attempts]);
   }
   assert.equal([...warned], ["throws", "rejects", "invalid"]);
   await kron.shutdown();

@@ -99,7 +99,7 @@ test("a definition validates payloads without its handler, and parses them for i
   await assert.rejects(kron.enqueue(measure, "x"), invalidPayload);
   await assert.rejects(kron.schedule("a", { task: measure, every: "1h", payload: "x" }), invalidPayload);
   await assert.rejects(kron.enqueueMany(["ok", "x"].map((id) => ({ task: measure, id, payload: id }))), invalidPayload);
-  assert.equal(await kron.status("ok"), undefined);
+  assert.equal(await kron.jobs.get("ok"), undefined);
   assert.throws(() => kron.task(measure, { schema } as never, noop), invalidOption);
   assert.throws(() => defineTask("a", { schema, timeout: 1 } as never), invalidOption);
 

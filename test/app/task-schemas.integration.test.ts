@@ -92,7 +92,7 @@ test("a payload that no longer matches after a deploy is marked dead immediately
     const { state, error } = await kron.jobs.finished(`remind:${n}`);
     assert.equal([state, error?.code], ["dead", "KRON_PAYLOAD_INVALID"]);
     assert.match(error?.message ?? "", /payload\.to/);
-    assert.is((await kron.timers.history(`remind:${n}`))[0]?.attempts, 1);
+    assert.is((await kron.jobs.history(`remind:${n}`))[0]?.attempts, 1);
   }
   assert.is(
     await codeOf(() => kron.schedule("a", { task: "remind", after: 0, payload: { to: 5 } })),

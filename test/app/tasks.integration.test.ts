@@ -12,6 +12,7 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
+import { storedView } from "../support/stored-view.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("tasks and jobs");
@@ -58,9 +59,9 @@ test("enqueue() delays a job with after or at, on the leader and in an attached 
       { task: "mail", at: "2020-01-01T00:00Z", expireAfter: "1h" },
     ]);
     assert.is((await expired?.finished())?.state, "missed");
-    assert.ok(((await kron.status(delayed?.id ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);
+    assert.ok(((await kron.jobs.get(delayed?.id ?? ""))?.dueAtMs ?? 0) >= earliestMs);
     assert.is((await kron.enqueue("mail", 1, { id: fixed?.id, after: 0 })).isDuplicate, true);
-    assert.is((await kron.status(fixed?.id ?? ""))?.nextRunAtMs, at.getTime());
+    assert.is((await kron.jobs.get(fixed?.id ?? ""))?.dueAtMs, at.getTime());
     assert.is(await codeOf(() => kron.enqueue("mail", 1, { after: "1h", at })), "KRON_OPTION_INVALID");
   }
   await app.shutdown();
@@ -152,7 +153,7 @@ test("any JSON payload round-trips, distinct from undefined, through attached ap
   await attached.start({ attach: true });
   for (const [i, payload] of payloads.entries()) {
     await kron.jobs.finished(`j${i}`);
-    assert.equal((await kron.status(`j${i}`))?.payload, payload);
+    assert.equal((await kron.jobs.get(`j${i}`))?.payload, payload);
     await (await attached.timers.trigger("none", { payload })).finished();
   }
   await attached.enqueue("echo", null, { id: "from attached" });
@@ -186,8 +187,8 @@ test("null and undefined results stay distinct through attached apps and restart
       const id = `${index} ${payload}`;
       ids.push(id);
       assert.is((await (await instance.enqueue(`echo${index}`, payload, { id })).finished()).result, payload, id);
-      assert.is((await instance.timers.history(id))[0]?.result, payload, id);
-      assert.is((await instance.status(id))?.payload, payload, id);
+      assert.is((await instance.jobs.history(id))[0]?.result, payload, id);
+      assert.is((await instance.jobs.get(id))?.payload, payload, id);
     }
     await until(() => results.length === 2, "both events");
     assert.equal(results, [null, undefined]);
@@ -367,11 +368,11 @@ test("each attempt uses its task's current options unless the job overrides them
   assert.equal(seen, { early: 7, own: 3, "own timeout": 7, late: 7 });
   const definitionOf = (id: string) => storedDefinition(kron, id);
   assert.equal([(await definitionOf("early"))?.timeoutMs, (await definitionOf("own timeout"))?.timeoutMs], [5_000, 0]);
-  assert.equal((await kron.status("early"))?.payload, { to: "ada" });
+  assert.equal((await kron.jobs.get("early"))?.payload, { to: "ada" });
   await (await kron.timers.trigger("hourly")).finished();
   assert.is((await definitionOf("hourly"))?.timeoutMs, 5_000);
   assert.is((await kron.schedule("hourly", { task: "mail", every: "1h" })).action, "unchanged");
-  const { options } = (await kron.status("early")) ?? {};
+  const { options } = (await storedView(kron, "early")) ?? {};
   assert.equal([options?.retry, options?.timeout, options?.grace], [undefined, undefined, undefined]);
   await attached.shutdown();
   await kron.shutdown();
@@ -466,7 +467,7 @@ test("an attached app can define tasks, which are removed when it shuts down", a
   await until(() => received.length === 2, "both jobs have run");
   await attached.shutdown();
   await leader.enqueue("mail", 3, { id: "left" });
-  assert.is((await leader.status("left"))?.lastOutcome, undefined);
+  assert.is((await storedView(leader, "left"))?.lastOutcome, undefined);
   leader.task("mail", ({ payload }) => void received.push(`here ${payload}`));
   await until(() => received.length === 3, "the leader has run the job");
   await leader.shutdown();

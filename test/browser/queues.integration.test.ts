@@ -95,16 +95,16 @@ class App {
     if (state === "waiting") await kron.queue(queue).pause();
     const dependsOn = state === "blocked" ? [await kron.enqueue(queue, { behavior }, { after: "1h" })] : undefined;
     await kron.enqueue(queue, { behavior, size: 1n }, { id, dependsOn, ...options });
-    if (state === "paused") await kron.timers.pause(id);
-    if (state === "cancelled") await kron.timers.cancel(id);
-    if (state === "dismissed") await this.waitForState(id, "dead").then(() => kron.timers.dismiss(id));
+    if (state === "paused") await kron.jobs.pause(id);
+    if (state === "cancelled") await kron.jobs.cancel(id);
+    if (state === "dismissed") await this.waitForState(id, "dead").then(() => kron.jobs.dismiss(id));
     if (behavior !== "succeed") await until(() => this.idsRunIn(queue).includes(id), `${id} starts`);
     await this.waitForState(id, state === "snoozed" ? "scheduled" : state);
     return id;
   }
 
   async waitForState(id: string, state: string): Promise<void> {
-    await until(async () => (await this.kron.status(id))?.state === state, `${id} is ${state}`);
+    await until(async () => (await this.kron.jobs.get(id))?.state === state, `${id} is ${state}`);
   }
 
   /**
@@ -163,7 +163,6 @@ const jobActions: readonly (readonly [keyof typeof recipes, string, string | und
   ["dismissed", "Retry…", "Retry job", "completed", 2],
   ["missed", "Dismiss", undefined, "dismissed", 0],
   ["missed", "Retry…", "Retry job", "completed", 1],
-  ["completed", editLabel, "Run", "completed", 2],
   ["completed", "Enqueue a copy…", "Enqueue copy", "completed", 1],
   ["cancelled", "Enqueue a copy…", "Enqueue copy", "cancelled", 0],
 ];
@@ -226,10 +225,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
         await rig.page.locator(".badge").getByText(finalState, { exact: true }).waitFor();
         const own = app.attempts.filter((attempt) => attempt.id === id);
         assert.is(own.length, attemptCount);
-        assert.is(
-          own.every(({ key }) => key === own[0]?.key),
-          label !== editLabel,
-        );
+        assert.ok(own.every(({ key }) => key === own[0]?.key));
         if (label === "Move to front") assert.equal(order, [id, `${queue}:older`]);
         if (label === "Enqueue a copy…") {
           const copies = app.attempts.filter((attempt) => attempt.id !== id && order.includes(attempt.id));
@@ -242,17 +238,13 @@ for (const store of ["files", "PostgreSQL"] as const) {
     );
   }
 
-  test(store, "every way to rerun a job keeps a Date in its payload", async (app, queue) => {
+  test(store, "editing or copying a job keeps a Date in its payload", async (app, queue) => {
     const id = `${queue}:job`;
     const sentAt = new Date("2026-03-01T12:00:00.123Z");
     const payload = { behavior: "fail", sentAt, nested: [{ sentAt }], text: sentAt.toISOString() };
     await app.kron.enqueue(queue, payload, { id, retry: false });
     await app.waitForState(id, "dead");
     await app.open(`job/${id}`);
-
-    await rig.button("Retry…").click();
-    await rig.confirm("Retry job");
-    await rig.button("Enqueue a copy…").waitFor();
 
     await rig.button(editLabel).click();
     const field = rig.page.getByLabel("Payload (JSON)");
@@ -270,7 +262,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
     const reruns = app.attempts.filter((attempt) => attempt.id === id || attempt.id.startsWith(`${queue}:copy:`));
     assert.equal(
       reruns.map((attempt) => attempt.payload),
-      [payload, payload, edited, edited],
+      [payload, edited, edited],
     );
   });
 
@@ -294,7 +286,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await app.waitForState(newer, "dead");
       await rig.button("Retry…").click();
       await rig.button("Retry 55 jobs").waitFor();
-      await kron.timers.dismiss(`${queue}:acme:0000`);
+      await kron.jobs.dismiss(`${queue}:acme:0000`);
       const count = app.idsRunIn(queue).length;
       await rig.confirm("Retry 55 jobs");
       await rig.waitForText("Queued 54 jobs. 1 was no longer dead.");
@@ -443,8 +435,8 @@ test("files", "a job that starts while its cancellation is being confirmed keeps
   await rig.page.locator(".badge").getByText("Running").waitFor();
   await rig.confirm("Cancel job");
   await rig.waitForText("so nothing changed");
-  assert.is((await app.kron.status(id))?.state, "running");
-  await app.kron.timers.cancel(id, { abort: true });
+  assert.is((await app.kron.jobs.get(id))?.state, "running");
+  await app.kron.jobs.cancel(id, { abort: true });
 });
 
 test(
@@ -460,7 +452,7 @@ test(
     await rig.link("Previous").click();
     await page.getByLabel(`Select ${queue}:acme:0000`).check();
     await page.getByLabel("Filter jobs").click();
-    await app.kron.timers.cancel(`${queue}:acme:0001`);
+    await app.kron.jobs.cancel(`${queue}:acme:0001`);
     await rig.link("waiting 59").waitFor();
     assert.is(await rig.link(`${queue}:acme:0001`).count(), 1);
     await page.getByLabel("Filter jobs").fill("since:whenever");
@@ -579,7 +571,7 @@ test("files", "every link to a job leads to its one page, which also shows earli
     await rig.link(id).waitFor();
   }
 
-  const [first] = await app.kron.timers.history(id);
+  const [first] = await app.kron.jobs.history(id);
   await app.kron.jobs.retry(id);
   await app.waitForState(id, "completed");
   await app.open(`run/${id}?run=${first?.runId}`);
@@ -601,7 +593,7 @@ test("files", "a job has the same state in Search, in lists, and on its page", a
     await rig.link(`${state} 1`).waitFor();
     await rig.link(id).click();
     assert.is(await rig.page.locator(".badge").textContent(), state);
-    if (state === "running") await app.kron.timers.cancel(id, { abort: true });
+    if (state === "running") await app.kron.jobs.cancel(id, { abort: true });
   }
 });
 

@@ -173,10 +173,9 @@ test("keeps jobs out of Timers, and elides the middle of a long ID", async () =>
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
   await open("timers?tenant=jobs&q=order");
   await pageRig.waitForText("No timers match this filter.");
-  await shop.kron.tenant("jobs").timers.trigger(id);
   await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
   await waitForHeading("order/01234567890123456789012345…90123456789/last");
-  await shop.kron.tenant("jobs").timers.cancel(id);
+  await shop.kron.tenant("jobs").jobs.cancel(id);
 });
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
@@ -332,7 +331,7 @@ test("retries a failure group", async () => {
 
 test("resubmitting a payload after a lost response reuses the request ID", async () => {
   const requestIds: string[] = [];
-  await page.route(/call=timer\.trigger/, (route) => {
+  await page.route(/call=job\.update/, (route) => {
     requestIds.push(route.request().postDataJSON().requestId);
     return route.abort();
   });

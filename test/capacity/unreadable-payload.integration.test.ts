@@ -25,7 +25,7 @@ async function startWithSpilledJob(kron: Kron, faults: SpillDisk): Promise<void>
 
 const readers: Readonly<Record<string, (kron: Kron) => Promise<unknown>>> = {
   "an attempt": (kron) => kron.jobs.promote("last").catch(() => undefined),
-  "a query": (kron) => rejects(kron.status("last"), { code: "KRON_JOURNAL_FAILED" }),
+  "a query": (kron) => rejects(kron.jobs.get("last"), { code: "KRON_JOURNAL_FAILED" }),
   "a checkpoint": (kron) => rejects(kron.checkpoint(), { code: "KRON_JOURNAL_FAILED" }),
   "the history": (kron) => rejects(kron.jobs.cancel("last"), { code: "KRON_OUTCOME_UNKNOWN" }),
 };
@@ -52,7 +52,7 @@ for (const [reader, read] of Object.entries(readers)) {
     restarted.task("measure", ({ payload }) => (payload as string).length);
     await restarted.start();
     if (reader === "an attempt") equal((await restarted.jobs.finished("last")).result, text.length);
-    equal((await restarted.status("last"))?.payload, text);
+    equal((await restarted.jobs.get("last"))?.payload, text);
     await restarted.shutdown();
   });
 }
@@ -71,7 +71,7 @@ test("makes a PostgreSQL leader step down and load the state again", async () =>
     await startWithSpilledJob(kron, faults);
 
     faults.fault = "read";
-    equal((await kron.status("last"))?.payload, text);
+    equal((await kron.jobs.get("last"))?.payload, text);
     equal(faults.fault, undefined, "the leader has stepped down");
 
     await kron.jobs.promote("last");

@@ -50,7 +50,7 @@ function createWorker(options: WorkerOptions = {}): Worker {
 /** Waits until the timer has a history entry, and returns the newest. */
 async function waitForResult(id: string) {
   for (;;) {
-    const [newest] = await client.timers.history(id);
+    const [newest] = await client.jobs.history(id);
     if (newest !== undefined) return newest;
     await new Promise((resolve) => setImmediate(resolve));
   }
@@ -154,7 +154,7 @@ test("a client coalesces, promotes and removes a job, and workers snooze it", as
   assert.is((await client.jobs.promote("nap")).changed, true);
   const { run_id: runId, fencing_token: token } = await post("/v1/workers/poll", { tasks: ["nap"] });
   await post(`/v1/runs/${runId}/snooze`, { fencing_token: token, snooze_ms: 3_600_000 });
-  assert.is((await client.status("nap"))?.state, "scheduled");
+  assert.is((await client.jobs.get("nap"))?.state, "scheduled");
   await client.jobs.promote("nap");
   const worker = createWorker();
   worker.task("nap", { retry: { when: () => false } }, ({ payload, attempt, snoozeCount }) => {
@@ -164,8 +164,8 @@ test("a client coalesces, promotes and removes a job, and workers snooze it", as
   void worker.run();
   const { result, error } = await client.jobs.finished("nap");
   assert.equal([result, error], [[2, 1, 2], undefined]);
-  await client.timers.remove("nap");
-  assert.is(await client.status("nap"), undefined);
+  await client.jobs.remove("nap");
+  assert.is(await client.jobs.get("nap"), undefined);
   const declare = async () => (await client.schedule("nap", { task: "nap", after: "1h", declare: true })).action;
   assert.equal([await declare(), await declare()], ["created", "unchanged"]);
   await client.timers.remove("nap");
@@ -273,7 +273,7 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
   assert.is(await codeOf(() => client.enqueue("invoice", 1, { id: "page" })), "KRON_ID_TAKEN");
   const at = new Date("2100-01-01T00:00Z");
   const delayed = await client.enqueue("invoice", 1, { at, expireAfter: "1h" });
-  assert.is((await client.status(delayed.id))?.nextRunAtMs, at.getTime());
+  assert.is((await client.jobs.get(delayed.id))?.dueAtMs, at.getTime());
   assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
 });
 
@@ -391,8 +391,8 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
   assert.equal(counts, { started: 3, active: 0, peak: 1 });
   assert.is(await client.jobs.count({ state: "waiting" }), 2);
-  assert.match((await client.status(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate /);
-  for (const { id } of jobs.slice(4)) await client.timers.cancel(id);
+  assert.match((await client.jobs.get(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate /);
+  for (const { id } of jobs.slice(4)) await client.jobs.cancel(id);
 });
 
 test("a worker calls retry.when for each error", async () => {
@@ -419,7 +419,7 @@ test("a worker's handler knows its job and queue, and can report a progress obje
   void worker.run();
 
   await (await client.enqueue("export", undefined, { id: "export:1" })).finished();
-  const [entry] = await client.timers.history("export:1");
+  const [entry] = await client.jobs.history("export:1");
   assert.equal(entry?.progress, { jobId: "export:1", task: "export", queue: "exports" });
 });
 
@@ -470,7 +470,6 @@ test("finished() waits for a job or run, even across a server restart", async ()
     .task("greet", ({ payload }) => `Hello ${payload}`)
     .run();
   assert.equal(await finished, { state: "completed", result: "Hello ada", error: undefined });
-  assert.is(await (await client.timers.trigger(job.id, { payload: "eve" })).result(), "Hello eve");
   assert.is(await codeOf(() => client.jobs.finished("nothing")), "KRON_JOB_NOT_FOUND");
   const tenantClient = new Client(rig.address, { token: adminToken, tenant: "acme" });
   assert.is(await codeOf(() => tenantClient.jobs.finished(job.id)), "KRON_JOB_NOT_FOUND");
@@ -542,10 +541,10 @@ test("values keep their types between a client and a worker, and are plain JSON 
 
   const job = await client.enqueue("typed", sentValue, { id: "typed" });
   deepStrictEqual((await job.finished()).result, receivedValue);
-  deepStrictEqual((await client.status("typed"))?.payload, receivedValue);
+  deepStrictEqual((await client.jobs.get("typed"))?.payload, receivedValue);
 
   const headers = { authorization: `Bearer ${adminToken}` };
-  const response = await fetch(`http://${rig.address}/v1/timers/typed`, { headers });
+  const response = await fetch(`http://${rig.address}/v1/jobs/typed`, { headers });
   deepStrictEqual(((await response.json()) as { payload: unknown }).payload, {
     ...receivedValue,
     cents: "1152921504606846976",

@@ -71,7 +71,7 @@ async function keepEnqueuing(): Promise<void> {
 const methods = {
   enqueue,
   finished: async (id: string) => (await kron.jobs.finished(id)).state,
-  history: (id: string) => kron.timers.history(id, { limit: 10_000 }),
+  history: (id: string) => (id === "tick" ? kron.timers : kron.jobs).history(id, { limit: 10_000 }),
   /** Schedules a job that's only due if a clock is wrong. */
   scheduleLater: async (id: string) => (await kron.schedule(id, { task: "note", after: "3h" })).action,
   async startLoad(everyMs: number) {

@@ -156,7 +156,7 @@ test("a run survives the leader's shutdown", async () => {
   finish?.("done");
   assert.equal((await job.finished()).result, "done");
   assert.deepEqual(
-    (await follower.timers.history("held")).map(({ attempts }) => attempts),
+    (await follower.jobs.history("held")).map(({ attempts }) => attempts),
     [1],
   );
   await create(leader).start();

@@ -69,9 +69,9 @@ test("a node that catches up from a snapshot has the full history when it become
   await first.kill();
 
   equal(await client.jobs.list({ task: "mail", limit: 3, cursor }), secondPage);
-  const [found] = await client.timers.history("refund:42");
+  const [found] = await client.jobs.history("refund:42");
   const { log, progress, process: executor } = found ?? {};
-  equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["contacted the bank"]]);
+  equal([found?.jobId, log?.map(({ message }) => message)], ["refund:42", ["contacted the bank"]]);
   equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).isDuplicate, true);
   // A follower forwards the change to the leader.

@@ -78,7 +78,8 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["journal", "compact", ...targetArgs]);
   await outputs.print(["timer", "add", "added", "--every", "1h", "--http", "http://localhost:1/", ...targetArgs]);
   await outputs.print(["enqueue", "double", "5", "--id", "job", ...targetArgs]);
-  await outputs.print(["timer", "status", "job", ...targetArgs]);
+  await outputs.print(["job", "status", "job", ...targetArgs]);
+  await outputs.print(["job", "update", "job", "--priority", "1", ...targetArgs]);
   const { stdout } = await kronAsync(["export", ...targetArgs]);
   await outputs.print(["import", "--data-dir", join(directory, "fresh"), file("export.jsonl", stdout)]);
 }
@@ -169,7 +170,7 @@ export async function printWithServer(outputs: JsonOutputs, directory: string): 
     env: { KRON_TOKEN: token },
   });
   await outputs.print(["enqueue", "double", "5", "--id", "job", "--wait", ...targetArgs]);
-  await outputs.print(["timer", "history", "job", ...targetArgs]);
+  await outputs.print(["job", "history", "job", ...targetArgs]);
   await outputs.print(["timer", "add", "waits", "--every", "1h", "--task", "missing", ...targetArgs]);
   await outputs.print(["timer", "trigger", "waits", ...targetArgs]);
   await outputs.print(["search", ...targetArgs]);

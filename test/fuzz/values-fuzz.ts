@@ -251,12 +251,11 @@ async function runJob({ api, behaviors }: Round, state: string, behavior: Callba
 }
 
 async function readAll(api: Api) {
-  const timers = (await listAll(api)).map(({ id, options, payload, tags, lastError }) => ({
-    id,
-    options,
-    payload,
-    tags,
-    lastError,
+  const timers = (await listAll(api)).map((view) => ({
+    id: view.id,
+    payload: view.payload,
+    tags: view.tags,
+    ...("options" in view ? { options: view.options, error: view.lastError } : { error: view.error }),
   }));
   return { timers, history: (await api.jobs.list({ state: ["completed", "dead"], limit: 100 })).items };
 }

@@ -32,7 +32,7 @@ for (const start of ["1970-01-01T00:01:00Z", "2020-01-01T00:00:00Z"]) {
       kron = await boot();
       await prune();
       assert.is(await enqueue(), true);
-      assert.is((await kron.timers.history("once")).length, 1);
+      assert.is((await kron.jobs.history("once")).length, 1);
 
       clock.suspend("31d");
       await prune();

@@ -81,8 +81,8 @@ class DependencyChecker {
 
   #change(op: (typeof changes)[number], id: string): Promise<void> {
     this.trace.push(`${op} ${id}`);
-    const { jobs, timers } = this.#deployment.api;
-    return expectResult(op === "trigger" ? timers.trigger(id) : jobs[op](id), this.#model.change(op, id));
+    const { jobs } = this.#deployment.api;
+    return expectResult(jobs[op](id), this.#model.change(op, id));
   }
 
   #end(id: string): void {

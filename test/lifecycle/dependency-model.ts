@@ -16,7 +16,7 @@ export interface ModelJob {
 }
 
 /** The operations that take only an ID. */
-export const changes = ["cancel", "retry", "trigger", "remove", "dismiss", "pause", "resume"] as const;
+export const changes = ["cancel", "retry", "remove", "dismiss", "pause", "resume"] as const;
 
 /** Each operation returns "ok" or an error code. Only `end` applies to a running job. */
 export class DependencyModel {
@@ -67,11 +67,6 @@ export class DependencyModel {
         return "ok";
       case "retry":
         return this.#retry(id, job);
-      case "trigger":
-        if (isPending) return job.awaited.length > 0 ? "KRON_TIMER_STATE" : "ok";
-        this.#release(job);
-        this.#reopen(id, job);
-        return "ok";
       default:
         if (!isPending) return "KRON_JOB_STATE";
         job.isPaused = op === "pause";

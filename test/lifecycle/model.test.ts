@@ -66,7 +66,7 @@ test("retry reopens a cancelled follow-up, even though the run ahead of it finis
 
 test("schedule moves a job to an `at` that an earlier coalesced request didn't get", () =>
   check(
-    calls({ id, op: "enqueue", when: { at: 2 }, settings, unique: "waiting" }),
+    calls({ id, op: "schedule", when: { at: 2 }, settings, declare: false }),
     calls({ id, op: "enqueue", when: { at: 1 }, settings, unique: "waiting" }),
     calls({ id, op: "schedule", when: { at: 1 }, settings, declare: false }),
     { op: "advance" },

@@ -125,21 +125,24 @@ function generateCall(random: Seeded, id: string): Call {
     return { when: time, settings: { payload: payload(), maxAttempts, timesOut: random.chance(0.1), hasCutoff } };
   };
   const action = (op: Action): Call =>
-    random.chance(0.25) ? { id, op, bulk: random.pick(bulkKindsOf(op)) } : { id, op };
-  // Only `timers` can trigger, and its filters don't match enqueued jobs.
-  const bulkKindsOf = (op: Action) =>
-    op === "trigger" && !isRecurring(id) ? (["ids"] as const) : (["ids", "filter"] as const);
+    random.chance(0.25) ? { id, op, bulk: random.pick(["ids", "filter"] as const) } : { id, op };
   const jobsOnly = (weight: number): number => (isRecurring(id) ? 0 : weight);
+  // One job is enqueued and the other is a one-time timer, since `schedule` and `trigger` refuse an enqueued job.
+  const enqueuedOnly = (weight: number): number => (id === "job-2" ? weight : 0);
+  const timersOnly = (weight: number): number => weight - enqueuedOnly(weight);
   return choose<Call>(random, [
-    [jobsOnly(5), () => ({ id, op: "enqueue", ...request(), unique: "ever" })],
-    [jobsOnly(6), () => ({ id, op: "enqueue", ...request(), unique: "waiting" })],
-    [12, () => ({ id, op: "schedule", ...request(true), declare: random.chance(0.35) })],
+    [enqueuedOnly(10), () => ({ id, op: "enqueue", ...request(), unique: "ever" })],
+    [enqueuedOnly(12), () => ({ id, op: "enqueue", ...request(), unique: "waiting" })],
+    [
+      timersOnly(isRecurring(id) ? 12 : 20),
+      () => ({ id, op: "schedule", ...request(true), declare: random.chance(0.35) }),
+    ],
     [3, () => ({ id, op: "update", when: notPast(when()) })],
     [3, () => ({ id, op: "update", settings: { payload: payload() } })],
     [2, () => ({ id, op: "update", settings: { maxAttempts: random.int(1, 3) } })],
     [jobsOnly(4), () => action("promote")],
-    [5, () => action("trigger")],
-    [1, () => ({ id, op: "trigger", payload: payload() })],
+    [timersOnly(5), () => action("trigger")],
+    [timersOnly(1), () => ({ id, op: "trigger", payload: payload() })],
     [jobsOnly(7), () => action("retry")],
     [3, () => action("pause")],
     [4, () => action("resume")],

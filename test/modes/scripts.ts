@@ -48,8 +48,8 @@ const jobOptions: Readonly<Record<string, object>> = {
 export const scripts: Readonly<Record<string, Script>> = {
   async "enqueue, trigger, and update keep a payload's types, as do results and views"({ writer, kron }) {
     assert.deepEqual(await (await writer.enqueue("mirror", sentValue, { id: "job" })).result(), receivedValue);
-    assert.deepEqual((await kron.timers.get("job"))?.payload, receivedValue);
-    assert.deepEqual((await kron.timers.history("job"))[0]?.result, receivedValue);
+    assert.deepEqual((await kron.jobs.get("job"))?.payload, receivedValue);
+    assert.deepEqual((await kron.jobs.history("job"))[0]?.result, receivedValue);
 
     await writer.schedule("timer", { task: "mirror", every: "1d", payload: "the timer's" });
     const resultFor = async (payload: unknown) => (await kron.timers.trigger("timer", { payload })).result();
@@ -207,9 +207,9 @@ export const scripts: Readonly<Record<string, Script>> = {
   },
 
   async "a bulk change by ID finds a job that has just been enqueued"({ writer, kron }) {
-    for (const action of ["cancel", "pause", "trigger", "remove"] as const) {
+    for (const action of ["cancel", "pause", "promote", "remove"] as const) {
       const { id } = await writer.enqueue("mirror", null, { at });
-      assert.equal((await kron.timers[action]({ ids: [id] })).changedCount, 1, action);
+      assert.equal((await kron.jobs[action]({ ids: [id] })).changedCount, 1, action);
     }
   },
 

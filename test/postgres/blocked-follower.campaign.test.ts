@@ -47,7 +47,7 @@ async function checkSucceeds(code: string, { setup = "", toArguments = evaluate 
     });`;
   await promisify(execFile)(process.execPath, toArguments(source), { cwd, timeout: 120_000 });
 
-  const [run] = await leader.timers.history("job");
+  const [run] = await leader.jobs.history("job");
   await leader.shutdown();
   is(run?.outcome, "SUCCEEDED");
   is(run?.attempts, code === blockInHandler ? 2 : 1);

@@ -229,7 +229,7 @@ test("doctor queries the running app for the reason a job is waiting", async () 
   const application = await startApplication(server.url, "waits", "1h");
   const store = `${server.url}?schema=waits`;
   is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
-  const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]).timer as TimerView;
+  const { delayedBy } = kronJson(["job", "status", "hello", "--store", store]).job as { delayedBy?: string };
   is(delayedBy, 'no process handles task "greet"');
   const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
     pending: { due: { timerId: string; reason: string }[] };

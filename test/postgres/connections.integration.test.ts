@@ -216,7 +216,7 @@ test("a handler that blocks the event loop for longer than the lease succeeds on
   const blocked = started.at(-1)?.leader as Kron;
   blocked.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
   await (await blocked.enqueue("report", 0, { id: "report" })).finished();
-  const { outcome, attempts } = (await blocked.timers.history("report"))[0] ?? {};
+  const { outcome, attempts } = (await blocked.jobs.history("report"))[0] ?? {};
   equal([outcome, attempts], ["SUCCEEDED", 1]);
   for (const { leader, table, before, other } of started) {
     is((await table.head()).epoch, before.epoch, table.schema);

@@ -80,7 +80,9 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["timer cancel probe"],
   ["timer remove probe"],
   ["enqueue water --id fern"],
-  ...["list", "status fern", "history fern", "logs fern"].map((line) => [`job ${line}`] as const),
+  ...["list", "status fern", "history fern", "logs fern", "update fern --priority 1"].map(
+    (line) => [`job ${line}`] as const,
+  ),
   ["job retry --task water", OK, UNREACHABLE],
   ...["pause", "resume", "promote", "prioritize", "dismiss", "cancel", "remove"].map(
     (verb) => [`job ${verb} --task water`] as const,

@@ -122,7 +122,7 @@ async function runWorkload(server: PostgresServer, url: string): Promise<void> {
   }
 
   const backup = freshDirectory();
-  for (const line of ["store status", "doctor", "timer history first", `backup ${backup}`])
+  for (const line of ["store status", "doctor", "job history first", `backup ${backup}`])
     is(command([...line.split(" "), "--store", url]).exitCode, 0, line);
   is(command(["restore", backup, "--store", `${url}?kron_schema=restored`]).exitCode, 0);
 

@@ -89,7 +89,7 @@ test("processes attach, fail over and write snapshots after their temp files are
     await first.checkpoint();
     clean();
     await first.shutdown();
-    for (const kron of [second, third]) is((await kron.timers.history("early"))[0]?.result, 1);
+    for (const kron of [second, third]) is((await kron.jobs.history("early"))[0]?.result, 1);
     await third.checkpoint();
     for (const kron of [second, third]) await kron.shutdown();
   });
@@ -298,7 +298,7 @@ test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if
     if (relay.target === closedPort) client.destroy();
   };
   const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
-  await until(() => leader.status("order"), "the job exists");
+  await until(() => leader.jobs.get("order"), "the job exists");
   await caller.shutdown({ drain: 0 });
   is(await code, "KRON_OUTCOME_UNKNOWN");
   await leader.shutdown();
@@ -354,7 +354,7 @@ test("a declared job doesn't expire after failover to a process that also declar
   await first.shutdown();
   await until(async () => {
     await second.checkpoint().catch(() => undefined);
-    return (await second.status("job")) === undefined;
+    return (await second.jobs.get("job")) === undefined;
   }, "the job has expired");
   is((await second.status("migrate"))?.state, "completed");
   await second.shutdown();

@@ -63,7 +63,7 @@ test("the documented privileges are enough for an app that uses tenants and tran
   await follower.shutdown();
   await kron.shutdown();
   match(command(["store", "status", "--store", url]).stdout, /^schema +left$/m);
-  match(command(["timer", "history", "--store", url, id]).stdout, /SUCCEEDED/);
+  match(command(["job", "history", "--store", url, id]).stdout, /SUCCEEDED/);
   await admin.close();
   await server.remove();
 });

@@ -76,7 +76,7 @@ test("a task enqueues and schedules jobs in a transaction, and they can be await
     return [await double.within(tx).enqueue(21), await kron.tenant("acme").within(tx).enqueue(double, 4), ...batch];
   });
   equal(await Promise.all(jobs.map((job) => job.result())), [42, 8, 10]);
-  is((await kron.status("double:later"))?.payload, 1);
+  is((await kron.jobs.get("double:later"))?.payload, 1);
   await kron.shutdown();
 });
 

@@ -95,7 +95,7 @@ for (const isEvicted of [false, true]) {
       await using kron = await start();
       is(await codeOf(() => kron.jobs.retry("retried")), "KRON_JOB_STATE");
       is(await codeOf(() => kron.jobs.retry("dismissed")), "KRON_JOB_STATE");
-      is(await codeOf(() => kron.timers.trigger("retried")), "KRON_TIMER_STATE");
+      is(await codeOf(() => kron.timers.trigger("retried")), "KRON_TIMER_NOT_FOUND");
       await kron.jobs.retry({ state: "dead" });
       is(await kron.jobs.count({ state: "dead" }), 2);
 

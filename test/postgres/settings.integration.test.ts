@@ -47,7 +47,7 @@ async function exerciseStore(store: StoreOptions, application: Database): Promis
   for (const kron of [second, first]) await kron.shutdown();
   const next = node(store);
   await next.start();
-  for (const id of ["copied", "logged", "last"]) is((await next.timers.history(id))[0]?.result, payload);
+  for (const id of ["copied", "logged", "last"]) is((await next.jobs.history(id))[0]?.result, payload);
   await next.shutdown();
 }
 

@@ -145,7 +145,7 @@ test("runs in other processes continue when the leader shuts down", async () => 
   finish();
   await third.jobs.finished(id);
   equal(
-    (await second.timers.history(id)).map(({ outcome, attempts }) => [outcome, attempts]),
+    (await second.jobs.history(id)).map(({ outcome, attempts }) => [outcome, attempts]),
     [["SUCCEEDED", 1]],
   );
   is(context?.signal.aborted, false);
@@ -198,7 +198,7 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
   const second = make();
   await second.start();
   equal(await listAll(second), before);
-  is((await second.timers.history("job-7"))[0]?.result, 7);
+  is((await second.jobs.history("job-7"))[0]?.result, 7);
   await second.shutdown();
 });
 
@@ -266,10 +266,10 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
   await last.start();
   for (const id of ["copied", "logged", "late"])
     equal(
-      (await last.timers.history(id)).map(({ result }) => result),
+      (await last.jobs.history(id)).map(({ result }) => result),
       [id],
     );
-  match(String((await last.status("large"))?.payload), /^24 /);
+  match(String((await last.jobs.get("large"))?.payload), /^24 /);
   await last.shutdown();
   equal(starts, [false, true, false]);
 });
@@ -324,7 +324,7 @@ test("finished() keeps waiting across a failover", async () => {
   await first.shutdown({ drain: 0 });
   isDone = true;
   is((await finished).result, "done");
-  is((await second.timers.trigger(job.id)).id, job.id);
+  is((await second.jobs.get(job.id))?.state, "completed");
   await second.shutdown();
 });
 

@@ -131,17 +131,17 @@ export class Racer {
 
   async #recordFinal(id: string): Promise<void> {
     if (id.startsWith("future:")) this.#change("status", id);
-    const status = await this.#tenant.status(id);
+    const status = await this.#tenant.jobs.get(id);
     if (status === undefined) return;
 
-    const entries = await this.#tenant.timers.history(id, { limit: 1_000 });
+    const entries = await this.#tenant.jobs.history(id, { limit: 1_000 });
     const history = entries.map(({ runId, outcome, result, scheduledAtMs, finishedAtMs }) => ({
       runId,
       outcome,
       result,
       ageMs: finishedAtMs - scheduledAtMs,
     }));
-    this.#ledger.record({ kind: "final", id, queue: String(status.options.task), state: status.state, history });
+    this.#ledger.record({ kind: "final", id, queue: String(status.task), state: status.state, history });
   }
 
   async #handle(queue: QueueName, context: RunContext): Promise<number> {
@@ -279,7 +279,7 @@ export class Racer {
       if (operation === "move")
         return tenant.jobs.update(id, { after: random.int(1, 600), priority: random.int(0, 2) });
       if (operation === "cancel") return tenant.jobs.cancel(id, { abort: random.chance(0.3) });
-      return operation === "status" ? tenant.status(id) : tenant.jobs[operation](id);
+      return operation === "status" ? tenant.jobs.get(id) : tenant.jobs[operation](id);
     });
   }
 

@@ -137,7 +137,7 @@ else {
     await server.sql(/^with moved as [^;]*;/m.exec(page)?.[0] ?? "no statement");
     await until(() => payloads.length === 2, "the due jobs have run");
     assert.equal(payloads, [{ to: "old" }, { to: "now" }]);
-    assert.is((await kron.status("moved:bob"))?.nextRunAtMs, Date.parse("2099-01-01"));
+    assert.is((await kron.jobs.get("moved:bob"))?.dueAtMs, Date.parse("2099-01-01"));
     assert.is(
       (await server.sql("select count(*) from graphile_worker.jobs where task_identifier = 'moved'")).trim(),
       "1",

@@ -16,7 +16,7 @@ import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { changes, type Release } from "./definitions.ts";
 
-type Operator = Pick<Kron, "queue" | "queues" | "enqueue" | "enqueueMany" | "status">;
+type Operator = Pick<Kron, "queue" | "queues" | "enqueue" | "enqueueMany" | "jobs">;
 
 function tasksOf(kind: string, releases: readonly Release[]): string[] {
   return Object.entries(changes)
@@ -94,7 +94,7 @@ async function deployAndRollBack(kron: Operator, flags: readonly string[]): Prom
       const releases = [...processes.keys()];
       await checkConcurrency(kron, releases);
       await checkSchemas(kron, releases);
-      for (const id of heldIds) assert.equal((await kron.status(id))?.state, "waiting", `${id} with ${releases}`);
+      for (const id of heldIds) assert.equal((await kron.jobs.get(id))?.state, "waiting", `${id} with ${releases}`);
     }
 
     for (const { name, isPaused } of await kron.queues()) if (isPaused) await kron.queue(name).resume();

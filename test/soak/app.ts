@@ -142,7 +142,7 @@ async function enqueue(): Promise<void> {
 
 async function enqueueAndCancel(): Promise<void> {
   const { id } = await kron.enqueue("reminder", { order: createOrder(random.int(0, 2 ** 30)) }, { after: "30d" });
-  await kron.timers.cancel(id);
+  await kron.jobs.cancel(id);
 }
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */

@@ -1,16 +1,16 @@
-import type { Kron, TimersFilter, TimerView } from "../../src/index.ts";
+import type { JobView, Kron, TimersFilter, TimerView } from "../../src/index.ts";
 
 /** Like `list()`, but includes enqueued jobs. */
 export async function listAll(
-  api: Pick<Kron, "list" | "jobs" | "status">,
+  api: Pick<Kron, "list" | "jobs">,
   filter: Omit<TimersFilter, "state"> = {},
-): Promise<TimerView[]> {
-  const views = new Map((await api.list(filter)).map((timer) => [timer.id, timer]));
+): Promise<(TimerView | JobView)[]> {
+  const views = new Map<string, TimerView | JobView>((await api.list(filter)).map((timer) => [timer.id, timer]));
   let cursor: string | undefined;
   do {
     const page = await api.jobs.list({ ...filter, limit: 1_000, cursor });
-    for (const view of await Promise.all(page.items.map(({ id }) => api.status(id)))) {
-      if (view !== undefined && !views.has(view.id)) views.set(view.id, view);
+    for (const view of page.items) {
+      if (view.timerId === undefined && !views.has(view.id)) views.set(view.id, view);
     }
     cursor = page.cursor;
   } while (cursor !== undefined);

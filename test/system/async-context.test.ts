@@ -29,8 +29,8 @@ test("handlers, listeners and loggers don't inherit async context from callers o
   });
   const job = await user.run("alice", () => kron.enqueue("greet", 1, { timeout: 20, grace: 0, retry: false }));
   await job.finished();
-  const run = await user.run("bob", () => kron.timers.trigger(job.id));
-  await run.finished();
+  await user.run("bob", () => kron.jobs.retry(job.id));
+  await job.finished();
   await user.run("mallory", () => kron.shutdown());
   assert.equal([...seen].sort(), ["abort: none", "callback: none", "event: none", "logger: none"]);
 });

@@ -307,14 +307,8 @@ async function drain(): Promise<void> {
     }
     const searchCounts = await countSearchResults(tenant);
     for (const { id } of await listAll(scoped)) {
-      for (const {
-        runId,
-        outcome,
-        result,
-        scheduledAtMs,
-        lastScheduledAtMs,
-        startedAtMs,
-      } of await scoped.timers.history(id, {
+      const handle = (await scoped.timers.get(id)) ? scoped.timers : scoped.jobs;
+      for (const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } of await handle.history(id, {
         limit: 100_000,
       })) {
         const times = { firstMs: scheduledAtMs, lastMs: lastScheduledAtMs, startedMs: startedAtMs };

@@ -195,7 +195,7 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   await terminal.shows(/\[dead 3\]/);
   terminal.press("R");
   await confirm(/Retry 3 jobs\?/);
-  await until(async () => (await app.status("m3"))?.state === "completed", "the filtered jobs have run");
+  await until(async () => (await app.jobs.get("m3"))?.state === "completed", "the filtered jobs have run");
   terminal.press("/", "C-u", "Enter");
   await terminal.shows(/\[dead 1\][\s\S]*› m0/);
   terminal.press("Enter");

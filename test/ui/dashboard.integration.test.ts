@@ -137,6 +137,8 @@ test("no dashboard user can control what gets executed", async () => {
   for (const name of ["timer.schedule", "timer.update", "job.enqueue", "runtime.shutdown", "constructor"]) {
     assert.is(await as("operator").rejection(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
   }
+  const retarget = { id: "x", options: { task: "other" } };
+  assert.is(await as("operator").rejection("call=job.update", retarget), "400 KRON_OPTION_INVALID");
   assert.is(await as("operator").rejection("call=timer.trigger", { id: "echo", payload: 1 }), "403 KRON_FORBIDDEN");
   const { runId } = await as("operator").call<{ runId: string }>("timer.trigger", {
     id: "report",

@@ -54,7 +54,7 @@ export interface LogRenderer {
 }
 
 interface RunRef {
-  readonly timerId: string;
+  readonly timerId?: string;
   readonly runId: string;
 }
 

@@ -61,7 +61,16 @@ const excludedOperations: readonly string[] = [
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */
-const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent", "maxPayloadSize"];
+const reservedFields = [
+  "targets",
+  "imported",
+  "isDeclared",
+  "follow",
+  "by",
+  "traceparent",
+  "maxPayloadSize",
+  "includeJobs",
+];
 const defaultPageSize = 50;
 const maxPageSize = 1_000;
 /** JSON escapes can make each character six times as long. */

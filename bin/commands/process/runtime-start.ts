@@ -316,7 +316,8 @@ function formatStatus(timers: number, running: number): string {
 /** Adapts a started `kron` to the `TimerStore` interface. */
 function asTimerStore(kron: Kron, runtime: Pick<Runtime, "execute">): TimerStore {
   return timerStore({
-    find: async (id) => toStoredTimer(await runtime.execute("timer.get", { id, orNull: true }, null)),
+    find: async (id) =>
+      toStoredTimer(await runtime.execute("timer.get", { id, orNull: true, includeJobs: true }, null)),
     schedule: (id, options) => kron.schedule(id, options),
     cancel: (id) => kron.timers.cancel(id),
     marks: () => runtime.execute("sync.marks", {}, null),

@@ -1,7 +1,7 @@
 /** The terminal dashboard's data source. */
 
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
-import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
+import { callOperation, fetchTimerOrJob } from "../../../src/api/contract/call-operation.ts";
 import { type InputOf, type OutputOf, operations } from "../../../src/api/contract/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/api/contract/results.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
@@ -201,10 +201,11 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
       };
     },
     async detail(id, signal) {
-      const [row, nextRunsMs, history, runs] = await Promise.all([
-        fetchTimer(client, id, { signal }),
-        client.call("timer.next", { id, count: nextRunCount }, { signal }),
-        callOperation(client, "timer.history", { id, limit: historyLimit }, { signal }),
+      const row = await fetchTimerOrJob(client, id, { signal });
+      const isJob = hasJobPage(row);
+      const [nextRunsMs, history, runs] = await Promise.all([
+        isJob ? [] : client.call("timer.next", { id, count: nextRunCount }, { signal }),
+        isJob ? [] : callOperation(client, "timer.history", { id, limit: historyLimit }, { signal }),
         callOperation(client, "run.list", { timerId: id, limit: maxRuns }, { signal }),
       ]);
 
@@ -215,7 +216,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
           { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
           zone,
         ),
-        isJob: hasJobPage(row),
+        isJob,
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],

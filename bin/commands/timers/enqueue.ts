@@ -1,5 +1,6 @@
 /** `kron enqueue <task>`: enqueues a job. */
 
+import { toJobHistoryEntry } from "../../../src/api/contract/job-views.ts";
 import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { parsePacing } from "../../../src/core/options/pacing.ts";
@@ -52,7 +53,8 @@ export async function enqueue(
   });
 
   const { output } = context;
-  printResult(context, { id: timerId, isDuplicate, via, delayedBy, finishedRun }, () => {
+  const run = finishedRun && toJobHistoryEntry(finishedRun);
+  printResult(context, { id: timerId, isDuplicate, via, delayedBy, finishedRun: run }, () => {
     const status = isDuplicate ? "duplicate" : "created";
     output.line(`${printable(timerId)}: ${finishedRun === undefined ? status : formatRunResult(finishedRun)}`);
     if (via === "files") warnNotRunning(context, "the job will run once it starts");

@@ -8,7 +8,8 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
+import { callOperation, fetchTimer, fetchTimerOrJob } from "../../../src/api/contract/call-operation.ts";
+import { readTimerOrJob } from "../../../src/api/contract/read-timer-or-job.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
 import { parseRunId } from "../../../src/core/model/runs/run.ts";
 import { retainedFirstLines } from "../../../src/core/model/runs/run-details.ts";
@@ -55,6 +56,10 @@ export async function runLogs(
       ? await findTimerForRun(context, timerOrRunId)
       : undefined;
   const id = runTimerId ?? timerOrRunId;
+  // This rejects an enqueued job's ID. A run's output outlives its timer.
+  if (nounOf(context) === "timer" && (runTimerId ?? options.run) === undefined)
+    await query(context, (client) => fetchTimer(client, id));
+
   const run = runTimerId === undefined ? options.run : timerOrRunId;
   const runId = run === undefined ? await findLatestRun(context, id, follow) : await parseRunOption(context, id, run);
 
@@ -113,7 +118,7 @@ async function findRuns(
 /** Returns the ID of the run's timer, or undefined if `runId` is itself a timer ID. */
 async function findTimerForRun(context: CommandContext, runId: string): Promise<string | undefined> {
   const { timer } = await query(context, async (client) => ({
-    timer: await callOperation(client, "timer.get", { id: runId, orNull: true }),
+    timer: await readTimerOrJob((input) => callOperation(client, "timer.get", input), { id: runId, orNull: true }),
   }));
   if (timer !== null) return undefined;
 
@@ -147,7 +152,8 @@ async function printRunLog(
   };
 
   const zone = displayZone(context);
-  const renderer = createLogRenderer(output, { timerId, runId }, (ms) => formatLocalTime(ms, zone));
+  const subject = nounOf(context) === "job" ? { runId } : { timerId, runId };
+  const renderer = createLogRenderer(output, subject, (ms) => formatLocalTime(ms, zone));
   const splitter = new RunLogSplitter();
   let printedCount = 0;
   let lineCount = 0;
@@ -276,5 +282,5 @@ async function parseRunOption(context: CommandContext, id: string, text: string)
 
 /** Rejects if the timer doesn't exist. Output can outlive its timer, so only call this when no output was found. */
 async function getTarget(context: CommandContext, id: string): Promise<TargetSpec> {
-  return (await query(context, (client) => fetchTimer(client, id))).definition.target;
+  return (await query(context, (client) => fetchTimerOrJob(client, id))).definition.target;
 }

@@ -1,6 +1,6 @@
 /** `kron task list`: shows the processes that handle each task, and its job counts by state. */
 
-import { fetchTimer } from "../../../src/api/contract/call-operation.ts";
+import { fetchTimerOrJob } from "../../../src/api/contract/call-operation.ts";
 import type { TaskView } from "../../../src/api/contract/results.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
@@ -41,7 +41,7 @@ export async function reportDelay(
   { client }: RuntimeConnection,
   id: string,
 ): Promise<string | undefined> {
-  const { nextRunAtMs, waitingCount, options, delayedBy } = (await fetchTimer(client, id)).timer;
+  const { nextRunAtMs, waitingCount, options, delayedBy } = (await fetchTimerOrJob(client, id)).timer;
   // The run has already started or finished.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
 

@@ -1,10 +1,11 @@
 /** The read-only timer commands: `kron timer list`, `status`, `history`, and `next`. */
 
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
+import type { JobHistoryEntry } from "../../../src/api/contract/job-views.ts";
 import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
-import type { HistoryEntry, RunView, TimerRow } from "../../../src/core/views/views.ts";
+import type { RunView, TimerRow } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { formatBytes, formatElapsed, pluralize } from "../../../src/text/format.ts";
 import { toneOf } from "../../../src/text/palette.ts";
@@ -253,22 +254,39 @@ function formatRun(run: RunView, time: (ms: number) => string): string {
 export async function timerHistory(
   context: CommandContext,
   id: string | undefined,
-  { limit, since, until }: Options<"limit" | "since" | "until">,
+  flags: HistoryFlags,
 ): Promise<ExitCodeValue> {
-  const range = {
+  if (id !== undefined) return printHistory(context, "timer", id, flags);
+
+  const range = parseHistoryFlags(context, flags);
+  return (await import("./search.ts")).historyOfAll(context, range);
+}
+
+type HistoryFlags = Options<"limit" | "since" | "until">;
+
+function parseHistoryFlags(context: CommandContext, { limit, since, until }: HistoryFlags) {
+  return {
     limit: parseCountOption(limit, "--limit", { fallback: 100, min: 1, max: 100_000 }),
     ...(since !== undefined && { since: parseTimeOption(since, "--since", context) }),
     ...(until !== undefined && { until: parseTimeOption(until, "--until", context, { isAfter: true }) - 1 }),
   };
-  if (id === undefined) return (await import("./search.ts")).historyOfAll(context, range);
+}
 
+/** Prints the finished runs of one job or timer. */
+export async function printHistory(
+  context: CommandContext,
+  noun: "job" | "timer",
+  id: string,
+  flags: HistoryFlags,
+): Promise<ExitCodeValue> {
+  const range = parseHistoryFlags(context, flags);
   const { provenance, entries, gaps } = await query(context, async (client) => {
     const gaps: HistoryGaps = {};
     const onGaps = (newGaps: HistoryGaps) => Object.assign(gaps, newGaps);
-    return { entries: await callOperation(client, "timer.history", { ...range, id }, { onGaps }), gaps };
+    return { entries: await callOperation(client, `${noun}.history`, { ...range, id }, { onGaps }), gaps };
   });
 
-  const fields = { runtime: provenance.runtime, timerId: id, ...historyGapsJson(gaps) };
+  const fields = { runtime: provenance.runtime, [`${noun}Id`]: id, ...historyGapsJson(gaps) };
   printList(context, fields, ["entries", entries], "(no run history)", () =>
     historyTable(entries, displayZone(context), context.nowMs()),
   );
@@ -290,7 +308,7 @@ const historyColumns: readonly Column[] = [
 ];
 
 /** Builds a table with one row per history entry. Relative times are measured from `nowMs`. */
-export function historyTable(entries: readonly HistoryEntry[], zone: DisplayZone, nowMs: number): Table {
+export function historyTable(entries: readonly JobHistoryEntry[], zone: DisplayZone, nowMs: number): Table {
   const rows = entries.map((entry): Cell[] => [
     formatLocalTime(entry.finishedAtMs, zone),
     formatRelativeTime(entry.finishedAtMs, nowMs),

@@ -15,6 +15,7 @@ import {
   type OutputOf,
   type ResponseOf,
 } from "./operations.ts";
+import { readTimerOrJob } from "./read-timer-or-job.ts";
 import type { Page } from "./results.ts";
 
 const pageTimeoutMs = 30_000;
@@ -70,6 +71,11 @@ export async function fetchList<Name extends ListName>(
   }
 
   return { ...last, items, next: last?.next };
+}
+
+/** Like `fetchTimer`, but also finds an enqueued job. */
+export async function fetchTimerOrJob(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
+  return (await readTimerOrJob((input) => caller.call("timer.get", input, options), { id })) as TimerRow;
 }
 
 /** Returns a timer, or rejects with `KRON_TIMER_NOT_FOUND`. */

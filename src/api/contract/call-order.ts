@@ -38,7 +38,7 @@ export function withValidationTimeout(validation: Promise<unknown>): Promise<unk
   return new Promise((resolve, reject) => {
     const cancel = systemClock().wakeAfter(validationTimeoutMs, () => {
       const message = `The task's schema didn't finish validating within ${validationTimeoutMs} ms`;
-      const hint = "Move slow checks into the handler, and don't change jobs or timers from a schema";
+      const hint = "Move slow checks into the handler, and don't make changes through Kron from a schema";
       reject(new KronError("KRON_PAYLOAD_INVALID", message, { hint }));
     });
     void validation.then(resolve, reject).then(cancel);

@@ -64,7 +64,7 @@ export async function explainRun(
   const target = liveTarget ?? row?.definition?.target;
   const hasOutput = run !== 0 && dataDir !== undefined && (target === undefined || !isHandlerTarget(target));
   const isComplete = failures?.isComplete ?? true;
-  const owner = await getTimer(context, { id, orNull: true });
+  const owner = await getTimer(context, { id, orNull: true, includeJobs: true });
 
   return {
     ...details,

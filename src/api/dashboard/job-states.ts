@@ -24,7 +24,7 @@ export async function getJobStates(
     const scopedId = tenant === undefined ? id : lookupId(decodeTenant(tenant), id);
     if (scopedId === undefined) continue;
 
-    const row = await getTimer(context, { id: scopedId, orNull: true, maxPayloadSize: 0 });
+    const row = await getTimer(context, { id: scopedId, orNull: true, includeJobs: true, maxPayloadSize: 0 });
     if (row === null || !hasJobPage(row)) continue;
 
     const state = row.timer.state as JobState;

@@ -6,13 +6,23 @@
  * can change between slices.
  */
 
-import type { HistoryGaps } from "../../core/model/runs/history.ts";
+import { timerIdOfJob } from "../../core/model/ids.ts";
+import type { FinishedRun, HistoryGaps } from "../../core/model/runs/history.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
-import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
+import {
+  findTimer,
+  isEnqueuedJob,
+  isEvicted,
+  jobNotFoundError,
+  rejectEnqueuedJob,
+  requireJob,
+  rethrowForJob,
+} from "../../engine/commands/find-timer.ts";
+import type { Engine } from "../../engine/engine.ts";
 import {
   createEvictedViewer,
   type EvictedTimer,
@@ -25,6 +35,7 @@ import { timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
+import { type JobHistoryEntry, toJobHistoryEntry } from "../contract/job-views.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
 import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
@@ -36,7 +47,16 @@ import { RemovedJobs } from "./removed-jobs.ts";
  * Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull`
  * is set.
  */
-export async function getTimer(
+export async function getTimer(context: QueryContext, input: InputOf<"timer.get">): Promise<TimerRow | null> {
+  const { state } = context.engine;
+  const row = await readTimer(context, input);
+  if (row === null || input.includeJobs === true) return row;
+
+  if (input.orNull !== true) rejectEnqueuedJob(state, input.id, row);
+  return isEnqueuedJob(state, input.id, row) ? null : row;
+}
+
+async function readTimer(
   { engine, history }: QueryContext,
   { id, orNull, maxPayloadSize }: InputOf<"timer.get">,
 ): Promise<TimerRow | null> {
@@ -77,7 +97,8 @@ const lists: {
   readonly [Name in ListName]: (context: QueryContext, input: InputOf<Name>, onGaps: OnGaps) => Chunks<OutputOf<Name>>;
 } = {
   "timer.list": listTimers,
-  "timer.history": listHistory,
+  "timer.history": (context, input, onGaps) => listHistory(context, input, onGaps, rejectEnqueuedJob),
+  "job.history": listJobHistory,
 };
 
 export type ListReader<Name extends ListName> = (
@@ -314,16 +335,16 @@ async function* listHistory(
   { engine, history }: QueryContext,
   input: InputOf<"timer.history">,
   onGaps: OnGaps,
+  checkId: typeof rejectEnqueuedJob,
 ): AsyncIterable<Chunk<HistoryEntry>> {
   const { id: timerId } = input;
-  const sinceMs = parseTimeParam(engine, input.since, "since") ?? 0;
-  const beforeMs = parseTimeParam(engine, input.until, "until", { isAfter: true }) ?? Number.POSITIVE_INFINITY;
-  const below = parseCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
+  const { sinceMs, beforeMs, below, includes } = parseHistoryRange(engine, input);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
 
   const { timers } = engine.state;
   // The history may still have rows for a timer that has been evicted from the state.
   const last = timers.indexOf(timerId) === undefined ? await lastRowOf(engine.state, history, timerId) : undefined;
+  checkId(engine.state, timerId, last);
   const timerIndex = last === undefined ? findTimer(engine.state, timerId) : undefined;
   const definition = timerIndex === undefined ? last?.definition : engine.state.definitionOf(timerIndex);
   const createdAtMs = timerIndex === undefined ? (last?.createdAtMs ?? 0) : timers.createdAtMs.get(timerIndex);
@@ -340,10 +361,7 @@ async function* listHistory(
     // A recurring timer's history accounts for every occurrence, even if its job has been removed.
     for (const row of batch.rows) if (!row.isOneShot || !(await removedJobs.hasRow(row))) rows.push(row);
 
-    const wanted = rows
-      .slice(0, visibleRows)
-      .filter(({ seq, finishedAtMs }) => seq < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
-      .slice(0, remaining);
+    const wanted = rows.slice(0, visibleRows).filter(includes).slice(0, remaining);
     yield wanted.map((row) => [viewRow(row), row.seq]);
 
     const hidden = rows[visibleRows];
@@ -361,6 +379,52 @@ async function* listHistory(
   if (unseenRows <= 0) return;
   const scope = { isOneShot: definition !== undefined && isOneShot(definition), ageMs: definition?.history?.ageMs };
   onGaps(await history.gaps({ ...scope, sinceMs: Math.max(sinceMs, createdAtMs) }));
+}
+
+/** Lists a job's finished runs, newest first. Throws `KRON_JOB_NOT_FOUND` or `KRON_OPTION_INVALID`. */
+async function* listJobHistory(
+  context: QueryContext,
+  input: InputOf<"job.history">,
+  onGaps: OnGaps,
+): AsyncIterable<Chunk<JobHistoryEntry>> {
+  const chunks =
+    timerIdOfJob(input.id) === undefined
+      ? listHistory(context, input, onGaps, requireJob)
+      : listTimerJobHistory(context, input);
+
+  try {
+    for await (const chunk of chunks) yield chunk.map(([entry, cursor]) => [toJobHistoryEntry(entry), cursor]);
+  } catch (error) {
+    rethrowForJob(error);
+  }
+}
+
+async function* listTimerJobHistory(
+  context: QueryContext,
+  input: InputOf<"job.history">,
+): AsyncIterable<Chunk<HistoryEntry>> {
+  const { engine } = context;
+  const { id, limit } = input;
+  const { includes } = parseHistoryRange(engine, input);
+  const { findLiveJob, readTimerJobRuns } = await loadTimerJobs();
+
+  const isLive = findLiveJob(engine, id) !== undefined;
+  const rows = await readTimerJobRuns(context, id);
+  if (rows.length === 0 && !isLive) throw jobNotFoundError(engine.state, id);
+
+  const wanted = rows.filter(includes).slice(0, limit);
+  yield wanted.map((row) => [viewRow(row), row.seq]);
+}
+
+const loadTimerJobs = lazily(() => import("../jobs/timer-jobs.ts"));
+
+function parseHistoryRange(engine: Engine, input: InputOf<"timer.history">) {
+  const sinceMs = parseTimeParam(engine, input.since, "since") ?? 0;
+  const beforeMs = parseTimeParam(engine, input.until, "until", { isAfter: true }) ?? Number.POSITIVE_INFINITY;
+  const below = parseCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
+  const includes = ({ seq, finishedAtMs }: FinishedRun): boolean =>
+    seq < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs;
+  return { sinceMs, beforeMs, below, includes };
 }
 
 /** Implements `run.list`. Throws `KRON_TIMER_NOT_FOUND`. */

@@ -124,8 +124,8 @@ export class DirectoryElection implements Election {
     if (actual === expected) return;
 
     const problem = actual === "" ? "the journal is missing from" : "there's a different journal in";
-    throw new KronError("KRON_DIR_LOST", `Timers have stopped because ${problem} ${this.location}`, {
-      hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
+    throw new KronError("KRON_DIR_LOST", `Kron has stopped because ${problem} ${this.location}`, {
+      hint: "Put the original journal back and this process will resume automatically. To start over without its data, restart the process",
     });
   }
 

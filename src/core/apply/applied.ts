@@ -72,7 +72,7 @@ export function resolveTimer(state: State, timer: number, { outcomes }: Applied)
 }
 
 /** The rejection for a record whose timer has been evicted or removed. */
-export const timerGone = rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
+export const timerGone = rejected("KRON_TIMER_NOT_FOUND", "it no longer exists");
 
 /** The rejection for starting or missing a job that's waiting for its dependencies. */
 export const jobBlocked = rejected("KRON_TIMER_STATE", "the job is waiting for its dependencies");

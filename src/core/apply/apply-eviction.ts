@@ -47,7 +47,7 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
     // If an earlier record in this entry touched the timer, it must still exist when that record's outcome is
     // processed.
     if (!state.evictable.has(timerIndex) || applied.timerIndexes.includes(timerIndex)) {
-      return rejected("KRON_CONFLICT", "the timer has changed");
+      return rejected("KRON_CONFLICT", "it has changed");
     }
 
     // Its jobs outlive it, but nothing else could remove the occurrences that never became jobs.

@@ -50,7 +50,7 @@ export function olderVersionError(): KronError {
     "KRON_DATA_VERSION",
     "This data was written by a pre-release version of Kron and can't be read",
     {
-      hint: "Start with an empty directory or schema. To keep your timers, run `kron export` with the old build and `kron import` with this one",
+      hint: "Start with an empty directory or schema. To keep your data, run `kron export` with the old build and `kron import` with this one",
     },
   );
 }

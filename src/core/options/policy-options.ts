@@ -285,7 +285,7 @@ function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions,
 }
 
 const historyProperties: OptionSpecs = {
-  count: { type: integer(1), help: "how many entries to show in this timer's history" },
+  count: { type: integer(1), help: "how many entries to show in its history" },
   age: { type: duration, help: "how long to keep successes. Other outcomes stay for at least 30 days" },
 };
 const historyNames = new Set([...Object.keys(historyProperties), "size"]);
@@ -310,8 +310,8 @@ export const history: CustomOption = {
 function parseHistory(value: unknown, labelFor = identityLabel): HistoryPolicy {
   const { count, age, size } = validateOptions(value, "history", "history.", historyNames);
   if (size !== undefined) {
-    const hint = "All timers share the space, so use kron.configure({ history: { size } })";
-    throw optionError("history.size", "history.size can't be set on a timer", hint);
+    const hint = "The space is shared, so use kron.configure({ history: { size } })";
+    throw optionError("history.size", "history.size can't be set here", hint);
   }
   return {
     ...(count !== undefined && { count: parseInteger(count, labelFor("history.count"), 1, maxHistoryCount) }),

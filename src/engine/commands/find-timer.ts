@@ -1,8 +1,12 @@
 import { splitScopedId, type Tenant, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import type { State } from "../../core/state/state.ts";
 import { quote } from "../../primitives/describe.ts";
 import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
+
+type StoredDefinition = Pick<FinishedRun, "definition">;
 
 /** With more timers than this, we skip the "did you mean" search, which would block the scheduler. */
 const maxTimersForSuggestions = 1_000;
@@ -24,9 +28,24 @@ export function findTimer(state: State, id: string): number {
 
   const owner = timerIdOfJob(id);
   const hint = owner === undefined ? suggestId(state, id) : `That's one of the jobs of timer ${quote(owner)}`;
-  throw new KronError("KRON_TIMER_NOT_FOUND", `Job or timer ${quote(id)} not found`, {
-    hint: hint ?? "Run `kron job list` or `kron timer list` to see their IDs",
+  throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} not found`, {
+    hint: hint ?? "Run `kron timer list` to see their IDs",
   });
+}
+
+/** Throws `KRON_TIMER_NOT_FOUND` if `id` belongs to an enqueued job. Pass `lastRow` if it has been evicted. */
+export function rejectEnqueuedJob(state: State, id: string, lastRow?: StoredDefinition): void {
+  if (!isEnqueuedJob(state, id, lastRow)) return;
+  throw new KronError("KRON_TIMER_NOT_FOUND", `${quote(splitScopedId(id).name)} is an enqueued job, not a timer`, {
+    hint: "Use kron.jobs or `kron job` instead",
+  });
+}
+
+/** Whether `id` belongs to an enqueued job, which is only a timer inside the kernel. */
+export function isEnqueuedJob(state: State, id: string, lastRow?: StoredDefinition): boolean {
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex !== undefined) return state.isEnqueued(timerIndex);
+  return lastRow?.definition !== undefined && isEnqueued(lastRow.definition);
 }
 
 /** Creates the `KRON_JOB_NOT_FOUND` error for an ID, which may be a recurring timer's. */

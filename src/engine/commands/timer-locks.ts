@@ -81,6 +81,6 @@ export class TimerLocks {
 
 /** Creates the error for a change that the log didn't accept. */
 export function rejectionError(id: string, outcome: Outcome): KronError {
-  if (outcome.kind !== "rejected") return new KronError("KRON_CONFLICT", `Timer "${id}" was not changed`);
-  return new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
+  if (outcome.kind !== "rejected") return new KronError("KRON_CONFLICT", `"${id}" was not changed`);
+  return new KronError(outcome.code, `"${id}" was not changed: ${outcome.reason}`);
 }

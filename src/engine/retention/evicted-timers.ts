@@ -45,7 +45,7 @@ export async function readEvictedTimer(
 
   if (rows[0]?.seq === lastRow) return evictedTimerOf(tombstone, rows);
   if (!(await history.gaps()).isDamaged) return undefined;
-  throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished timer ${quote(id)} may be damaged`, {
+  throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished job ${quote(id)} may be damaged`, {
     hint: "Run `kron doctor`. To run the job again, use a different ID",
   });
 }

@@ -33,7 +33,8 @@ test("reconstructs the queue's historical backlog, even after a restart", async 
   const observed: number[] = [];
   for (let minutes = 0; minutes < 6; minutes++) {
     if (minutes > 0) await rig.clock.advance(minute);
-    if (minutes === 3) await rig.settle(executeOperation(shop.context, "timer.cancel", { id: "resize-14" }, null));
+    if (minutes === 3)
+      await rig.settle(executeOperation(shop.context, "job.act", { id: "resize-14", action: "cancel" }, null));
     observed.push((await executeOperation(shop.context, "queue.get", { queue: "resize" }, null)).waiting);
     assert.equal(column(await shop.query("activity"), "waiting"), observed);
   }

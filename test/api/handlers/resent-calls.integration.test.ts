@@ -45,11 +45,14 @@ const recur = (id: string): Step => [
   "timer.schedule",
   { id, options: { task: "mail", every: "1d", overlap: "allow" } },
 ];
-const manyCancelled: readonly Step[] = [enqueue(...many), ...many.map((id): Step => ["timer.cancel", { id }])];
+const manyCancelled: readonly Step[] = [
+  ...many.map((id): Step => ["timer.schedule", { id, options: later }]),
+  ...many.map((id): Step => ["job.act", { id, action: "cancel" }]),
+];
 const triggered: readonly Step[] = [recur("daily"), ["timer.trigger", { id: "daily" }]];
 /** A run's ID is the number of its record. */
 const triggeredId = "daily@run_000000000c";
-const postpone: Step = ["timer.update", { ...job, options: { after: "5h" } }];
+const postpone: Step = ["job.update", { ...job, options: { after: "5h" } }];
 
 const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name>>[] } = {
   "timer.schedule": [
@@ -84,24 +87,28 @@ const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name
     },
   ],
   "job.enqueue": [
-    { input: { jobs: [{ id: "new", ...later }] }, conflict: ["timer.cancel", { id: "new" }] },
-    { input: { jobs: [{ ...job, ...later }] }, conflict: ["timer.cancel", job] },
+    { input: { jobs: [{ id: "new", ...later }] }, conflict: ["job.act", { id: "new", action: "cancel" }] },
+    { input: { jobs: [{ ...job, ...later }] }, conflict: ["job.act", { ...job, action: "cancel" }] },
   ],
   "job.change": [
     { before: manyCancelled, input: { action: "pause", state: ["cancelled", "scheduled"], ...queue } },
-    { before: [enqueue(...many)], input: { action: "pause", ...queue }, conflict: ["timer.resume", job] },
+    {
+      before: [enqueue(...many)],
+      input: { action: "pause", ...queue },
+      conflict: ["job.act", { ...job, action: "resume" }],
+    },
     { before: [enqueue(...many)], input: { action: "remove", ids: ["job", ...many] }, conflict: enqueue("job") },
   ],
   "job.act": [
     { input: { ...job, action: "cancel" }, conflict: enqueue("job") },
     { input: { ...job, action: "promote" }, conflict: postpone },
     { input: { ...job, action: "remove" }, conflict: enqueue("job") },
-    { input: { id: "dead", action: "retry" }, conflict: ["timer.cancel", { id: "dead" }] },
-    { input: { id: "retrying", action: "retry" }, conflict: ["timer.cancel", { id: "retrying" }] },
+    { input: { id: "dead", action: "retry" }, conflict: ["job.act", { id: "dead", action: "cancel" }] },
+    { input: { id: "retrying", action: "retry" }, conflict: ["job.act", { id: "retrying", action: "cancel" }] },
     { before: triggered, input: { id: triggeredId, action: "cancel" } },
   ],
   "job.update": [{ input: { ...job, options: { after: "2h" } }, conflict: postpone }],
-  "job.copy": [{ input: { ...job, copyId: "copy" }, conflict: ["timer.cancel", { id: "copy" }] }],
+  "job.copy": [{ input: { ...job, copyId: "copy" }, conflict: ["job.act", { id: "copy", action: "cancel" }] }],
   "all.pause": [{ input: {}, conflict: ["all.resume", {}] }],
   "all.resume": [{ before: [["all.pause", {}]], input: {}, conflict: ["all.pause", {}] }],
   "queue.pause": [{ input: queue, conflict: ["queue.resume", queue] }],
@@ -137,9 +144,10 @@ class Leader extends ServiceRig {
     const leader = new Leader();
     leader.rig.task("fail", () => Promise.reject(new Error("no")));
     const retrying = { id: "retrying", task: "fail", retry: { base: "1h" } };
-    await leader.call("job.enqueue", {
-      jobs: [{ ...job, ...later }, retrying, { id: "dead", task: "fail", retry: false }],
-    });
+    // A one-time timer is a job too, so the operations on either apply to it.
+    await leader.call("timer.schedule", { ...job, options: later });
+    await leader.call("job.enqueue", { jobs: [retrying] });
+    await leader.call("timer.schedule", { id: "dead", options: { task: "fail", after: 0, retry: false } });
 
     await leader.restart();
     await Promise.all(before.map(([name, input]) => leader.call(name, input)));
@@ -243,7 +251,7 @@ test("a call that changed nothing is never executed again after the call that fo
       ["timer.resume", job],
       ["timer.pause", job],
     ],
-    [enqueue("job"), ["timer.cancel", job]],
+    [enqueue("job"), ["job.act", { ...job, action: "cancel" }]],
     [recur("daily"), ["timer.cancel", { id: "daily" }]],
   ];
   for (const pair of pairs) {

@@ -133,9 +133,9 @@ test("retry reruns dead jobs with their payloads and starts pending retries earl
   assertLogVerifies(world.rig.store.entries());
 });
 
-test("retry reuses the payload that a run was triggered with", async () => {
+test("retry reuses the payload that a dead job was updated with", async () => {
   const world = await shop();
-  await world.service.call("timer.trigger", { id: "mail:dns", payload: "other" });
+  await world.service.call("job.update", { id: "mail:dns", options: { payload: "other" } });
   await world.rig.clock.advance("1s");
   world.isDown = false;
   await change(world.service, { of: "job", action: "retry", state: ["dead"] });

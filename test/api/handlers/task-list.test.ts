@@ -85,7 +85,8 @@ test("task.list and timer.get report the limit that's blocking waiting jobs", as
       ["print", 0, null],
     ],
   );
-  const limitOf = async (id: string) => ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
+  const limitOf = async (id: string) =>
+    ((await service.call("timer.get", { id, includeJobs: true })) as TimerRow).timer.delayedBy ?? null;
   equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [
     null,
     "concurrency",
@@ -98,7 +99,7 @@ test("timer.get reports when no process handles a due timer's task", async () =>
   const service = new ServiceRig();
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   await service.rig.clock.advance("1m");
-  const { delayedBy } = ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer;
+  const { delayedBy } = ((await service.call("timer.get", { id: "mail", includeJobs: true })) as TimerRow).timer;
   equal(delayedBy, 'no process handles task "mail"');
 });
 
@@ -115,7 +116,7 @@ test("timer.get reports when all slots are busy, for callbacks, tasks and trigge
   await service.call("timer.trigger", { id: "triggered" });
   await rig.clock.advance("1s");
   const reasonOf = async (id: string) =>
-    ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
+    ((await service.call("timer.get", { id, includeJobs: true })) as TimerRow).timer.delayedBy ?? null;
   const full = "all slots are busy";
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
@@ -130,7 +131,10 @@ test("task.list and timer.get report the limit blocking a retry only once it's d
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   const limits = async () => {
     const [task] = (await service.call("task.list")) as TaskView[];
-    return [task?.delayedBy, ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer.delayedBy ?? null];
+    return [
+      task?.delayedBy,
+      ((await service.call("timer.get", { id: "mail", includeJobs: true })) as TimerRow).timer.delayedBy ?? null,
+    ];
   };
   await rig.clock.advance("10s");
   equal(await limits(), [null, null]);

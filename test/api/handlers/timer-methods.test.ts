@@ -34,7 +34,7 @@ test("suggests the closest match for an unknown ID", async () => {
   await service.rig.add("nightly", { every: "1h" });
   for (const name of ["timer.get", "timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.next"]) {
     const message = await rejectionMessage(service, name, { id: "nigthly" }, "KRON_TIMER_NOT_FOUND");
-    is(message, 'Job or timer "nigthly" not found; Did you mean "nightly"?', name);
+    is(message, 'Timer "nigthly" not found; Did you mean "nightly"?', name);
   }
   match(await rejectionMessage(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron timer list`/);
   match(

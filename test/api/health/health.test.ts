@@ -360,7 +360,7 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
       ["paused", null, 7],
     ]);
     assert.equal(await seenBy(globex), [["paused", null, 2]]);
-    await acme.timers.remove(id);
+    await acme.jobs.remove(id);
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 

@@ -210,7 +210,7 @@ export const scenarios: readonly Scenario[] = [
       kron.task("mail", { maxAttempts: 1 }, brokenHandler("Bounced").handler);
       const { id } = await kron.enqueue("mail");
       await clock.advance("5m");
-      await kron.timers.remove(id);
+      await kron.jobs.remove(id);
       assertHas(await expect("warning notifications-failing"), { rule: 1 });
       page.isFixed = true;
       await clock.advance("30m");

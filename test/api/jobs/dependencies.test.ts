@@ -46,7 +46,7 @@ scenario("removing a dependency doesn't strand its dependents (BullMQ #800, #175
   const jobs = await kron.enqueueMany([{ task: "fail" }, { task: "unhandled" }]);
   const job = await kron.enqueue("states", null, { dependsOn: { jobs, on: "finished" } });
   await kron.runJobs();
-  for (const { id } of jobs) await kron.timers.remove(id);
+  for (const { id } of jobs) await kron.jobs.remove(id);
   assert.deepEqual(await job.result(), ["dead", "cancelled"]);
 });
 
@@ -197,13 +197,6 @@ scenario("a dependent's own severity and notify rule apply when its dependency d
 
   const issues = (await kron.health()).issues.map(({ task, severity }) => `${task} ${severity}`);
   assert.deepEqual([issues, pageCount], [["payout critical", "fail warning"], 1]);
-});
-
-scenario("a job that's forced to run doesn't mistake an unfinished dependency for a dead one", async (kron) => {
-  const job = await kron.enqueue("states", null, { dependsOn: [await kron.enqueue("echo", 1, { after: "1h" })] });
-  await kron.jobs.cancel(job.id);
-  await kron.timers.trigger(job.id);
-  assert.deepEqual(await job.result(), ["unfinished"]);
 });
 
 async function pipelineOf(kron: TestKron, id: string) {

@@ -113,9 +113,9 @@ async function busyShop(): Promise<Shop> {
   await shop.enqueue("urgent", { group: "acme", priority: -5 });
   await shop.enqueue("other tenant", { payload: "Secret" }, "other");
   await shop.call("timer.schedule", { id: "digest", options: { task: "mail", every: "3h" } });
-  await shop.call("timer.pause", { id: "paused" });
-  await shop.call("timer.cancel", { id: "cancelled" });
-  await shop.call("timer.dismiss", { id: "dismissed" });
+  await shop.call("job.act", { id: "paused", action: "pause" });
+  await shop.call("job.act", { id: "cancelled", action: "cancel" });
+  await shop.call("job.act", { id: "dismissed", action: "dismiss" });
   return shop;
 }
 
@@ -343,14 +343,14 @@ test("a dismissed job stays dismissed through eviction and restarts, and can be 
   await shop.enqueue(["a", "b", "c"], { payload: "Down" });
   await shop.enqueue("pending", { after: "1h" });
   await shop.evict();
-  equal(await shop.call("timer.dismiss", { id: "a" }), { id: "a", changed: true });
+  equal(await shop.call("job.act", { id: "a", action: "dismiss" }), { id: "a", changed: true });
   is((await shop.change("dismiss", { ids: ["b", "c", "gone"], query: "id:b" })).changedCount, 1);
-  is((await shop.call("timer.dismiss", { id: "a" })).changed, false);
-  is(await codeOf(() => shop.call("timer.dismiss", { id: "pending" })), "KRON_TIMER_STATE");
+  is((await shop.call("job.act", { id: "a", action: "dismiss" })).changed, false);
+  is(await codeOf(() => shop.call("job.act", { id: "pending", action: "dismiss" })), "KRON_JOB_STATE");
   await shop.evict();
   assertLogVerifies(shop.rig.store.entries());
   shop.restart();
-  is((await shop.call("timer.get", { id: "a" }))?.timer.state, "dismissed");
+  is((await shop.call("timer.get", { id: "a", includeJobs: true }))?.timer.state, "dismissed");
   is((await shop.call("queue.get", { queue: "mail" })).dead, 1);
   // Without a state, a bulk retry only covers the dead jobs.
   is((await shop.call("job.change", { action: "retry", task: "mail", dryRun: true })).changedCount, 1);
@@ -381,7 +381,7 @@ test("counts dead jobs dropped by the history limits, unless they were dismissed
   const shop = new Shop();
   const { state, logWriter } = shop.rig.engine;
   await shop.enqueue(["evicted", "dismissed"], { payload: "Down" });
-  await shop.call("timer.dismiss", { id: "dismissed" });
+  await shop.call("job.act", { id: "dismissed", action: "dismiss" });
   await shop.evict();
   await shop.enqueue("resident", { payload: "Down" });
   await shop.rig.settle(logWriter.submit([Kind.IDS_DROPPED, state.historyCount, state.historyCount]));
@@ -414,7 +414,7 @@ test("per-tenant dead counts track evicted jobs, even if the total stays the sam
   await shop.enqueue("a", { payload: "Down" }, "acme");
   await shop.evict();
   equal(await deadCounts(), [1, 0]);
-  await shop.call("timer.dismiss", { id: lookupId("acme", "a") as string });
+  await shop.call("job.act", { id: lookupId("acme", "a") as string, action: "dismiss" });
   await shop.enqueue("b", { payload: "Down" }, "globex");
   await shop.evict();
   equal(await deadCounts(), [0, 1]);
@@ -478,10 +478,10 @@ test("a tenant doesn't see who paused or updated a shared queue", async () => {
 test("a selection excludes a job that was cancelled after asOf, without ever running", async () => {
   const shop = new Shop();
   await shop.enqueue(["before", "after"], { after: "1h" });
-  await shop.call("timer.cancel", { id: "before" });
+  await shop.call("job.act", { id: "before", action: "cancel" });
   const { asOfMs: asOf } = await shop.list("cancelled");
   await shop.rig.clock.advance(1);
-  await shop.call("timer.cancel", { id: "after" });
+  await shop.call("job.act", { id: "after", action: "cancel" });
   await shop.change("retry", { state: ["cancelled"], asOf });
   equal(await shop.ids("cancelled"), ["after"]);
 });
@@ -489,10 +489,10 @@ test("a selection excludes a job that was cancelled after asOf, without ever run
 test("a selection excludes a job that was dismissed after asOf", async () => {
   const shop = new Shop();
   await shop.enqueue(["before", "after"], { payload: "Down" });
-  await shop.call("timer.dismiss", { id: "before" });
+  await shop.call("job.act", { id: "before", action: "dismiss" });
   const { asOfMs: asOf } = await shop.list("dismissed");
   await shop.rig.clock.advance(1);
-  await shop.call("timer.dismiss", { id: "after" });
+  await shop.call("job.act", { id: "after", action: "dismiss" });
   await shop.change("retry", { state: ["dismissed"], asOf });
   equal(await shop.ids("dismissed"), ["after"]);
 });

@@ -120,7 +120,7 @@ test("equal delays end in call order, even if an earlier request was in transit 
     const row = isOutboxRow ? { key: id, page: 0, writtenAtMs: 0 } : undefined;
     const job = { ...parse(id, { task: "mail", after: "1h" }), row };
     await client.call("app.enqueue", { jobs: [packRegistration(job, job.requestedAtMs + ageMs)], requestId: id });
-    return (await leader.status(id))?.nextRunAtMs as number;
+    return (await leader.jobs.get(id))?.dueAtMs as number;
   };
 
   const firstDueMs = await enqueue("first", 0);

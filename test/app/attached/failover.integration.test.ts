@@ -35,7 +35,7 @@ async function checkNotRepeated(kron: Kron, leader: ChildProcess, restart: () =>
   await once(leader, "exit");
   await restart();
   const { outcome, attempts } = await until(
-    async () => (await kron.timers.history("charge").catch(() => []))[0],
+    async () => (await kron.jobs.history("charge").catch(() => []))[0],
     "the result is recorded",
   );
   equal([outcome, attempts, startCount], ["SUCCEEDED", 1, 1]);

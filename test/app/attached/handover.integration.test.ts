@@ -44,7 +44,7 @@ function spawnApp(dataDir: string, role: "leader" | "attach" = "leader"): LivePr
 }
 
 async function attemptsOf(kron: Kron, id: string): Promise<unknown[]> {
-  return (await kron.timers.history(id)).map(({ outcome, attempts }) => [outcome, attempts]);
+  return (await kron.jobs.history(id)).map(({ outcome, attempts }) => [outcome, attempts]);
 }
 
 test("a draining leader leaves new runs to other processes, and their active runs continue", async () => {

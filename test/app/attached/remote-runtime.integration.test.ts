@@ -44,7 +44,7 @@ test("deeply nested, large and empty values read the same over the socket as in 
   for (const payload of [undefined, null, deepest]) {
     const { id } = await leader.enqueue("echo", payload);
     deepStrictEqual(await attached.jobs.finished(id), await leader.jobs.finished(id));
-    deepStrictEqual(await attached.timers.history(id), await leader.timers.history(id));
+    deepStrictEqual(await attached.jobs.history(id), await leader.jobs.history(id));
   }
   deepStrictEqual(await listAll(attached), await listAll(leader));
   deepStrictEqual((await search(attached, {})).items, (await search(leader, {})).items);
@@ -143,7 +143,7 @@ test("after and enqueue() use the leader's clock, not the caller's", async () =>
     const beforeMs = Date.now();
     await attached.schedule("later", { task: "mail", after: "1h" });
     const { id: jobId } = await attached.enqueue("mail");
-    const dueMs = await Promise.all(["later", jobId].map(async (id) => (await leader.status(id))?.nextRunAtMs ?? 0));
+    const dueMs = await Promise.all(["later", jobId].map(async (id) => (await leader.jobs.get(id))?.dueAtMs ?? 0));
     const hours = dueMs.map((ms) => Math.abs(Math.round((ms - beforeMs) / 3_600_000)));
     assert.equal(hours, [1, 0]);
     await attached.shutdown();
@@ -393,7 +393,7 @@ async function loseResponse(call: (attached: Kron) => Promise<unknown>, interfer
   ]);
   assert.is(proxy.cuts, 1);
 
-  const [oldJob, newJob] = [await attached.status("old"), await attached.status("new")];
+  const [oldJob, newJob] = [await attached.jobs.get("old"), await attached.jobs.get("new")];
   await close(attached, leader);
   proxy.close();
   return { code, oldJob, newJob };
@@ -402,7 +402,7 @@ async function loseResponse(call: (attached: Kron) => Promise<unknown>, interfer
 test("a resent enqueue() doesn't recreate a job that was cancelled in between", async () => {
   const { code, newJob } = await loseResponse(
     (attached) => attached.enqueue("mail", null, { id: "new", after: "1h" }),
-    (leader) => leader.timers.cancel("new"),
+    (leader) => leader.jobs.cancel("new"),
   );
   assert.equal([code, newJob?.state], [undefined, "cancelled"]);
 });

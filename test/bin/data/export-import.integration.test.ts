@@ -272,7 +272,7 @@ test("import reports every error with its line number and changes nothing", () =
     [timer("a", {}), /exactly one of cron, every, after, or at, got none/],
     [timer("b", { every: "1h", evry: 1 }), /Unknown option: "evry" .*Did you mean every/],
     [timer("c", { every: "1h" }, { colour: 1 }), /Unknown option: "colour"/],
-    [timer("", { every: "1h" }), /Expected a timer ID/],
+    [timer("", { every: "1h" }), /Expected an ID/],
     [timer("d", { cron: "61 * * * *" }), /61/],
     [timer("e", { cron: "* * * * *", timezone: "Mars/Base" }), /Mars/],
     [timer("f", { every: "1h" }, { status: "sleeping" }), /status to be one of "active", "paused"/],
@@ -582,7 +582,7 @@ test("a job with one attempt stays at-most-once if it was, and otherwise keeps i
   await consumer.start();
   await until(async () => (await task.queue.counts()).running === 2, "both jobs are running");
   await task.stop({ drain: 0 });
-  const states = [(await consumer.status("old"))?.state, (await consumer.status("new"))?.state];
+  const states = [(await consumer.jobs.get("old"))?.state, (await consumer.jobs.get("new"))?.state];
   await consumer.shutdown();
   assert.equal(states, ["dead", "waiting"]);
 });

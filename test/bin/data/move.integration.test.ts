@@ -118,7 +118,7 @@ async function checkWaits({ kron }: Place): Promise<void> {
 }
 
 function describeJobs({ kron }: Place): Promise<unknown> {
-  return Promise.all(ids.map(async (id) => [await kron.status(id), await kron.timers.history(id)]));
+  return Promise.all(ids.map(async (id) => [await kron.jobs.get(id), await kron.jobs.history(id)]));
 }
 
 async function backUp(place: Place): Promise<string> {
@@ -247,7 +247,7 @@ test("an app that starts during a restore waits for it", async () => {
   await starting;
 
   equal((await command.exited()).exitCode, 0);
-  equal((await target.kron.status("dead"))?.state, "dead");
+  equal((await target.kron.jobs.get("dead"))?.state, "dead");
 });
 
 test("terms and fencing tokens don't go back in a database with an earlier clock", async () => {

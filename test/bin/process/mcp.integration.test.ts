@@ -149,7 +149,7 @@ test("caps result sizes and pages through everything with cursors", async () => 
   }
   const output = (await pagesOf("run_output", { timerId: "noisy", runId })).map((page) => page.output);
   match(output.reverse().join(""), /^(0123456789){2000}$/m);
-  const { state, payload } = await agent.call("timer_get", { id: ids[7] });
+  const { state, payload } = await agent.call("job_get", { id: ids[7] });
   equal([state, payload.body.endsWith("truncated]")], ["dead", true]);
   match((await agent.call("timer_next", { id: "noisy", count: 10_000 })).at(-1), "truncated");
 });

@@ -167,15 +167,12 @@ test("an unknown ID exits with 3 and suggests the closest match", () => {
   for (const verb of ["status", "history", "next"]) {
     const { exitCode, stdout, stderr } = kron(exampleArgs("timer", verb, "nighly"));
     assert.equal([exitCode, stdout], [3, ""]);
-    assert.is(stderr, text('kron: Job or timer "nighly" not found', 'hint: Did you mean "nightly"?'));
+    assert.is(stderr, text('kron: Timer "nighly" not found', 'hint: Did you mean "nightly"?'));
   }
   const noMatch = kron(exampleArgs("timer", "status", "\u001b[2J"));
   assert.is(
     noMatch.stderr,
-    text(
-      'kron: Job or timer "\\u001b[2J" not found',
-      "hint: Run `kron job list` or `kron timer list` to see their IDs",
-    ),
+    text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron job list` or `kron timer list` to see their IDs"),
   );
 });
 

@@ -54,7 +54,7 @@ test("parseTimerId() rejects invalid IDs with a reason", () => {
       parseTimerId(id);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_ID_INVALID"));
-      assert.match(error.message, /^Expected a timer ID to be a string of 1 to 1024 bytes, got /);
+      assert.match(error.message, /^Expected an ID to be a string of 1 to 1024 bytes, got /);
       assert.match(error.message, reason);
       assert.ok(error.hint);
       continue;

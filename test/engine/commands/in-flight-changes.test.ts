@@ -35,7 +35,7 @@ test("update doesn't undo a concurrent enqueue", async () => {
     const rig = new EngineRig();
     const payloads = recordPayloads(rig);
     await rig.settle(enqueue(rig, "a", { after: "1m", payload: "old" }));
-    if (intent === undefined) await rig.settle(rig.commands.cancel("a", false));
+    if (intent === undefined) await rig.settle(rig.commands.changeJob("a", { action: "cancel" }));
     const enqueued = enqueue(rig, "a", { after: "1m", payload: "new" }, intent);
     await rig.settle(Promise.all([enqueued, update(rig, "a", "edit", { after: "1m", priority: 1 })]));
     await rig.clock.advance("2m");
@@ -48,7 +48,9 @@ test("enqueue doesn't overtake an earlier cancel or remove", async () => {
     const rig = new EngineRig();
     const payloads = recordPayloads(rig);
     await rig.settle(enqueue(rig, "a", { after: "1m", payload: "old" }));
-    const ended = isRemoved ? rig.commands.remove("a") : rig.commands.cancel("a", false);
+    const ended = isRemoved
+      ? rig.commands.changeJob("a", { action: "remove" })
+      : rig.commands.changeJob("a", { action: "cancel" });
     await rig.settle(Promise.all([ended, enqueue(rig, "a", { payload: "new" })]));
     assert.equal(payloads, ["new"]);
   }
@@ -58,7 +60,7 @@ test("cancel doesn't overtake a trigger that's waiting for an earlier change", a
   const rig = new EngineRig();
   const { commands } = rig;
   const payloads = recordPayloads(rig);
-  await rig.settle(enqueue(rig, "a", { after: "1m" }));
+  await rig.add("a", { task: "t", after: "1m" });
   await rig.settle(Promise.all([commands.pause("a"), commands.trigger("a"), commands.cancel("a", false)]));
   await rig.clock.advance("2m");
   assert.equal(payloads, []);
@@ -67,7 +69,9 @@ test("cancel doesn't overtake a trigger that's waiting for an earlier change", a
 test("cancel doesn't overtake the enqueue that creates the job", async () => {
   const rig = new EngineRig();
   const payloads = recordPayloads(rig);
-  await rig.settle(Promise.all([enqueue(rig, "a", { after: "1m" }), rig.commands.cancel("a", false)]));
+  await rig.settle(
+    Promise.all([enqueue(rig, "a", { after: "1m" }), rig.commands.changeJob("a", { action: "cancel" })]),
+  );
   await rig.clock.advance("2m");
   assert.equal(payloads, []);
 });
@@ -137,10 +141,10 @@ test("an edit of a finished job isn't lost to a concurrent eviction", async () =
   const rig = new EngineRig({ limits: { maxEvictable: 1 } });
   const payloads = recordPayloads(rig);
   for (const id of ["a", "b"]) await rig.settle(enqueue(rig, id, { after: "1m", payload: "old" }));
-  await rig.settle(rig.commands.cancel("a", false));
+  await rig.settle(rig.commands.changeJob("a", { action: "cancel" }));
   // Cancelling `b` exceeds `maxEvictable`, which makes `a` eligible for eviction.
   rig.log.isHeld = true;
-  const cancelled = rig.commands.cancel("b", false);
+  const cancelled = rig.commands.changeJob("b", { action: "cancel" });
   await rig.clock.settle();
   const edited = update(rig, "a", "edit", { after: "1m", payload: "new" });
   rig.log.release();
@@ -170,14 +174,14 @@ test("a remove that's resent after a crash finishes the removal, but spares a la
   const rig = new EngineRig();
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
   rig.log.isHeld = true;
-  void rig.once("request", (call) => rig.commands.remove("a", call));
+  void rig.once("request", (call) => rig.commands.changeJob("a", { action: "remove" }, call));
   await rig.clock.settle();
   rig.log.commit(1);
   rig.restart();
-  await rig.settle(rig.once("request", (call) => rig.commands.remove("a", call)));
+  await rig.settle(rig.once("request", (call) => rig.commands.changeJob("a", { action: "remove" }, call)));
   assert.is(rig.engine.state.timers.size, 0);
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
-  await rig.settle(rig.once("request", (call) => rig.commands.remove("a", call)));
+  await rig.settle(rig.once("request", (call) => rig.commands.changeJob("a", { action: "remove" }, call)));
   assert.is(rig.view("a").state, "scheduled");
 });
 

@@ -176,7 +176,7 @@ test("each run of a reused ID has its own idempotency key, and only the latest o
     [{ at }, "H"],
   ] as const;
   for (const [schedule, payload, cancel] of calls) {
-    if (cancel !== undefined) await rig.settle(rig.commands.cancel("ada", false));
+    if (cancel !== undefined) await rig.settle(rig.commands.changeJob("ada", { action: "cancel" }));
     await rig.add("ada", { ...schedule, task: "charge", payload, retry: { base: 10 } });
     // Make the next call while the first attempt is running.
     while (![...payloadsByKey.values()].some(([first]) => first === payload)) await rig.clock.advance(100);
@@ -232,7 +232,7 @@ test("a job isn't delayed because the clock was ahead during its previous run", 
       rig.clock.stepWallClock(jump);
       await rig.add("page", { task: "index", after: "1s" });
       await rig.clock.advance("10s");
-      if (isCancelled) await rig.settle(rig.commands.cancel("page", false));
+      if (isCancelled) await rig.settle(rig.commands.changeJob("page", { action: "cancel" }));
     }
     assert.equal(seen, ["- @1", "- @11"]);
   }
@@ -273,7 +273,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => rig.add("nightly", { task: "receipt", every: "1d" }),
     () => rig.add("callback", { task: "invoice", after: "1d" }),
     () => rig.declare("43", { task: "invoice", after: 0 }),
-    () => rig.settle(rig.commands.cancel("42", false)).then(() => enqueue(["42", "invoice"])),
+    () => rig.settle(rig.commands.changeJob("42", { action: "cancel" })).then(() => enqueue(["42", "invoice"])),
   ];
   for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));
 });

@@ -26,7 +26,7 @@ test("every change that would add a name is rejected, but only for that tenant",
   const kron = await createTestKron({ logger: false });
   const acme = kron.tenant("acme");
   kron.task("done", noop);
-  await acme.enqueue("done", null, { id: "done" });
+  await acme.schedule("done", { task: "done", after: 0 });
   await kron.clock.advance("1s");
   await fill(kron);
 
@@ -35,12 +35,12 @@ test("every change that would add a name is rejected, but only for that tenant",
     () => acme.enqueue("a-0", null, { onDead: "new" }),
     () => acme.enqueueMany([{ task: "a-0", id: "first" }, { task: "new" }]),
     () => acme.schedule("nightly", { every: "1d", task: "new" }),
-    () => acme.timers.update("a-0", { task: "new" }),
+    () => acme.jobs.update("a-0", { task: "new" }),
     () => acme.timers.trigger("done"),
     () => acme.queue("done").pause(),
   ])
     assert.is(await codeOf(change), full, String(change));
-  assert.is(await acme.status("first"), undefined);
+  assert.is(await acme.jobs.get("first"), undefined);
 
   await acme.enqueue("a-0");
   await kron.tenant("other").enqueue("new");
@@ -76,11 +76,11 @@ test("a name is free once its jobs have succeeded or been cancelled or dismissed
   await acme.enqueueMany(jobsOf(["succeeds", "dies"]));
   await acme.enqueue("a-0", null, { id: "guarded", onDead: "cleanup" });
   await acme.queue("a-1").pause();
-  await acme.timers.cancel("a-1");
+  await acme.jobs.cancel("a-1");
 
   const frees = [
     () => kron.clock.advance("1s"),
-    () => acme.timers.dismiss("dies"),
+    () => acme.jobs.dismiss("dies"),
     () => acme.jobs.cancel("guarded"),
     () => acme.queue("a-1").resume(),
   ];

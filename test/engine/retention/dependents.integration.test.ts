@@ -74,7 +74,7 @@ for (const order of [["head"], ["head", "tail"], ["tail", "head"]]) {
     await kron.enqueue("work", null, { id: "tail", dependsOn: ["head"], after: "10m" });
     await kron.jobs.finished("tail");
 
-    await kron.timers.update("head", { payload: "good" });
+    await kron.jobs.update("head", { payload: "good" });
     is((await kron.jobs.retry({ ids: order })).changedCount, order.length);
     await clock.advance("9m");
     is(await stateOf("tail"), "scheduled");
@@ -148,7 +148,7 @@ scenario("a follow-up whose dependency has failed dies once the active run is ov
   await kron.jobs.finished("tail");
   is(stateWhileActive, "running");
   equal(
-    (await kron.timers.history("tail")).map(({ outcome }) => outcome),
+    (await kron.jobs.history("tail")).map(({ outcome }) => outcome),
     ["DEAD", "SUCCEEDED"],
   );
 });
@@ -240,7 +240,6 @@ scenario(
 
 const repairs: Record<string, (kron: Kron, id: string) => Promise<unknown>> = {
   "a retry": (kron, id) => kron.jobs.retry(id),
-  "a trigger": (kron, id) => kron.timers.trigger(id),
   "a bulk retry": (kron, id) => kron.jobs.retry({ ids: [id] }),
 };
 
@@ -280,7 +279,7 @@ scenario(
     for (const id of ["a", "b"]) {
       await evictFinished(app);
       is(await stateOf("tail"), "dead");
-      await kron.timers.update(id, { payload: "good" });
+      await kron.jobs.update(id, { payload: "good" });
       await kron.jobs.retry(id);
     }
     await clock.advance("9m");

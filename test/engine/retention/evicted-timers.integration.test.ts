@@ -1,4 +1,5 @@
 import { equal, is, not, ok } from "uvu/assert";
+import { toJobHistoryEntry } from "../../../src/api/contract/job-views.ts";
 import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -106,7 +107,7 @@ test("a job that's edited after it died isn't evicted, so retry() uses the edit"
   const shop = new Shop();
   for (const id of ["edited", "forgotten"]) {
     await shop.enqueue("refund", id, { payload: "wrong" });
-    await shop.call("timer.update", { id, options: { payload: "right" } });
+    await shop.call("job.update", { id, options: { payload: "right" } });
   }
   await shop.forceEviction();
   await shop.expireJobs();
@@ -126,7 +127,7 @@ test("an evicted job keeps its key and scheduled time on every retry", async () 
     identities.push(`${idempotencyKey} ${scheduledAt.toISOString()}`);
     throw new Error("declined");
   });
-  await shop.enqueue("charge", "job");
+  await shop.call("timer.schedule", { id: "job", options: { task: "charge", after: 0, retry: false } });
   for (const action of ["retry", "retry", "trigger", "retry"] as const) {
     await shop.rig.clock.advance("1s");
     await shop.expireJobs();
@@ -172,7 +173,7 @@ test("a cancel doesn't overtake a batch that's waiting for an evicted job to be 
     { task: "refund", id: "dead", unique: "waiting" as const },
     { task: "mail", id: "new", after: "1h" },
   ];
-  await Promise.all([shop.call("job.enqueue", { jobs }), shop.call("timer.cancel", { id: "new" })]);
+  await Promise.all([shop.call("job.enqueue", { jobs }), shop.call("job.act", { id: "new", action: "cancel" })]);
   is(shop.rig.view("new").state, "cancelled");
 });
 
@@ -180,7 +181,10 @@ test("queries about a job return the same results before eviction, after it, and
   const shop = new Shop();
   await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
   await shop.enqueue("refund", "dead", { payload: "own" });
-  await shop.enqueue("refund", "twice", { payload: "first" });
+  await shop.call("timer.schedule", {
+    id: "twice",
+    options: { task: "refund", after: 0, retry: false, payload: "first" },
+  });
   await shop.rig.clock.advance("1m");
   await shop.call("timer.trigger", { id: "twice", payload: "second" });
   const options = { task: "mail", at: "2025-01-01T00:00:00Z", misfire: "skip" };
@@ -189,10 +193,10 @@ test("queries about a job return the same results before eviction, after it, and
   const queryAll = async () => ({
     each: await Promise.all(
       ids.map(async (id) => [
-        await shop.call("timer.get", { id }),
-        await shop.call("timer.history", { id }),
+        await shop.call("timer.get", { id, includeJobs: true }),
+        await shop.call("job.history", { id }),
         await shop.call("job.wait", { id }),
-        await shop.call("timer.next", { id }),
+        await shop.call("timer.next", { id }).catch(({ code }) => code),
         await shop.call("run.list", { timerId: id, limit: 1 }),
       ]),
     ),
@@ -239,8 +243,8 @@ test("remove() frees an evicted job's ID, and tombstones are scoped by tenant", 
     { task: "refund", id: "job" },
   ];
   equal([await codeOf(() => shop.call("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
-  is((await shop.call("timer.cancel", { id: "job" })).changed, false);
-  is((await shop.call("timer.remove", { id: "job" })).changed, true);
+  is((await shop.call("job.act", { id: "job", action: "cancel" })).changed, false);
+  is((await shop.call("job.act", { id: "job", action: "remove" })).changed, true);
   is(await shop.enqueue("refund", "job"), false);
 });
 
@@ -278,16 +282,16 @@ test("a bulk retry runs jobs oldest first, across batches, and whether or not th
 test("reusing a removed job's ID shows all of the new job's runs, and none of the old one's", async () => {
   const shop = new Shop();
   const visibleResults = async () => {
-    const entries = await shop.call("timer.history", { id: "job" });
+    const entries = await shop.call("job.history", { id: "job" });
     const { items } = await shop.call("search", { id: "job" });
     equal(
-      items.flatMap(({ entry }) => entry ?? []),
+      items.flatMap(({ entry }) => (entry ? toJobHistoryEntry(entry) : [])),
       entries,
     );
     return entries.map(({ result }) => result);
   };
   await shop.enqueue("mail", "job", { payload: "old" });
-  await shop.call("timer.remove", { id: "job" });
+  await shop.call("job.act", { id: "job", action: "remove" });
 
   const expected: number[] = [];
   for (const payload of [1, 2, 3]) {
@@ -347,7 +351,7 @@ test("successful jobs don't evict dead or cancelled timers, and large payloads a
   shop.registerTasks();
   await shop.enqueue("refund", "dead");
   await rig.add("cancelled", { every: "1h" });
-  await shop.call("timer.cancel", { id: "cancelled" });
+  await shop.call("job.act", { id: "cancelled", action: "cancel" });
   rig.task("store", () => undefined);
   const payload = new Uint8Array(40_000);
   for (let from = 0; from < 1_000; from += 200) {
@@ -398,7 +402,7 @@ test("evicts the oldest timers after a burst, except one that has run again", as
   }
   let count = 0;
   rig.task("t", () => {
-    if (++count === 10_500) void shop.call("timer.trigger", { id: "t7000" });
+    if (++count === 10_500) void shop.call("job.enqueue", { jobs: [{ task: "t", id: "t7000", unique: "waiting" }] });
   });
   await rig.clock.advance(1);
   is(count, 11_001);
@@ -434,7 +438,7 @@ test("writes no eviction records while few timers have finished", async () => {
 
 const waysToForget: Record<string, (shop: Shop) => Promise<unknown>> = {
   evicted: (shop) => shop.forceEviction(),
-  removed: (shop) => shop.call("timer.remove", { id: "job" }),
+  removed: (shop) => shop.call("job.act", { id: "job", action: "remove" }),
   expired: (shop) => shop.rig.clock.advance("2h"),
 };
 
@@ -452,10 +456,10 @@ for (const [how, forget] of Object.entries(waysToForget)) {
     not(shop.isInState("job"));
 
     await shop.enqueue("charge", "job", { payload: "second", unique: "waiting", after: "1h" });
-    await shop.call("timer.pause", { id: "job" });
-    await shop.call("timer.update", { id: "job", options: { at } });
+    await shop.call("job.act", { id: "job", action: "pause" });
+    await shop.call("job.update", { id: "job", options: { at } });
     const { idempotencyKey } = await shop.call("job.explain", { id: "job" });
-    await shop.call("timer.resume", { id: "job" });
+    await shop.call("job.act", { id: "job", action: "resume" });
     await shop.rig.clock.advance(0);
     await shop.expireJobs();
     await shop.call("job.act", { id: "job", action: "retry" });

@@ -155,7 +155,9 @@ test.slow("each executor starts eligible jobs in order, and every limit holds", 
         const job = "finish" in action ? pick(model.running, action.finish) : pick(model.waiting, action.cancel);
         if (job === undefined) continue;
         model.remove(job.id);
-        await ("finish" in action ? finishers.get(job.id)?.() : rig.settle(rig.commands.cancel(job.id, false)));
+        await ("finish" in action
+          ? finishers.get(job.id)?.()
+          : rig.settle(rig.commands.changeJob(job.id, { action: "cancel" })));
       }
       await rig.clock.advance(1);
       checkStarts(rig, model);

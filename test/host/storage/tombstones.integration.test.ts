@@ -39,7 +39,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   kron = await open();
   const again = await kron.enqueue("mail", 7, { id: "mail:7" });
   equal([again.isDuplicate, (await again.finished()).result], [true, 7]);
-  equal([(await kron.status("mail:7"))?.state, (await kron.status("refund:42"))?.state], ["completed", "dead"]);
+  equal([(await kron.jobs.get("mail:7"))?.state, (await kron.jobs.get("refund:42"))?.state], ["completed", "dead"]);
   is(await kron.jobs.count({ state: "completed" }), 12_000);
   is((await kron.runtime()).timers < 11_500, true);
   await clock.advance("2d");
@@ -47,7 +47,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   await kron.checkpoint();
   await (await kron.enqueue("mail")).finished();
   equal(
-    [await kron.status("mail:7"), (await kron.enqueue("mail", 7, { id: "mail:7" })).isDuplicate],
+    [await kron.jobs.get("mail:7"), (await kron.enqueue("mail", 7, { id: "mail:7" })).isDuplicate],
     [undefined, false],
   );
   await kron.shutdown();

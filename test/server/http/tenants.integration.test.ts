@@ -126,8 +126,11 @@ test("enqueue is scoped to the caller's tenant and is atomic", async () => {
   for (const token of ["operator@acme", "operator@globex", "operator"])
     assert.equal((await enqueue(token, [job])).json, created, token);
   assert.equal((await enqueue("operator", [job], { tenant_id: "acme" })).json, [{ id: "once", is_duplicate: true }]);
-  const { options, payload } = (await send("reader@acme", "GET", "/v1/timers/once")).json as Record<string, object>;
-  assert.match(JSON.stringify(options), /"max_attempts":5/);
+  const { max_attempts: maxAttempts, payload } = (await send("reader@acme", "GET", "/v1/jobs/once")).json as Record<
+    string,
+    object
+  >;
+  assert.is(maxAttempts, 5);
   assert.equal(payload, { to: "ada" });
   assert.is((await enqueue("operator@acme", [job], { tenant_id: "globex" })).status, 400);
   assert.is((await enqueue("worker@acme", [job])).status, 403);

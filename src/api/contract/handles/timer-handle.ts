@@ -27,7 +27,7 @@ import {
   rejectDryRun,
 } from "./job-handle.ts";
 
-/** Selects timers for a bulk change. It only matches an enqueued job if that's in `ids`. */
+/** Selects timers for a bulk change. */
 export type TimerBulkFilter = Omit<BulkFilter<TimerState>, "timer">;
 
 /** Selects timers as a bulk change does, and says which page of them to return. */
@@ -50,7 +50,8 @@ export interface TriggerOptions<Payload = unknown> {
 
 /**
  * Reads and changes the timers that `schedule` created. To act on what they've started, use `jobs`. A call with an ID
- * rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the change doesn't apply.
+ * rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the change doesn't apply. An enqueued job isn't
+ * a timer, so it's never found.
  */
 export interface Timers<Query = TimerListQuery> {
   /** Returns a timer, or undefined if no timer has this ID. */

@@ -21,6 +21,7 @@ import {
   type Schema,
   string,
   type ValueOf,
+  without,
 } from "./schema.ts";
 
 // Kron for Python clients send null for missing values.
@@ -184,6 +185,13 @@ export const occurrence = object({
   ...runDiagnostics,
 });
 
+const historyQuery = object({
+  limit: pageLimit("Default 100"),
+  cursor,
+  since: optional(string("Only runs that finished at or after this time. Same format as in `search`")),
+  until: optional(string("Only runs that finished at or before this time")),
+});
+
 /** The timer entries of `routeSchemas` in `routes.ts`. */
 export const timerRouteSchemas = {
   "timer.create": {
@@ -264,12 +272,8 @@ export const timerRouteSchemas = {
   "timer.history": {
     id: "occurrences",
     action: "timer.occurrences",
-    query: object({
-      limit: pageLimit("Default 100"),
-      cursor,
-      since: optional(string("Only runs that finished at or after this time. Same format as in `search`")),
-      until: optional(string("Only runs that finished at or before this time")),
-    }),
+    query: historyQuery,
     response: array(occurrence),
   },
+  "job.history": { id: "jobHistory", query: historyQuery, response: array(without(occurrence, "timerId")) },
 } as const;

@@ -23,7 +23,7 @@ interface AbortRule {
 export const abortRules: Readonly<Record<AbortReason, AbortRule>> = {
   timeout: { code: "KRON_RUN_TIMEOUT", outcome: "TIMED_OUT", text: "timed out" },
   requested: { code: "KRON_CANCELLED", outcome: "CANCELLED", text: "was cancelled" },
-  "timer-cancelled": { code: "KRON_CANCELLED", outcome: "CANCELLED", text: "was cancelled with its job or timer" },
+  "timer-cancelled": { code: "KRON_CANCELLED", outcome: "CANCELLED", text: "was cancelled" },
   replaced: { code: "KRON_CANCELLED", outcome: "CANCELLED", text: "was replaced by a newer run" },
   shutdown: { code: "KRON_STOPPED", outcome: "LOST", text: "was interrupted by a shutdown" },
   paused: { code: "KRON_STOPPED", outcome: "LOST", text: "was interrupted by a pause" },
