@@ -40,11 +40,11 @@ const server = createServer(dashboard(kron, { title: "Demo shop", authorize: () 
 await once(server.listen(Number(process.env.PORT ?? 0), "127.0.0.1"), "listening");
 server.unref();
 
-kron.on("run", ({ type, timerId, attempt, result, error }) => {
-  if (type === "RUN_SUCCEEDED" && typeof result === "string") print("green", "✓", timerId, result);
-  if (type === "RUN_SUCCEEDED" && attempt > 1) print("green", "✓", timerId, `succeeded on attempt ${attempt}`);
-  if (type === "RUN_FAILED") print("red", "✗", timerId, `attempt ${attempt} failed: ${error?.message}`);
-  if (type === "RUN_LOST") print("yellow", "↻", timerId, "was interrupted, and will run again");
+kron.on("run", ({ type, jobId, timerId: id = jobId, attempt, result, error }) => {
+  if (type === "RUN_SUCCEEDED" && typeof result === "string") print("green", "✓", id, result);
+  if (type === "RUN_SUCCEEDED" && attempt > 1) print("green", "✓", id, `succeeded on attempt ${attempt}`);
+  if (type === "RUN_FAILED") print("red", "✗", id, `attempt ${attempt} failed: ${error?.message}`);
+  if (type === "RUN_LOST") print("yellow", "↻", id, "was interrupted, and will run again");
 });
 kron.on("error", (error) => print("red", "✗", "kron", error.message));
 

@@ -336,7 +336,7 @@ test("a handler's log lines reach listeners and the logger, and its progress rea
   const kron = createKron({ logger: { ...quiet, info: (_fields, message) => lines.push(message) } });
   const events: unknown[] = [];
   kron.on("log", ({ level, message, fields }) => events.push([level, message, fields]));
-  kron.on("progress", ({ fraction, note }) => events.push([fraction, note]));
+  kron.on("job:progress", ({ fraction, note }) => events.push([fraction, note]));
   await kron.start();
   const done = nextRun(kron, "RUN_SUCCEEDED");
   await kron.schedule("t", { after: 0 }, ({ log, progress }: RunContext) => {

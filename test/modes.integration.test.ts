@@ -372,9 +372,9 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "listeners get a run's events, log lines and progress"({ kron }) {
     const seen: unknown[] = [];
-    kron.on("log", ({ timerId, message }) => void (timerId === "talk-1" && seen.push(message)));
-    kron.on("progress", ({ timerId, fraction }) => void (timerId === "talk-1" && seen.push(fraction)));
-    kron.on("run", ({ timerId, type }) => void (timerId === "talk-1" && type === "RUN_SUCCEEDED" && seen.push(type)));
+    kron.on("log", ({ jobId, message }) => void (jobId === "talk-1" && seen.push(message)));
+    kron.on("job:progress", ({ jobId, fraction }) => void (jobId === "talk-1" && seen.push(fraction)));
+    kron.on("run", ({ jobId, type }) => void (jobId === "talk-1" && type === "RUN_SUCCEEDED" && seen.push(type)));
     kron.task("talk", ({ log, progress }) => {
       log.info("watering");
       progress(0.5);

@@ -283,10 +283,11 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
     const fields = { ...logFieldsOf(event), durationMs, error: error?.message, code: error?.code, reason };
     logger[runLevels[type]](omitUndefined(fields), type);
   });
-  kron.on("missed", ({ type, timerId, count, reason, firstAtMs, lastAtMs }) => {
+  kron.on("missed", ({ type, timerId, jobId, count, reason, firstAtMs, lastAtMs }) => {
     const times = { first: formatInstant(firstAtMs), last: formatInstant(lastAtMs) };
-    logger.warn({ timerId, count, reason, ...times }, type);
+    logger.warn(omitUndefined({ timerId, jobId, count, reason, ...times }), type);
   });
+  kron.on("job:cancelled", ({ type, jobId }) => logger.info({ jobId }, type));
   kron.on("timer", ({ type, timerId }) => logger.info({ timerId }, type));
   kron.on("pause", ({ type, tenant, untilMs, reason }) => {
     logger.warn(omitUndefined({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);

@@ -138,12 +138,12 @@ export function eventJson({ type, event, index }: PrintableEvent): object {
 /** For example: `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms Error: boom`. */
 export function formatEventLine({ type, event }: PrintableEvent, zone: DisplayZone, output: Output): string {
   const fields = eventFields(event);
-  const { atMs, timerId } = fields;
+  const { atMs, jobId, timerId: id = jobId } = fields;
   const time = typeof atMs === "number" ? formatLocalTime(atMs, zone, { precise: true }) : "";
   const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED|OPENED|ESCALATED/.test(type) ? "bad" : "strong";
 
   const parts = [time.padEnd(timeWidth), output.colored(tone, type.padEnd(typeWidth))];
-  if (typeof timerId === "string") parts.push(printable(timerId));
+  if (typeof id === "string") parts.push(printable(id));
   parts.push(formatEventDetail(fields));
   return parts.join("  ").trimEnd();
 }
@@ -156,7 +156,7 @@ function eventFields(event: unknown): Readonly<Record<string, unknown>> {
 /** Summarizes an event on one line, without its type, time or timer. */
 export function formatEventDetail(fields: Readonly<Record<string, unknown>>): string {
   const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = fields;
-  const parts = [fields.node, runId === undefined && fields.queue]
+  const parts = [fields.node, fields.jobId === undefined && fields.queue]
     .filter((name) => typeof name === "string")
     .map(printable);
   if (isPlainObject(fields.limits)) parts.push(formatJson(fields.limits));
@@ -166,7 +166,7 @@ export function formatEventDetail(fields: Readonly<Record<string, unknown>>): st
   if (run.length > 0) parts.push(run.join(" "));
 
   if (typeof durationMs === "number" && durationMs > 0) parts.push(`in ${formatElapsed(durationMs)}`);
-  if (typeof count === "number") parts.push(pluralize(count, "timerId" in fields ? "occurrence" : "event"));
+  if (typeof count === "number") parts.push(pluralize(count, "firstAtMs" in fields ? "occurrence" : "event"));
   if (typeof reason === "string") parts.push(`(${formatReason(reason)})`);
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
   if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)}%`);

@@ -9,7 +9,7 @@ import type { KronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
 
 /**
- * Creates a sink that emits on `emitter`, and derives the `job:` events from `run` events. An `error` without a
+ * Creates a sink that emits on `emitter`, and derives most `job:` events from `run` events. An `error` without a
  * listener is logged.
  */
 export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger: () => Logger): EventSink {
@@ -46,12 +46,12 @@ export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger:
 
 /** Moves the tenant out of an event's IDs, into `tenant`. */
 function withTenant(event: unknown): unknown {
-  const { timerId = "", jobId } = event as Partial<RunEvent>;
-  const { tenant, name } = splitScopedId(timerId);
+  const { timerId, jobId } = event as Partial<RunEvent>;
+  const { tenant, name } = splitScopedId(timerId ?? jobId ?? "");
   if (tenant === null) return event;
   return {
     ...(event as object),
-    timerId: name,
+    ...(timerId !== undefined && { timerId: name }),
     ...(jobId !== undefined && { jobId: splitScopedId(jobId).name }),
     tenant,
   };

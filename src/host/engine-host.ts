@@ -469,8 +469,13 @@ function createDirectorySettings(
 
 /** What startup found, for the startup log line. */
 function startupLogFields({ engine, journal, snapshot }: EngineComponents): object {
-  const { appliedIndex, isRunning, timers } = engine.state;
-  const fields = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
+  const { appliedIndex, isRunning, definitions } = engine.state;
+  const timers = definitions.publicTimerCount;
+  const fields = {
+    snapshotIndex: snapshot.index,
+    entries: appliedIndex - snapshot.index,
+    ...(timers > 0 && { timers }),
+  };
   // In a cluster, the runs belong to the leader, which may still be alive.
   if (journal.cluster !== undefined) return fields;
   return { ...fields, afterCrash: isRunning, interruptedRuns: engine.localRunCount };

@@ -49,13 +49,14 @@ export class FailureLog {
 }
 
 /** Formats a line such as `charge: attempt 1 of 3 failed, retrying in 30s`. */
-function formatFailure({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }: RunEvent): string {
+function formatFailure(event: RunEvent): string {
+  const { type, jobId, timerId: id = jobId, attempt, maxAttempts = 0, atMs, retryAtMs } = event;
   // Interrupted attempts don't count toward `maxAttempts`.
   const attemptLabel = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
   const verb = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
-  if (retryAtMs === undefined) return `${timerId}: ${attemptLabel} ${verb}, giving up`;
+  if (retryAtMs === undefined) return `${id}: ${attemptLabel} ${verb}, giving up`;
 
   const delayMs = Math.max(0, retryAtMs - atMs);
   const roundedMs = delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000;
-  return `${timerId}: ${attemptLabel} ${verb}, retrying in ${formatDuration(roundedMs)}`;
+  return `${id}: ${attemptLabel} ${verb}, retrying in ${formatDuration(roundedMs)}`;
 }

@@ -11,7 +11,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { Client } from "../../src/client.ts";
-import { type Kron } from "../../src/index.ts";
+import type { Kron } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
@@ -175,7 +175,7 @@ test("an attached app's listener can make several calls in response to the last 
     return (await attached.enqueue("alert")).isDuplicate;
   };
   const alerts: Promise<unknown>[] = [];
-  attached.on("run", ({ type, timerId }) => type === "RUN_DEAD" && alerts.push(alert(timerId).catch(String)));
+  attached.on("run", ({ type, jobId }) => type === "RUN_DEAD" && alerts.push(alert(jobId).catch(String)));
   await attached.start({ attach: true });
   const proceed = await startHeldJob(attached, () => Promise.reject(new Error("Declined")));
   const closed = attached.shutdown();

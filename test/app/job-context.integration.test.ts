@@ -26,7 +26,7 @@ for (const mode of modes) {
       for (const name of ["job:completed", "job:failed", "job:dead"] as const) {
         kron.on(name, (event: object) => events.push(`${name} ${identityOf(event)}`));
       }
-      const reported = once(kron, "progress");
+      const reported = once(kron, "job:progress");
 
       const decided: string[] = [];
       kron.queue("mail", { concurrency: 1 });
@@ -83,7 +83,7 @@ test("a module gets its job's ID and reports progress objects, in a thread or a 
   writeFileSync(module, "export default ({ jobId, task, progress }) => progress({ jobId, task, fraction: 0.5 });");
   try {
     for (const isolate of ["thread", "process"] as const) {
-      const reported = once(kron, "progress");
+      const reported = once(kron, "job:progress");
       await kron.schedule(isolate, { module, isolate, after: 0 });
       const [{ jobId, fraction, data }] = await reported;
       assert.deepEqual([jobId, fraction, data], [isolate, 0.5, { jobId: isolate, fraction: 0.5 }]);
@@ -98,7 +98,7 @@ test("progress that can't be stored is reported once, and doesn't fail a tenant'
   try {
     const events: string[] = [];
     kron.on("log", ({ level, tenant, jobId }) => events.push(`${level} ${tenant} ${jobId}`));
-    kron.on("progress", () => events.push("progress"));
+    kron.on("job:progress", () => events.push("progress"));
     const circular: { self?: object } = {};
     circular.self = circular;
     kron.task("report", ({ progress }) => {

@@ -38,7 +38,7 @@ for (const isolate of ["thread", "process"] as const) {
     await withKron({ baseDir, threads: 2 }, async (kron, dataDir) => {
       const lines: unknown[] = [];
       kron.on("log", ({ level, message, fields, attempt }) => lines.push([level, message, fields, attempt]));
-      kron.on("progress", ({ fraction, note, attempt }) => lines.push([fraction, note, attempt]));
+      kron.on("job:progress", ({ fraction, note, attempt }) => lines.push([fraction, note, attempt]));
       const entry = await outcomeOf(kron, "report", {
         module: "report.mjs",
         export: "report",

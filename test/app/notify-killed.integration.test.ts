@@ -39,7 +39,7 @@ async function checkSingleNotification(kron: Kron, hook: HookServer): Promise<vo
   assert.equal([job?.state, others], ["scheduled", []]);
   assert.is((await (await kron.timers.trigger(job?.id ?? "")).finished()).state, "completed");
   assert.equal(
-    hook.notifications.map(({ event, count, timers }) => [event, count, timers[0]?.timerId]),
+    hook.notifications.map(({ event, count, subjects }) => [event, count, subjects[0]?.id]),
     [["dead", 1, "t"]],
   );
   await kron.shutdown();
@@ -128,7 +128,7 @@ test("a store's new leader doesn't repeat the alert about an open issue", async 
   await failAndAlert("after", 2);
 
   assert.equal(
-    hook.notifications.map(({ event, timers }) => `${event} ${timers.map(({ timerId }) => timerId)}`),
+    hook.notifications.map(({ event, subjects }) => `${event} ${subjects.map((subject) => subject.id)}`),
     ["critical before", "critical after"],
   );
   await next.shutdown();

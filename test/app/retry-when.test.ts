@@ -98,7 +98,7 @@ test("retry.when is called for a timeout but not for a cancellation", async () =
 test("retry.when may be async, and a faulty one doesn't hide the handler's error", async () => {
   const kron = createKron();
   const warned = new Set<string>();
-  kron.on("log", ({ timerId, level }) => level === "warn" && warned.add(timerId));
+  kron.on("log", ({ jobId, level }) => level === "warn" && warned.add(jobId));
   await kron.start();
   const cases = [
     ["async", async () => false, 1],

@@ -179,8 +179,8 @@ test("null and undefined results stay distinct through attached apps and restart
   const ids: string[] = [];
   for (const [index, instance] of [first, attached].entries()) {
     const results: unknown[] = [];
-    instance.on("run", ({ type, timerId, result }) => {
-      if (type === "RUN_SUCCEEDED" && timerId.startsWith(`${index}`)) results.push(result);
+    instance.on("run", ({ type, jobId, result }) => {
+      if (type === "RUN_SUCCEEDED" && jobId.startsWith(`${index}`)) results.push(result);
     });
     instance.task(`echo${index}`, ({ payload }) => payload);
     for (const payload of [null, undefined]) {

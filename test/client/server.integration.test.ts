@@ -476,6 +476,23 @@ test("finished() waits for a job or run, even across a server restart", async ()
   tenantClient.close();
 });
 
+test("events() reports an enqueued job as a job", async () => {
+  let first: object | undefined;
+  const reading = (async () => {
+    for await (const { type, jobId, timerId, group } of client.events({ jobId: "watched" })) {
+      first = { type, jobId, timerId, group };
+      return;
+    }
+  })();
+
+  while (first === undefined) {
+    for (const id of ["other", "watched"])
+      await (await client.enqueue("notify", null, { id, group: "eu", after: "1h" })).cancel();
+  }
+  await reading;
+  assert.equal(first, { type: "JOB_CANCELLED", jobId: "watched", timerId: undefined, group: "eu" });
+});
+
 test("events() streams live and resumes after a server restart", async () => {
   const seen: string[] = [];
   const worker = createWorker().task("notify", () => undefined);

@@ -153,7 +153,7 @@ test("an embedded data directory can seed a cluster, which continues without the
   await rejects(second.schedule("rejected", { every: "1h" }), { code: "KRON_NOT_LEADER" });
   equal(infoLines.filter((line) => /started|cluster leader/.test(line)).sort(), [
     "1: The engine has started",
-    "1: This node is now the cluster leader and is running the timers",
+    "1: This node is now the cluster leader",
     "2: The engine has started",
     "3: The engine has started",
   ]);

@@ -35,7 +35,7 @@ function readNotifications(): string[] {
   return lines
     .filter(Boolean)
     .map((line) => JSON.parse(line))
-    .map(({ event, timers }) => `${event} ${timers[0].timerId}`);
+    .map(({ event, subjects }) => `${event} ${subjects[0].id}`);
 }
 
 function create(id: Id, options: KronOptions = {}): Kron {

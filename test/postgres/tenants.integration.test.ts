@@ -33,7 +33,7 @@ test("every instance sees every tenant's timers, separately from timers with no 
     );
   }
   const metrics = await second.metrics();
-  match(metrics, /^kron_timers 10$/m);
+  match(metrics, /^kron_timers 2$/m);
   equal(metrics.match(/^kron_task_runs\{task="greet",state="running"\} 0$/gm)?.length, 1);
   equal([(await listAll(second)).map(({ id }) => id), (await listAll(second.tenant("acme"))).length], [["own"], 1]);
   await Promise.all([first.shutdown(), second.shutdown()]);

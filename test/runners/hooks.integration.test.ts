@@ -13,7 +13,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("webhooks and heartbeats");
 const text = "Kron: a_b has failed\n<!channel> & [x](y) @everyone";
-const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1, lastAtMs: 2, timers: [] };
+const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1, lastAtMs: 2, subjects: [] };
 
 async function send(rule: NotifyOptions, onStart?: (handle: AttemptHandle) => void): Promise<AttemptResult> {
   const definition = decodeDefinition(parseNotify([rule])[0]?.[0]);

@@ -209,7 +209,7 @@ export class Supervised {
 export function nextEvent(kron: Kron, type: RunEvent["type"], timerId = "job"): Promise<RunEvent> {
   return new Promise((resolve) => {
     const listener = (event: RunEvent): void => {
-      if (event.type !== type || event.timerId !== timerId) return;
+      if (event.type !== type || (event.timerId ?? event.jobId) !== timerId) return;
       kron.off("run", listener);
       resolve(event);
     };

@@ -137,7 +137,7 @@ export class EngineRig {
     toDate,
     line: (_order, level, message) => this.emitted.push({ name: "log", event: { level, message } }),
     progress: (_order, { fraction }: { fraction?: number }) =>
-      this.emitted.push({ name: "progress", event: { fraction } }),
+      this.emitted.push({ name: "job:progress", event: { fraction } }),
   };
   /** The attached apps that the test has created, by ID. */
   readonly apps = new Map<
@@ -373,7 +373,7 @@ export class EngineRig {
   /** Returns a timer's run events in order, formatted as `TYPE attempt`. */
   runEvents(id: string): string[] {
     return this.eventsOf("run")
-      .filter((event) => event.timerId === id)
+      .filter((event) => (event.timerId ?? event.jobId) === id)
       .map(({ type, attempt }: RunEvent) => `${type} ${attempt}`);
   }
 

@@ -17,7 +17,7 @@ test("handlers, listeners and loggers don't inherit async context from callers o
   };
   const log = (): void => enter("logger");
   const kron = createKron({ ipc: false, logger: { debug: log, info: log, warn: log, error: log } });
-  kron.on("timer", () => {
+  kron.on("run", () => {
     enter("event");
     throw new Error("This is logged");
   });

@@ -91,7 +91,7 @@ export type Fact =
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
   | {
       readonly kind: "run";
-      readonly event: Pick<RunEvent, "type" | "timerId" | "runId" | "attempt"> &
+      readonly event: Required<Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">> &
         Partial<Pick<RunEvent, "atMs" | "scheduledAtMs">>;
     }
   /** Every finished run that a search found after the survey. */
@@ -101,7 +101,7 @@ export type Fact =
       readonly prunedUntilMs?: number;
       readonly isDamaged?: true;
     }
-  | { readonly kind: "missed"; readonly event: MissedEvent }
+  | { readonly kind: "missed"; readonly event: MissedEvent & { readonly timerId: string } }
   | { readonly kind: "timer"; readonly event: TimerEvent }
   /** A handler was called. */
   | {

@@ -4,7 +4,7 @@ import type { AttemptOutcome, RunEvent, RunOutcome } from "../../src/index.ts";
 import type { Fact, SurveyedRow } from "./facts.ts";
 
 type Started = Extract<Fact, { kind: "started" }>;
-type ReportedEvent = Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">;
+type ReportedEvent = Required<Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">>;
 
 interface KnownRun {
   readonly timerId: string;

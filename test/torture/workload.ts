@@ -34,10 +34,10 @@ const kron = new Kron({
   dataDir: processPlan.directory,
   logger: { debug: noop, info: noop, warn: noop, error: noop },
 });
-kron.on("run", ({ type, timerId, runId, attempt, atMs, scheduledAtMs }) =>
+kron.on("run", ({ type, jobId, timerId = jobId, runId, attempt, atMs, scheduledAtMs }) =>
   reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs, scheduledAtMs } }),
 );
-kron.on("missed", (event) => reportFact({ kind: "missed", event }));
+kron.on("missed", ({ timerId = "", ...event }) => reportFact({ kind: "missed", event: { timerId, ...event } }));
 kron.on("timer", (event) => reportFact({ kind: "timer", event }));
 kron.on("error", ({ code, message }) => reportFact({ kind: "failed", code, message }));
 process.on("uncaughtException", (error) => reportError(error));

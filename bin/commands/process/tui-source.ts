@@ -425,7 +425,7 @@ function toEventInfo(item: EventOrGap): EventInfo {
   }
 
   const fields = isPlainObject(item.event) ? item.event : {};
-  const { atMs, timerId, runId, fraction } = fields;
+  const { atMs, jobId, timerId = jobId, runId, fraction } = fields;
   return {
     type: item.type,
     atMs: typeof atMs === "number" ? atMs : undefined,

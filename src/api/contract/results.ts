@@ -292,7 +292,9 @@ export interface TestNotification {
  *
  * @experimental Only the types that Kron for Python also has are stable.
  */
-export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "queue" | "node" | "health">;
+export type ApiEventType = TypesOf<
+  "timer" | "run" | "job:cancelled" | "missed" | "worker" | "pause" | "queue" | "node" | "health"
+>;
 
 /** A durable event. */
 export interface ApiEvent {
@@ -301,11 +303,11 @@ export interface ApiEvent {
   readonly type: ApiEventType;
   readonly atMs: number;
   readonly tenant: Tenant;
-  /** Absent from worker, pause, queue and node events. */
+  /** Set for the events of a timer, and of the jobs that it creates. */
   readonly timerId?: string;
-  /** Set for the run events of a job. */
+  /** Set for the events of a job. */
   readonly jobId?: string;
-  /** Set, along with `queue`, for the run events of a task. */
+  /** Set, along with `queue`, for the events of a task's job. */
   readonly task?: string;
   readonly runId?: string;
   readonly attempt?: number;
@@ -325,7 +327,7 @@ export interface ApiEvent {
   readonly count?: number;
   readonly firstAtMs?: number;
   readonly lastAtMs?: number;
-  /** The queue that the event is about. `group`, `limits`, and `by` are as in `QueueEvent`. */
+  /** The queue and group that the event is about, or that its job is in. `limits` and `by` are as in `QueueEvent`. */
   readonly queue?: string;
   readonly group?: string;
   readonly limits?: QueueLimitOptions;
@@ -344,6 +346,7 @@ export interface EventsQuery {
   readonly tenant?: TenantScope;
   /** Defaults to all types. */
   readonly types?: readonly ApiEventType[] | undefined;
+  readonly jobId?: string | undefined;
   /** Matches only events for the timer with this name. */
   readonly name?: string | undefined;
   /** The `id` of the subscriber's last event, or the result of `position()`. Valid on any node and across restarts. */

@@ -73,7 +73,7 @@ export interface ServedRuntime {
 export function engineStats(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {
   const { state, dispatcher, scheduler, logWriter, clock, concurrency } = engine;
   return {
-    timers: state.timers.size,
+    timers: state.definitions.publicTimerCount,
     running: engine.runningCount,
     concurrency,
     waiting: scheduler.waitingCount,

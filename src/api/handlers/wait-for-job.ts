@@ -6,7 +6,6 @@ import type { State } from "../../core/state/state.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";
 import { jobNotFoundError } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
-import type { RunEvent } from "../../engine/events/events.ts";
 import { lastRowOf } from "../../engine/retention/evicted-timers.ts";
 import { viewRow } from "../../engine/views.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -15,26 +14,27 @@ import type { QueryContext } from "./query-context.ts";
 
 type WaitContext = Omit<QueryContext, "commands">;
 
-/** Pending waits, keyed by timer ID. They share one event subscription. */
+/** Pending waits, keyed by timer index. They share one subscription. */
 class TimerWaiters {
   readonly #events: EventHub;
-  readonly #byTimer = new Map<string, Set<() => void>>();
+  readonly #byTimer = new Map<number, Set<() => void>>();
   #unsubscribe: (() => void) | undefined;
 
   constructor(events: EventHub) {
     this.#events = events;
   }
 
-  /** Calls `wake` on each of the timer's events, until the returned function is called. */
-  add(timerId: string, wake: () => void): () => void {
-    const callbacks = this.#byTimer.get(timerId) ?? new Set();
-    this.#byTimer.set(timerId, callbacks.add(wake));
-    this.#unsubscribe ??= this.#events.subscribe(new Set(["run", "missed", "timer"]), (_name, event) => {
-      for (const callback of [...(this.#byTimer.get((event as RunEvent).timerId) ?? [])]) callback();
+  /** Calls `wake` for each record that changes the timer or its runs, until the returned function is called. */
+  add(timerIndex: number, wake: () => void): () => void {
+    const callbacks = this.#byTimer.get(timerIndex) ?? new Set();
+    this.#byTimer.set(timerIndex, callbacks.add(wake));
+    this.#unsubscribe ??= this.#events.tapRecords((_atMs, _record, outcome) => {
+      if (outcome.kind !== "run" && outcome.kind !== "timer") return;
+      for (const callback of [...(this.#byTimer.get(outcome.timerIndex) ?? [])]) callback();
     });
 
     return () => {
-      if (callbacks.delete(wake) && callbacks.size === 0) this.#byTimer.delete(timerId);
+      if (callbacks.delete(wake) && callbacks.size === 0) this.#byTimer.delete(timerIndex);
       if (this.#byTimer.size > 0) return;
       this.#unsubscribe?.();
       this.#unsubscribe = undefined;
@@ -53,7 +53,7 @@ export async function waitForJob(
   const timerId = timerIdOfJob(id);
   const row = await (timerId === undefined
     ? waitForOneTimeJob(context, id, signal)
-    : waitForTimerJob(context, id, timerId, signal));
+    : waitForTimerJob(context, id, signal));
   if (row === undefined) throw jobNotFoundError(context.engine.state, id);
 
   // An occurrence that's cancelled before it starts is recorded as missed.
@@ -83,7 +83,7 @@ async function waitForOneTimeJob(
 
     const above = seenRow;
     seenRow = timers.lastRow.get(timerIndex);
-    if (seenRow === above) await nextTimerEvent(events, id, signal);
+    if (seenRow === above) await nextChange(events, timerIndex, signal);
     else {
       const success = await newestRun(history, { timerId: id, above, outcomes: ["SUCCEEDED"] });
       if (success !== undefined && success.run > earlierRun) return success;
@@ -110,7 +110,6 @@ function isUnfinished(state: State, timerIndex: number): boolean {
 async function waitForTimerJob(
   context: WaitContext,
   id: string,
-  timerId: string,
   signal: AbortSignal,
 ): Promise<FinishedRun | undefined> {
   const { engine, events } = context;
@@ -121,14 +120,14 @@ async function waitForTimerJob(
       const finished = await findFinishedJob(context, id);
       if (finished !== undefined || findLiveJob(engine, id) === undefined) return finished?.row;
     } else {
-      do await nextTimerEvent(events, timerId, signal);
+      do await nextChange(events, live.timerIndex, signal);
       while (live.run !== undefined && engine.state.runs.has(live.run.id));
     }
   }
 }
 
-/** Resolves on the timer's next event. Rejects if `signal` is aborted. */
-function nextTimerEvent(events: EventHub, timerId: string, signal: AbortSignal): Promise<void> {
+/** Resolves on the timer's next change. Rejects if `signal` is aborted. */
+function nextChange(events: EventHub, timerIndex: number, signal: AbortSignal): Promise<void> {
   const waiters = waitersByHub.get(events) ?? new TimerWaiters(events);
   waitersByHub.set(events, waiters);
 
@@ -140,7 +139,7 @@ function nextTimerEvent(events: EventHub, timerId: string, signal: AbortSignal):
       if (signal.aborted) reject(signal.reason);
       else resolve();
     };
-    const unsubscribe = waiters.add(timerId, settle);
+    const unsubscribe = waiters.add(timerIndex, settle);
     signal.addEventListener("abort", settle);
   });
 }

@@ -24,6 +24,7 @@ const maxLogFieldsBytes = 16 * 1024;
 /** The events that have a `position`, which are the ones served over HTTP. */
 export const positionedNames: readonly EventName[] = [
   "run",
+  "job:cancelled",
   "missed",
   "timer",
   "worker",

@@ -3,8 +3,10 @@
  * docs/internals/ipc-methods.md.
  */
 
+import { storedIdOf } from "../../engine/events/event-hub.ts";
 import { endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
 import { eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
+import { eventToSend, typesToSend } from "../../engine/events/rc1-events.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
 import type { ResumableSubscriber } from "../../snapshot/checkpointer.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -26,7 +28,7 @@ export function sendEvents(
   // If the client is already gone, no abort event would ever close the cursor.
   if (stream.signal.aborted) return;
 
-  const wantedTypes = new Set(types);
+  const wantedTypes = new Set(typesToSend(types, streamId));
   /** The position after the last event that was sent or dropped. */
   let position = endOfEntry(runtime.engine.state.appliedIndex);
   let firstItem: FeedItem | undefined = begin ? { kind: "begin", index: position.index } : undefined;
@@ -54,7 +56,7 @@ export function sendEvents(
       const next = cursor.peek();
       if (next === undefined) break;
 
-      const { name, type, event, index } = next;
+      const { name, type, event, index } = eventToSend(next, streamId);
       try {
         if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
         advancePast(next);
@@ -79,9 +81,8 @@ export function sendEvents(
   };
 
   const cursor = openCursor(runtime, {
-    names: [...new Set(types.map((type) => eventTypes[type]))],
-    accepts: ({ type, event }) =>
-      wantedTypes.has(type) && (timerId === undefined || (event as { timerId?: unknown }).timerId === timerId),
+    names: [...new Set(Array.from(wantedTypes, (type) => eventTypes[type]))],
+    accepts: ({ type, event }) => wantedTypes.has(type) && (timerId === undefined || storedIdOf(event) === timerId),
     maxBacklog: keep,
     onEvent: flush,
     onDrop,

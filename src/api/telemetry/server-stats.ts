@@ -2,7 +2,7 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import { Kind, type KindName, kindName, type LogRecord } from "../../core/model/record.ts";
+import { Kind, kindName, type LogRecord } from "../../core/model/record.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { outcomeFrom } from "../../core/model/runs/run.ts";
 import { TenantQuota } from "../../core/policy/fair-share.ts";
@@ -93,7 +93,7 @@ export function serverStatus(runtime: ServedRuntime): ApiStatus {
     leaderHttp: leader?.http ?? null,
     cluster,
     startedAtMs: runtime.startedAtMs,
-    timers: state.timers.size,
+    timers: state.definitions.publicTimerCount,
     workers: state.workers.aliveCount,
     appliedIndex: state.appliedIndex,
     appliedTerm: state.appliedTerm,
@@ -150,8 +150,9 @@ export class Stats {
   readonly #tasks = new Map<string, TaskCounters>();
   /** Each entry of `#tasks` counts against the tenant that first finished a run of that task. */
   readonly #taskQuota = new TenantQuota(maxTasks);
-  /** Indexed by record kind. */
+  /** Indexed by record kind. Those about enqueued jobs are counted separately. */
   readonly #records: number[] = [];
+  readonly #jobRecords: number[] = [];
   readonly #lateness = new Buckets(latenessBounds);
   readonly #attempts = new Buckets(attemptBounds);
   readonly #counters: RunCounters;
@@ -177,11 +178,15 @@ export class Stats {
     const { dead, missed, skipped, cancelled } = this.#counters.totals;
     const events: Record<string, number> = {};
     this.#records.forEach((count, kind) => {
-      events[kindName(kind) as KindName] = count;
+      if (kind !== Kind.TIMERS_EVICTED) events[`${kindName(kind)}`] = count;
+    });
+    this.#jobRecords.forEach((count, kind) => {
+      const name = `${kindName(kind)}`.replace("TIMER_", "JOB_");
+      events[name] = (events[name] ?? 0) + count;
     });
 
     return {
-      timers: state.timers.size,
+      timers: state.definitions.publicTimerCount,
       runningHere: state.runningCount - state.workers.runningCount,
       runningWithWorkers: state.workers.runningCount,
       waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
@@ -206,7 +211,11 @@ export class Stats {
     if (phase === "stopped" || phase === "failed") this.#stop();
     if (outcome.kind === "rejected" || phase === "stopped" || phase === "failed") return;
 
-    this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
+    const isAboutJob =
+      outcome.kind === "accepted" ? outcome.wasPublicTimer === false : !state.isPublicTimer(outcome.timerIndex);
+    const counts = isAboutJob ? this.#jobRecords : this.#records;
+    counts[record[0]] = (counts[record[0]] ?? 0) + 1;
+
     // The record that creates a run can also start a worker's first attempt.
     const startsRemoteAttempt = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
     if (startsRemoteAttempt && !this.#runtime.engine.state.workers.isApp(outcome.worker)) {
@@ -244,7 +253,7 @@ export async function tenantStats(
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const isActive = timers.status.get(timerIndex) === Status.ACTIVE && !engineState.dependencies.isBlocked(timerIndex);
     const isDue = isActive && nextAtMs !== 0 && nextAtMs <= nowMs;
-    counts.timers += 1;
+    if (engineState.isPublicTimer(timerIndex)) counts.timers += 1;
     counts.running += timers.runningRuns.get(timerIndex);
     counts.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
   });

@@ -8,6 +8,7 @@ import type { FeedItem } from "../../api/contract/results.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";
 import { type EventType, eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
 import type { EventSink, KronEvents } from "../../engine/events/events.ts";
+import { streamIdPrefix, typesToRequest } from "../../engine/events/rc1-events.ts";
 import type { IpcClient } from "../../ipc/client.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
@@ -32,7 +33,7 @@ export class RemoteEvents {
   readonly #sink: EventSink;
   readonly #logger: Logger;
   readonly #isForwarded: (name: EventName) => boolean;
-  readonly #streamId = randomId(systemRandom());
+  readonly #streamId = streamIdPrefix + randomId(systemRandom());
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
   /** Resolves once the latest subscription has been read to its end. */
@@ -68,7 +69,7 @@ export class RemoteEvents {
   update(): void {
     if (this.#client === undefined) return;
 
-    const types = eventTypeNames.filter((type) => this.#isWanted(eventTypes[type]));
+    const types = typesToRequest(eventTypeNames.filter((type) => this.#isWanted(eventTypes[type])));
     const previous = this.#subscription;
     if (types.join() === (previous?.types.join() ?? "")) return;
 
@@ -114,7 +115,7 @@ export class RemoteEvents {
     if (item.kind === "begin") this.#releaseWaiters();
     else if (item.kind === "dropped")
       this.#logger.warn({ count: item.count }, "Dropped events because this process wasn't consuming them fast enough");
-    else if (this.#isWanted(item.name)) emit(this.#sink, item.name, item.event);
+    else if (this.#isWanted(eventTypes[item.type])) emit(this.#sink, eventTypes[item.type], item.event);
   }
 
   #releaseWaiters(): void {

@@ -1,5 +1,6 @@
 import type { KronErrorCode } from "../../primitives/errors.ts";
-import { previousTimer } from "../model/record.ts";
+import { type LogRecord, previousTimer } from "../model/record.ts";
+import type { JobSubject } from "../model/runs/attempt-info.ts";
 import type { Run } from "../model/runs/run.ts";
 import type { State } from "../state/state.ts";
 
@@ -22,6 +23,8 @@ export interface TimerOutcome {
 /** The outcome of an accepted record that has no timer or run to return. */
 export interface Accepted {
   readonly kind: "accepted";
+  /** For `TIMER_REMOVED`, whether users knew it as a timer. The state can no longer tell. */
+  readonly wasPublicTimer?: boolean;
 }
 
 /** The outcome of applying one record. Most run records return the updated run. */
@@ -46,6 +49,8 @@ export interface Applied {
   createdJobs?: number[];
   /** Indexes of jobs that another job's record released or blocked again. See `apply-dependencies.ts`. */
   movedDependents?: number[];
+  /** The jobs that each record cancelled. See `cancelled-jobs.ts`. */
+  cancelledJobs?: Map<LogRecord, readonly JobSubject[]>;
 }
 
 /** A record's context while it changes one timer. */

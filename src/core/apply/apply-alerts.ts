@@ -157,7 +157,8 @@ function createOnDeadJob(context: ApplyContext, work: Run | Occurrence, error: D
   if (task === undefined) return;
 
   const run = work.kind === "run" ? work : undefined;
-  const { tenant = null, sinceMs, ...timer } = describeTimer(state, timerIndex, scheduledAtMs);
+  const { tenant = null, sinceMs, timerId, ...rest } = describeTimer(state, timerIndex, scheduledAtMs);
+  const timer = state.format < 4 || state.isPublicTimer(timerIndex) ? { timerId, ...rest } : rest;
   // A run is numbered after the record that created it, so none has this record's number.
   const runId = formatRunId(run?.id ?? state.recordCount);
   const jobId = splitScopedId(jobIdOf(state, work)).name;

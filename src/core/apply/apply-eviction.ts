@@ -7,7 +7,7 @@ import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone, Tombstone } from "../state/timers/tombstones.ts";
-import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
+import { type Accepted, type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
 import { restoreDependent } from "./apply-dependencies.ts";
 import { retireDueTimes } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
@@ -37,11 +37,14 @@ export function evictTimers(state: State, atMs: number, references: readonly num
 }
 
 /** Applies `TIMER_REMOVED`. Returns a rejection if it doesn't apply. */
-export function removeTimer(state: State, id: string, applied: Applied): Rejection | undefined {
+export function removeTimer(state: State, id: string, applied: Applied): Accepted | Rejection {
   const timerIndex = state.timers.indexOf(id);
   const tombstone = state.tombstones.get(id);
   if (timerIndex === undefined && tombstone === undefined) return timerGone;
 
+  // A tombstone doesn't say how it was created, so one that has a task counts as a job.
+  const wasPublicTimer =
+    timerIndex === undefined ? tombstone?.taskHash === taskHashOf(undefined) : state.isPublicTimer(timerIndex);
   const mayHaveDied = tombstone !== undefined || state.timers.deadCount.get(timerIndex as number) > 0;
   if (timerIndex !== undefined) {
     // If an earlier record in this entry touched the timer, it must still exist when that record's outcome is
@@ -59,7 +62,7 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
 
   state.tombstones.delete(id);
   if (mayHaveDied) state.tombstones.removedFailureCount += 1;
-  return undefined;
+  return { kind: "accepted", wasPublicTimer };
 }
 
 /** Drops what the rest of the state holds for a timer that's about to leave the table. */

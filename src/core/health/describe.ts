@@ -142,7 +142,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       return {
         label: "Stopped",
         title: "Kron isn't running",
-        cause: "No timers or jobs will start until it does.",
+        cause: "No jobs will start until it does.",
         nextStep: "Start your app or server.",
       };
     case "no-leader":

@@ -5,24 +5,28 @@
 import { shellQuote } from "../../text/shell.ts";
 import type { IssueReport } from "../health/issue-report.ts";
 import { lookupId, type Tenant } from "./ids.ts";
-import type { NotificationFacts, NotifiedTimer } from "./notification.ts";
+import type { NotificationFacts, NotificationSubject, NotifiedTimer } from "./notification.ts";
 import { fingerprintTerm } from "./runs/error-fingerprint.ts";
 
 /**
  * Returns the dashboard route, such as `#/job/mail:1`, of the most specific page that covers the whole notification.
  */
-export function dashboardRoute(facts: NotificationFacts, queueOf: (task: string, tenant: Tenant) => string): string {
-  const { event, count, timers } = facts;
-  const [timer] = timers;
-  if (timer === undefined) return route("overview");
-  if (timers.every(({ isNode }) => isNode)) return route("processes");
-  if (timers.length > 1) return route("overview");
-  if (timer.issue !== undefined) return issueRoute(timer.issue, event === "recovered");
+export function dashboardRoute(
+  facts: NotificationFacts,
+  subjects: readonly NotificationSubject[],
+  queueOf: (task: string, tenant: Tenant) => string,
+): string {
+  const { event, count } = facts;
+  const [subject] = subjects;
+  if (subject === undefined) return route("overview");
+  if (subjects.every(({ kind }) => kind === "node")) return route("processes");
+  if (subjects.length > 1) return route("overview");
+  if (subject.issue !== undefined) return issueRoute(subject.issue, event === "recovered");
 
-  const { timerId, tenant, task = "", runId, isTask } = timer;
-  if (!isTask)
-    return runId === undefined ? route("timer", timerId, { tenant }) : route("run", timerId, { run: runId, tenant });
-  if (count === 1 && event !== "recovered") return route("job", timerId, { tenant });
+  const { kind, id, tenant, task = "", runId } = subject;
+  if (kind === "timer")
+    return runId === undefined ? route("timer", id, { tenant }) : route("run", id, { run: runId, tenant });
+  if (kind === "job" && count === 1) return route("job", id, { tenant });
   const queue = queueOf(task, tenant ?? null);
   if (event !== "dead") return route("queue", queue, { tenant });
   return route("queue", queue, {

@@ -42,9 +42,15 @@ export type RuleSource = "application" | "configuration";
 /** The ID prefix for notification jobs. */
 export const notificationPrefix = "kron:notify:";
 
-/** A timer, job, health issue, or cluster node mentioned in a notification. Times are in epoch milliseconds. */
-export interface NotifiedTimer {
-  readonly timerId: string;
+/** A job, task, timer, health issue, or cluster node mentioned in a notification. Times are in epoch milliseconds. */
+export interface NotificationSubject {
+  /** A task's jobs share one `job` entry, with a `count`. When they stop failing, it's the `task` that recovers. */
+  readonly kind: "job" | "task" | "timer" | "issue" | "node";
+  /**
+   * The ID of the timer or the first job, or the name of the task or node. For an issue, it's its timer, task, or queue,
+   * or else its kind.
+   */
+  readonly id: string;
   readonly tenant?: string;
   readonly task?: string;
   /** Set for `dead` and `slow`. */
@@ -56,15 +62,11 @@ export interface NotifiedTimer {
   readonly sinceMs: number;
   /** The time zone of the timer's cron schedule, unless it's UTC. `text` shows the timer's times in this zone. */
   readonly timezone?: string;
-  /** For `late`, the timer's `expect.within`. */
+  /** For `late`, the subject's `expect.within`. */
   readonly withinMs?: number;
   /** For `slow`, the duration of the longest successful run. */
   readonly longestMs?: number;
-  /** Set if this entry represents the jobs of `task` as a group. `timerId` is then the first job's ID. */
-  readonly isTask?: true;
-  /** Set if this entry is about a cluster node. `timerId` is then the node's name. */
-  readonly isNode?: true;
-  /** Set if this entry is about a health issue. `timerId` is then its timer, task, or queue, or else its kind. */
+  /** Set if `kind` is `issue`. */
   readonly issue?: IssueReport;
   /** How many times it happened, if more than once. */
   readonly count?: number;
@@ -90,9 +92,9 @@ export interface Notification {
   /** When it last happened. */
   readonly lastAtMs: number;
   /** One entry per timer, task, issue, or node, up to 20. */
-  readonly timers: readonly NotifiedTimer[];
-  /** Set if `timers` was truncated. */
-  readonly hasMoreTimers?: true;
+  readonly subjects: readonly NotificationSubject[];
+  /** Set if `subjects` was truncated. */
+  readonly hasMoreSubjects?: true;
   /** For `dead`, the first error, without its stack or details. */
   readonly error?: ErrorInfo;
   /** Identifies `error`. Search for `fingerprint:<value>` to find the jobs and runs that failed the same way. */
@@ -107,8 +109,20 @@ export interface Notification {
 }
 
 /** A notification's payload as stored in the state. */
-export interface NotificationFacts extends Omit<Notification, "text" | "url" | "retryCommands"> {
+export interface NotificationFacts
+  extends Omit<Notification, "text" | "url" | "retryCommands" | "subjects" | "hasMoreSubjects"> {
+  readonly timers: readonly NotifiedTimer[];
+  readonly hasMoreTimers?: true;
   readonly dashboardUrl?: string;
+}
+
+/** A `NotificationSubject` as stored in the state. */
+export interface NotifiedTimer extends Omit<NotificationSubject, "kind" | "id"> {
+  readonly timerId: string;
+  /** Set if this entry represents the jobs of `task` as a group. `timerId` is then the first job's ID. */
+  readonly isTask?: true;
+  /** Set if this entry is about a cluster node. `timerId` is then the node's name. */
+  readonly isNode?: true;
 }
 
 /** Lookups that depend on the process, so `apply` can't do them. They're done when a notification is sent. */
@@ -117,6 +131,8 @@ export interface NotificationContext {
   readonly zoneOf: (name: string) => Zone | undefined;
   /** Returns the name of the queue that a task is in. */
   readonly queueOf: (task: string, tenant: Tenant) => string;
+  /** Whether a timer has this ID. Without it, an entry that could be a job or a timer counts as a timer. */
+  readonly hasTimer?: (id: string, tenant: Tenant) => boolean;
 }
 
 /** The payload passed to an `onDead` task. */
@@ -126,8 +142,8 @@ export interface DeadJob<Payload = unknown> {
    * same tenant.
    */
   readonly jobId: string;
-  /** The timer that created the job, or else the job's own ID. */
-  readonly timerId: string;
+  /** The timer that created the job. Absent if the job was enqueued. */
+  readonly timerId?: string;
   readonly task?: string;
   /** May be absent if the job expired before it started. */
   readonly runId?: string;

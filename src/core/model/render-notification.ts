@@ -13,6 +13,7 @@ import type {
   Notification,
   NotificationContext,
   NotificationFacts,
+  NotificationSubject,
   NotifiedTimer,
   NotifyEvent,
 } from "./notification.ts";
@@ -35,19 +36,40 @@ export function payloadToSend(
 /** Adds the text to a notification, and redacts secrets from its errors. */
 export function renderNotification(
   { dashboardUrl, ...stored }: NotificationFacts,
-  { zoneOf, queueOf }: NotificationContext,
+  { zoneOf, queueOf, hasTimer }: NotificationContext,
 ): Notification {
   const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
+  const { timers, hasMoreTimers, ...shared } = facts;
+  const subjects = timers.map((timer) => toSubject(facts.event, timer, hasTimer));
+
   const commands = facts.event === "dead" ? retryCommands(facts) : [];
-  const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, queueOf)}`;
+  const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, subjects, queueOf)}`;
   const summary = formatNotification(facts, zoneOf).map(sanitizeLine);
   const lines = [summary, commands.map((command) => `Retry: ${command}`), url ?? []];
+
   return {
-    ...facts,
+    ...shared,
+    subjects,
+    ...(hasMoreTimers && { hasMoreSubjects: true }),
     text: lines.flat().join("\n"),
     ...(url && { url }),
     ...(commands.length > 0 && { retryCommands: commands }),
   };
+}
+
+function toSubject(
+  event: Notification["event"],
+  { timerId: id, isTask, isNode, ...details }: NotifiedTimer,
+  hasTimer: NotificationContext["hasTimer"],
+): NotificationSubject {
+  const { issue, task, tenant = null } = details;
+  if (issue !== undefined) return { kind: "issue", id, ...details };
+  if (isNode) return { kind: "node", id, ...details };
+  if (event !== "recovered" || task === undefined) return { kind: isTask ? "job" : "timer", id, ...details };
+  if (isTask) return { kind: "task", id: task, ...details };
+
+  // A late or slow job recovers on its own, and is then stored just like a timer.
+  return { kind: hasTimer?.(id, tenant) === false ? "job" : "timer", id, ...details };
 }
 
 function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts): Facts {
@@ -81,8 +103,8 @@ const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: st
     "runs are taking much longer than usual",
   ],
   "node-lost": ["is unreachable", "", "cluster nodes are unreachable"],
-  "quorum-lost": ["has no quorum, so it's running no timers or jobs", "", ""],
-  recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
+  "quorum-lost": ["has no quorum, so it's running no jobs", "", ""],
+  recovered: ["has recovered", "have recovered", "problems have cleared"],
 };
 
 const maxErrorChars = 500;
@@ -107,7 +129,7 @@ function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string[] 
   if (facts.hasMoreTimers) lines.push("and more");
 
   if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
-  if (reason === "orphaned")
+  if (reason === "orphaned" && timers.some(({ isTask }) => !isTask))
     lines.push("If you removed the timer from your code, stop these alerts with: kron timer cancel <id>");
   return lines;
 }

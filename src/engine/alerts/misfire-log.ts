@@ -2,6 +2,7 @@ import { fieldsOf, isMissedByChange, type RunMissed } from "../../core/model/rec
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
+import { idFieldOf } from "../../core/views/job-subject.ts";
 import type { Logger } from "../../ports.ts";
 
 /** Per minute. One-time and recurring timers are counted separately. */
@@ -29,7 +30,7 @@ export class MisfireLog {
     const timerId = state.timers.idOf(timerIndex) ?? "";
     if (logged.size > maxLoggedTimers || logged.has(timerId)) return;
     if (logged.add(timerId).size > maxLoggedTimers) {
-      this.#logger.warn({}, "More timers missed runs than can be logged; see the run history");
+      this.#logger.warn({}, "More runs were missed than can be logged; see the run history");
       return;
     }
 
@@ -37,6 +38,6 @@ export class MisfireLog {
     const what = count === 1 ? `missed the run due at ${first}` : `missed ${count} runs starting at ${first}`;
     const cause =
       reason === "late" ? "too late to run (see the misfire and expireAfter options)" : "no callback is registered";
-    this.#logger.warn({ timerId, count, reason }, `${timerId}: ${what}; ${cause}`);
+    this.#logger.warn({ ...idFieldOf(state, timerIndex), count, reason }, `${timerId}: ${what}; ${cause}`);
   }
 }

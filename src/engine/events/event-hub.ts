@@ -80,9 +80,16 @@ export class EventHub implements EventSink {
   }
 }
 
+/** Returns the ID of the timer or enqueued job that an event is about, if any. */
+export function storedIdOf(event: unknown): string | undefined {
+  const { timerId, jobId } = event as Partial<KronEvents["run"][0]>;
+  return timerId ?? jobId;
+}
+
 export function typeOfEvent(name: EventName, event: KronEvents[EventName][0]): EventType {
   switch (name) {
     case "run":
+    case "job:cancelled":
     case "missed":
     case "timer":
     case "worker":
@@ -91,6 +98,8 @@ export function typeOfEvent(name: EventName, event: KronEvents[EventName][0]): E
     case "node":
     case "health":
       return (event as KronEvents[typeof name][0]).type;
+    case "job:progress":
+      return "PROGRESS";
     case "clock":
       return "CLOCK_STEPPED";
     default:

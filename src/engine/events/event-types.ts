@@ -24,6 +24,7 @@ export const eventTypes = {
   RUN_CANCELLED: "run",
   RUN_MISSED: "missed",
   RUN_SKIPPED_OVERLAP: "missed",
+  JOB_CANCELLED: "job:cancelled",
   TIMER_CREATED: "timer",
   TIMER_UPDATED: "timer",
   TIMER_PAUSED: "timer",
@@ -49,7 +50,7 @@ export const eventTypes = {
   ISSUE_CLEARED: "health",
   CLOCK_STEPPED: "clock",
   LOG: "log",
-  PROGRESS: "progress",
+  PROGRESS: "job:progress",
   WRITABLE: "writable",
   ERROR: "error",
   WARNING: "warning",
@@ -88,7 +89,7 @@ export function validateEventName(name: string | symbol): void {
   const group = Object.entries(eventTypes).find(([type]) => type === name.toUpperCase())?.[1];
   throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
     hint:
-      group === undefined
+      group === undefined || group === `job:${name}`
         ? (didYouMean(names.includes(`job:${name}`) ? `job:${name}` : name, names) ?? "See docs/guide/events.md")
         : `Listen for "${group}" and check each event's type`,
   });

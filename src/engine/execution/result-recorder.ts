@@ -36,6 +36,7 @@ import {
 } from "../../core/model/timers/retry.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
+import { idFieldOf } from "../../core/views/job-subject.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import { type BackPressure, maxRunPressure } from "../commands/back-pressure.ts";
 import { defaultRecordBytes } from "../log-writer.ts";
@@ -195,9 +196,8 @@ export class ResultRecorder {
     this.#output.write(run);
 
     if (note !== undefined) {
-      const timerId = this.#state.timers.idOf(run.timerIndex);
       this.#logger.warn(
-        { timerId, runId: formatRunId(run.id), reason: note },
+        { ...idFieldOf(this.#state, run.timerIndex), runId: formatRunId(run.id), reason: note },
         "The run succeeded, but its result can't be stored",
       );
     }

@@ -51,6 +51,7 @@ function traceparentOf({ traceId, spanId, traceFlags }: SpanContext): string | u
 
 type TracedSpec = Pick<
   AttemptSpec,
+  | "jobId"
   | "timerId"
   | "runId"
   | "attempt"
@@ -76,7 +77,8 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
   const task = target.kind === "task" ? target.task : undefined;
 
   const attributes = {
-    "kron.timer.id": name,
+    "kron.job.id": splitScopedId(spec.jobId).name,
+    "kron.timer.id": spec.timerId === spec.jobId ? undefined : name,
     "kron.tenant": tenant ?? undefined,
     "kron.task": task,
     "kron.target": target.kind,

@@ -9,7 +9,7 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
-import { typeOfEvent } from "../../engine/events/event-hub.ts";
+import { storedIdOf, typeOfEvent } from "../../engine/events/event-hub.ts";
 import { createPositionCounter, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
@@ -69,7 +69,7 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
       emit(name, event) {
         const type = typeOfEvent(name, event);
         if (types?.has(type) === false) return;
-        if (timerId !== undefined && (event as { timerId?: unknown }).timerId !== timerId) return;
+        if (timerId !== undefined && storedIdOf(event) !== timerId) return;
 
         const position = nextPosition(index);
         if (!isAfter(position, reportedUntil)) return;

@@ -61,7 +61,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
     "server.metrics": ({ tenant, input }) => serverMetrics(api, stats(), tenant, input.maxTimers),
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller, jsonStyle }) {
-      const { type, timerId: name, after: since = caller.lastEventId } = input;
+      const { type, timerId: name, jobId, after: since = caller.lastEventId } = input;
       // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry
       // on anyway, because browsers don't reconnect after an error response.
       if (since !== undefined) await api.catchUp().catch(() => undefined);
@@ -70,7 +70,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
       const stream = new EventStream(
         { api, clock, session: caller.session, jsonStyle },
-        { tenant, types, name, since },
+        { tenant, types, name, jobId, since },
       );
 
       if (caller.signal.aborted) stream.finish();

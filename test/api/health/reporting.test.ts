@@ -25,7 +25,7 @@ class App {
   #kron: Kron | undefined;
 
   get alerts(): string[] {
-    return this.notifications.map(({ event, timers }) => `${event} ${timers.map(({ timerId }) => timerId)}`);
+    return this.notifications.map(({ event, subjects }) => `${event} ${subjects.map((subject) => subject.id)}`);
   }
 
   async start(options: KronOptions = {}): Promise<Kron> {
@@ -197,7 +197,7 @@ test.slow("the timers beyond the limit share an alert, and don't displace an ope
   const renew = await scheduleCrowd(kron);
   await kron.schedule("backup", { every: "20h", retry: false }, brokenHandler("No space").handler);
   const eventsOf = (id: string): string[] =>
-    app.notifications.flatMap(({ event, timers }) => (timers.some(({ timerId }) => timerId === id) ? event : []));
+    app.notifications.flatMap(({ event, subjects }) => (subjects.some((subject) => subject.id === id) ? event : []));
 
   await app.clock.advance("1d5m");
   renew.isFixed = true;

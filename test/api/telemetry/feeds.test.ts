@@ -3,6 +3,7 @@ import type { FeedItem } from "../../../src/api/contract/results.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { HistoryEntry } from "../../../src/core/views/views.ts";
 import { type EventType, eventTypes } from "../../../src/engine/events/event-types.ts";
+import { eventToSend, streamIdPrefix, typesToRequest, typesToSend } from "../../../src/engine/events/rc1-events.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -103,7 +104,7 @@ test("sends log lines and progress even if their fields can't be serialized", ()
     circular.self = circular;
     events.emit("log", { ...base, level: "info", message: "half \ud800", fields: circular });
     events.emit("log", { ...base, level: "warn", message: "plain", fields: { at: [1] } });
-    events.emit("progress", { ...base, fraction: 0.5, note: "\udc00" });
+    events.emit("job:progress", { ...base, fraction: 0.5, note: "\udc00" });
     events.emit("writable", false);
     const [unserializable, plain, progress, writable] = (
       stream.items as { readonly event: Record<string, unknown> }[]
@@ -182,10 +183,23 @@ test("a client that disconnects before its feed starts leaves no listener behind
   is(service.runtime.events.has("run"), false);
 });
 
+test("an rc.1 app gets its events in the old shape, and a newer one gets JOB_CANCELLED without naming it", () => {
+  const item = { name: "job:progress", event: { jobId: "a" } } as const;
+  const newer = `${streamIdPrefix}id`;
+  equal(eventToSend(item, "id"), { name: "progress", event: { jobId: "a", timerId: "a" } });
+  equal([eventToSend(item, newer), eventToSend(item, undefined)], [item, item]);
+
+  const requested = typesToRequest(["JOB_CANCELLED"]);
+  equal(
+    [newer, "id", undefined].map((id) => typesToSend(requested, id).includes("JOB_CANCELLED")),
+    [true, false, false],
+  );
+});
+
 test("every event type maps to a kron.on() event name", () => {
   const names = new Set(Object.values(eventTypes));
   equal([...names].sort(), [
-    ...["clock", "error", "health", "log", "missed", "node", "pause", "progress", "queue"],
+    ...["clock", "error", "health", "job:cancelled", "job:progress", "log", "missed", "node", "pause", "queue"],
     ...["run", "shutdown", "timer", "warning", "worker", "writable"],
   ]);
 });

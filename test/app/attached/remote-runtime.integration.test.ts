@@ -156,8 +156,8 @@ test("log lines, progress and events reach listeners on both sides", async () =>
   const received: string[] = [];
   leader.on("log", ({ message }) => received.push(`leader ${message}`));
   attached.on("log", ({ message }) => received.push(`attached ${message}`));
-  leader.on("progress", ({ fraction }) => received.push(`leader ${fraction}`));
-  attached.on("progress", ({ fraction }) => received.push(`attached ${fraction}`));
+  leader.on("job:progress", ({ fraction }) => received.push(`leader ${fraction}`));
+  attached.on("job:progress", ({ fraction }) => received.push(`attached ${fraction}`));
   await attached.schedule("t", { every: "1h" }, ({ log, progress }) => {
     log.info("hello");
     progress(0.25);
@@ -378,19 +378,19 @@ async function loseResponse(call: (attached: Kron) => Promise<unknown>, interfer
   const proxy = await proxySocket(dataDir);
   const attached = await attach(dataDir);
 
-  const interfered = new Promise((resolve) => {
-    leader.once("timer", () => {
-      proxy.cutOnce();
-      resolve(interfere(leader));
-    });
-  });
-  const [code] = await Promise.all([
-    call(attached).then(
-      () => undefined,
-      (error) => error.code,
-    ),
-    interfered,
-  ]);
+  const readJobs = async () => {
+    const jobs = await Promise.all(["old", "new"].map((id) => leader.jobs.get(id)));
+    return jobs.map((job) => `${job?.state} ${job?.payload}`).join();
+  };
+  const before = await readJobs();
+  proxy.cutOnce(
+    until(async () => (await readJobs()) !== before, "the call takes effect").then(() => interfere(leader)),
+  );
+
+  const code = await call(attached).then(
+    () => undefined,
+    (error) => error.code,
+  );
   assert.is(proxy.cuts, 1);
 
   const [oldJob, newJob] = [await attached.jobs.get("old"), await attached.jobs.get("new")];
@@ -558,7 +558,10 @@ async function proxySocket(dataDir: string) {
     cuts: 0,
     isArmed: false,
     onRequest: undefined as (() => void) | undefined,
-    cutOnce(): void {
+    cutAfter: undefined as Promise<unknown> | undefined,
+    /** Drops the next response, and cuts its connection once `after` has resolved. */
+    cutOnce(after?: Promise<unknown>): void {
+      proxy.cutAfter = after;
       proxy.isArmed = true;
     },
     close: () => void server.close(),
@@ -574,7 +577,8 @@ async function proxySocket(dataDir: string) {
       else {
         proxy.isArmed = false;
         proxy.cuts += 1;
-        client.destroy();
+        runtime.pause();
+        void Promise.resolve(proxy.cutAfter).then(() => client.destroy());
       }
     });
   });

@@ -83,7 +83,7 @@ test("redaction hides every part of a webhook URL", () => {
 
 test("renderNotification() adds the message to a test notification", () => {
   const sent = renderNotification({ event: "test", timers: [] } as never, context);
-  assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications are working." });
+  assert.equal(sent, { event: "test", subjects: [], text: "Kron: this is a test. Notifications are working." });
 });
 
 test("renderNotification() links to the most specific page, and says how to retry", () => {

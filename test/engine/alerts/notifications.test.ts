@@ -43,7 +43,7 @@ class Rig extends EngineRig {
   /** Each notification as `time event count timers`. */
   get lines(): string[] {
     return this.sent.map(
-      ({ time, event, count, timers }) => `${time} ${event} ${count} ${timers.map((item) => item.timerId)}`,
+      ({ time, event, count, subjects }) => `${time} ${event} ${count} ${subjects.map((item) => item.id)}`,
     );
   }
 
@@ -102,9 +102,9 @@ test.slow("links to the dashboard, and shows times in the timer's zone", async (
   await rig.add("import", { ...nightly, timezone: "America/New_York" });
   await rig.clock.advance("1d");
   const [dead, recovered] = rig.sent;
-  assert.is(dead?.url, `https://shop.example/kron#/run/import?run=${dead?.timers[0]?.runId}`);
+  assert.is(dead?.url, `https://shop.example/kron#/run/import?run=${dead?.subjects[0]?.runId}`);
   assert.is(recovered?.url, "https://shop.example/kron#/timer/import");
-  assert.is(dead?.timers[0]?.sinceMs, Date.parse("2026-01-01T07:00:00Z"));
+  assert.is(dead?.subjects[0]?.sinceMs, Date.parse("2026-01-01T07:00:00Z"));
   for (const { text } of rig.sent) assert.match(text, "2026-01-01 02:00:00 America/New_York");
   rig.assertConsistent();
 });
@@ -204,7 +204,7 @@ test("a task recovers a minute after a success, unless another job dies", async 
     "00:00:10 dead 2 t,a",
     "00:00:21 recovered 1 t",
     "00:15:10 dead 1 c",
-    "00:31:40 recovered 1 d",
+    "00:31:40 recovered 1 mail",
   ]);
   assert.match(rig.sent[3]?.text ?? "", "Kron: task mail has recovered");
 });
@@ -234,9 +234,9 @@ test.slow(
     for (let n = 0; n < 530; n++) await rig.add(`t${n}`, { cron: "1,2,3 0 * * *", retry: false }, failWith("down"));
     await rig.clock.advance("15m");
     assert.is(rig.sent.length, 26);
-    assert.is(new Set(rig.sent.flatMap(({ timers }) => timers.map(({ timerId }) => timerId))).size, 520);
+    assert.is(new Set(rig.sent.flatMap(({ subjects }) => subjects.map((subject) => subject.id))).size, 520);
     assert.equal(
-      rig.sent.filter(({ hasMoreTimers }) => hasMoreTimers).map(({ count }) => count),
+      rig.sent.filter(({ hasMoreSubjects }) => hasMoreSubjects).map(({ count }) => count),
       [30],
     );
     await rig.clock.advance("1h");
@@ -293,7 +293,7 @@ test("an older job, another tenant's job, or a success amid failing attempts doe
   assert.equal(rig.lines, []);
   await rig.enqueue("fine", { task: "sync", payload: 0 });
   await rig.clock.advance("5m");
-  assert.equal(rig.lines, ["00:16:11 recovered 1 fine"]);
+  assert.equal(rig.lines, ["00:16:11 recovered 1 sync"]);
 });
 
 test("a timer doesn't recover while its slow run is in progress", async () => {
@@ -407,7 +407,7 @@ test("a notification that's sent again after a crash has the same key and body",
   assert.equal([resent?.idempotencyKey, resent?.payload, rig.sent.length], [idempotencyKey, payload, 1]);
   await rig.clock.advance("1h");
   assert.equal(
-    rig.sent.map(({ timers }) => timers[0]?.timerId),
+    rig.sent.map(({ subjects }) => subjects[0]?.id),
     ["a", "b"],
   );
 });
@@ -604,7 +604,7 @@ test("a job's `expect` overrides its task's, and removing the option turns alert
   rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
   await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
   await rig.enqueue("inherited", { task: "nobody" });
-  const lateIds = () => rig.sent.map(({ timers }) => timers[0]?.timerId);
+  const lateIds = () => rig.sent.map(({ subjects }) => subjects[0]?.id);
   await rig.clock.advance("59m");
   assert.equal(lateIds(), ["own"]);
   await rig.clock.advance("2m");
@@ -676,7 +676,7 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
     rig.hook = "responds";
     await rig.clock.advance("1h");
     assert.equal(
-      rig.sent.map(({ timers }) => timers[0]?.timerId),
+      rig.sent.map(({ subjects }) => subjects[0]?.id),
       hasRule ? ["b"] : [],
     );
     rig.assertConsistent();
@@ -834,7 +834,7 @@ test("onDead passes a dead job and its error to another task once, even across a
   const error = { name: "Error", message: "down" };
   const scheduledAtMs = Date.parse(rigStart);
   assert.equal(deadJobs, [
-    { jobId: "m", timerId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" },
+    { jobId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" },
   ]);
   assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.state.timers.size], ["dead", 3]);
   rig.assertConsistent();

@@ -57,7 +57,7 @@ test("a handler in an app gets the same context as a local one, and its logs, pr
   await app.add("t", options, callback);
   await rig.clock.advance("1s");
   equal(seen[1], seen[0]);
-  equal([rig.eventsOf("log").length, rig.eventsOf("progress").length], [2, 2]);
+  equal([rig.eventsOf("log").length, rig.eventsOf("job:progress").length], [2, 2]);
   equal(rig.history("t")[0]?.result, { sum: 3n });
 });
 

@@ -270,7 +270,7 @@ test("emits run, timer, progress, and log events in order", async () => {
   assert.is(failed?.error?.code, "KRON_CONFLICT");
   assert.is(rig.eventsOf("run").find(({ type }) => type === "RUN_SUCCEEDED")?.result, 5);
   assert.equal(
-    rig.eventsOf("progress").map(({ fraction }) => fraction),
+    rig.eventsOf("job:progress").map(({ fraction }) => fraction),
     [0.5, 0, 1, 1, 1, 0, 1, 1],
   );
   assert.equal(

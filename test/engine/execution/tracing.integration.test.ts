@@ -41,7 +41,7 @@ function summarizeSpans(): string[] {
   const nameOf = (id: string) => exporter.getFinishedSpans().find((span) => span.spanContext().spanId === id)?.name;
   const lines = attempts().map(({ attributes, links }) =>
     [
-      attributes["kron.timer.id"],
+      attributes["kron.timer.id"] ?? attributes["kron.job.id"],
       attributes["kron.outcome"],
       ...links.map(({ context }) => nameOf(context.spanId)),
     ].join(" "),
@@ -74,7 +74,7 @@ test("each attempt gets a span with its outcome, linked to the span that enqueue
   const [failed] = attempts().filter(({ name }) => name === "kron.run mail");
   const { "kron.run.id": _, ...attributes } = failed?.attributes ?? {};
   equal(attributes, {
-    "kron.timer.id": "job",
+    "kron.job.id": "job",
     "kron.tenant": "acme",
     "kron.task": "mail",
     "kron.target": "task",
@@ -130,7 +130,7 @@ test("span links survive a restart from the journal or a snapshot", async () => 
   await options.clock.advance("1m");
   equal(summarizeSpans(), ["a SUCCEEDED early", "b SUCCEEDED later", "c SUCCEEDED", "d SUCCEEDED early"]);
   is(
-    attempts().find(({ attributes }) => attributes["kron.timer.id"] === "c")?.attributes["kron.run.late_ms"],
+    attempts().find(({ attributes }) => attributes["kron.job.id"] === "c")?.attributes["kron.run.late_ms"],
     90 * 60_000,
   );
 });

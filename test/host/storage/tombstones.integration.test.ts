@@ -28,7 +28,8 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   }
   await kron.checkpoint();
   await kron.shutdown();
-  is(kronJson(["doctor", "--data-dir", dataDir, "--now", "2026-01-01T01:00:00Z"]).problemCount, 0);
+  const { problemCount, replay } = kronJson(["doctor", "--data-dir", dataDir, "--now", "2026-01-01T01:00:00Z"]);
+  equal([problemCount, (replay as { timers: number }).timers < 11_500], [0, true]);
   // An offline import sees the conflict too.
   const file = join(dataDir, "export.jsonl");
   const line = { kind: "timer", id: "mail:7", options: { after: "1h", task: "mail" } };
@@ -41,7 +42,6 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   equal([again.isDuplicate, (await again.finished()).result], [true, 7]);
   equal([(await kron.jobs.get("mail:7"))?.state, (await kron.jobs.get("refund:42"))?.state], ["completed", "dead"]);
   is(await kron.jobs.count({ state: "completed" }), 12_000);
-  is((await kron.runtime()).timers < 11_500, true);
   await clock.advance("2d");
   await (await kron.enqueue("mail")).finished();
   await kron.checkpoint();

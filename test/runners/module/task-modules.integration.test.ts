@@ -37,7 +37,7 @@ for (const isolate of ["thread", "process"] as const) {
     const validate = (value: unknown) => ({ value: new Date(Number(value)) });
     const schema = { "~standard": { version: 1, vendor: "test", validate } } as const;
     const output: unknown[] = [];
-    kron.on("log", ({ message }) => output.push(message)).on("progress", ({ fraction }) => output.push(fraction));
+    kron.on("log", ({ message }) => output.push(message)).on("job:progress", ({ fraction }) => output.push(fraction));
     kron.queue("media", {});
     kron.task("report", { module, export: "report", isolate, schema, queue: "media" });
     await kron.start();

@@ -78,6 +78,7 @@ export const serverRouteSchemas = {
     action: "event.follow",
     query: object({
       timerId: optional(string("Filter by timer", { max: maxTimerIdBytes })),
+      jobId: optional(string("Filter by job", { max: 1_000 })),
       type: optional(string("A comma-separated list of event types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
       after: optional(
         string("Resume after the event with this ID. An alternative to the `Last-Event-ID` header", { max: 200 }),

@@ -34,25 +34,48 @@ export interface AttemptInfo<Payload = unknown> {
   readonly idempotencyKey: string;
 }
 
-/** What an event or log line about a run refers to. */
-export interface RunSubject {
-  /** The ID of the recurring timer that created the job, or else the job's own. */
-  readonly timerId: string;
+/** The job that an event refers to. */
+export interface JobSubject {
   readonly jobId: string;
+  /** The timer that created the job. Absent if the job was enqueued. */
+  readonly timerId?: string;
   /** The task's name. Absent, like `queue`, for callbacks, modules, commands, and HTTP requests. */
   readonly task?: string | undefined;
   readonly queue?: string | undefined;
+  /** The job's group, if it has one. */
+  readonly group?: string | undefined;
+}
+
+/** The attempt that an event or log line refers to. */
+export interface RunSubject extends JobSubject {
   readonly runId: string;
   readonly attempt: number;
 }
 
+/** An attempt as the kernel knows it. */
+export interface StoredSubject extends RunSubject {
+  /** The ID of the timer that created the job, or else the job's own. */
+  readonly timerId: string;
+  /** Whether a timer created the job. Only set in the leader. */
+  readonly hasTimer?: boolean;
+}
+
 /** Copies just the `RunSubject` properties, leaving out those that don't apply. */
-export function subjectOf({ timerId, jobId, task, queue, runId, attempt }: RunSubject): RunSubject {
-  return { timerId, jobId, ...(task !== undefined && { task, queue }), runId, attempt };
+export function subjectOf(stored: StoredSubject): RunSubject {
+  const { timerId, jobId, task, queue, group, runId, attempt } = stored;
+  const { hasTimer = task === undefined || timerId !== jobId } = stored;
+
+  return {
+    ...(hasTimer && { timerId }),
+    jobId,
+    ...(task !== undefined && { task, queue }),
+    ...(group !== undefined && { group }),
+    runId,
+    attempt,
+  };
 }
 
 /** Returns the fields that identify an attempt in a log line. Only a recurring timer's job has a `timerId`. */
-export function logFieldsOf(subject: RunSubject): object {
-  const { timerId, ...fields } = subjectOf(subject);
-  return subject.jobId === timerId ? fields : { timerId, ...fields };
+export function logFieldsOf({ jobId, timerId = jobId, task, queue, runId, attempt }: RunSubject): object {
+  return { ...(timerId !== jobId && { timerId }), jobId, ...(task !== undefined && { task, queue }), runId, attempt };
 }

@@ -20,6 +20,11 @@ export function isEnqueued({ schedule, target, isScheduled, notification }: Time
   return target.kind === "task" && isOneTimeSchedule(schedule) && (isScheduled ?? notification) === undefined;
 }
 
+/** Whether events, metrics, and logs call this a timer. Enqueued jobs and notifications are only stored as timers. */
+export function isPublicTimer(definition: TimerDefinition): boolean {
+  return !isEnqueued(definition) && definition.notification === undefined;
+}
+
 /**
  * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung
  * webhook mustn't block timers.

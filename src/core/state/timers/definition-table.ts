@@ -5,7 +5,7 @@
 
 import { assert } from "../../../primitives/assert.ts";
 import { decodeDefinition, definitionKey } from "../../model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
+import { isPublicTimer, type TimerDefinition } from "../../model/timers/timer-definition.ts";
 
 /** The memory that a definition takes, besides its text. */
 const definitionBytes = 1_024;
@@ -43,6 +43,7 @@ export class DefinitionTable {
   #rebootCount = 0;
   #taskCount = 0;
   #alertCount = 0;
+  #publicTimerCount = 0;
   #keyChars = 0;
 
   /** Returns the number of the definition with this key, or 0 if there's none. */
@@ -78,8 +79,13 @@ export class DefinitionTable {
   /** Increments a definition's reference count, interning it if it's new, and returns its number. */
   retain(definition: TimerDefinition): number {
     const entry = this.#byDefinition.get(definition) ?? this.#intern(definition);
-    entry.referenceCount += 1;
+    this.#addReferences(entry, 1);
     return entry.number;
+  }
+
+  #addReferences(entry: InternedDefinition, count: number): void {
+    entry.referenceCount += count;
+    if (isPublicTimer(entry.definition)) this.#publicTimerCount += count;
   }
 
   #intern(definition: TimerDefinition): InternedDefinition {
@@ -107,7 +113,7 @@ export class DefinitionTable {
   release(number: number): void {
     const entry = this.#entryOf(number);
     assert(entry !== undefined && entry.referenceCount > 0, "the definition is referenced");
-    entry.referenceCount -= 1;
+    this.#addReferences(entry, -1);
     if (entry.referenceCount > 0) return;
 
     this.#latest = undefined;
@@ -148,13 +154,18 @@ export class DefinitionTable {
   restoreReference(number: number): boolean {
     const entry = this.#entryOf(number);
     if (entry === undefined) return false;
-    entry.referenceCount += 1;
+    this.#addReferences(entry, 1);
     return true;
   }
 
   /** Restores the most recently assigned number. */
   restoreLastNumber(number: number): void {
     this.#lastNumber = number;
+  }
+
+  /** How many timers are in memory, not counting enqueued jobs and notifications. */
+  get publicTimerCount(): number {
+    return this.#publicTimerCount;
   }
 
   /** Whether any definition uses `@reboot`. */

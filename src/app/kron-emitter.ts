@@ -1,0 +1,23 @@
+import { EventEmitter } from "node:events";
+import { validateEventName } from "../engine/events/event-types.ts";
+import type { KronEvents } from "../engine/events/events.ts";
+
+/** An `EventEmitter` that rejects unknown event names, at compile time and at run time. */
+// biome-ignore lint/suspicious/noUnsafeDeclarationMerging: The interface only narrows inherited methods.
+export class KronEmitter extends EventEmitter<KronEvents> {
+  constructor() {
+    super();
+    EventEmitter.prototype.on.call(this, "newListener", validateEventName);
+  }
+}
+
+/** Node's own signatures accept any name, and then report that the listener isn't a `never`. */
+export interface KronEmitter {
+  on<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  once<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  off<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  addListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  removeListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  prependListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  prependOnceListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+}
