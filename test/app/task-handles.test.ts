@@ -23,8 +23,9 @@ test("a job is its ID and isDuplicate, and its methods find it within its tenant
   assert.deepEqual([await result(), (await finished()).state], [42, "completed"]);
   await assert.rejects(result({ timeout: 5 } as never), invalidOption);
 
-  const run = await kron.tenant("acme").timers.trigger("a");
-  assert.deepEqual([run.id, await run.result()], ["a", 42]);
+  await kron.tenant("acme").schedule("b", { task: "double", after: "1h", payload: 21 });
+  const run = await kron.tenant("acme").timers.trigger("b");
+  assert.deepEqual([run.id, await run.result()], ["b", 42]);
   await kron.shutdown();
 });
 

@@ -51,7 +51,7 @@ const manyCancelled: readonly Step[] = [
 ];
 const triggered: readonly Step[] = [recur("daily"), ["timer.trigger", { id: "daily" }]];
 /** A run's ID is the number of its record. */
-const triggeredId = "daily@run_000000000c";
+const triggeredId = "daily@run_000000000b";
 const postpone: Step = ["job.update", { ...job, options: { after: "5h" } }];
 
 const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name>>[] } = {

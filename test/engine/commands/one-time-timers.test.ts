@@ -261,6 +261,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => enqueue(["nightly", "invoice"]),
     () => enqueue(["callback", "invoice"]),
     () => rig.add("42", { task: "invoice", after: 0 }),
+    () => rig.declare("42", { task: "receipt", after: 0 }),
     () => rig.add("42", { task: "invoice", every: "1d" }),
     () => rig.add("nightly", { task: "receipt", after: 0 }),
   ];
@@ -272,7 +273,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => enqueue(["42", "receipt"]),
     () => rig.add("nightly", { task: "receipt", every: "1d" }),
     () => rig.add("callback", { task: "invoice", after: "1d" }),
-    () => rig.declare("43", { task: "invoice", after: 0 }),
+    () => rig.declare("callback", { task: "receipt", after: 0 }),
     () => rig.settle(rig.commands.changeJob("42", { action: "cancel" })).then(() => enqueue(["42", "invoice"])),
   ];
   for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));

@@ -94,7 +94,7 @@ test("an evicted dead job is still listed, deduplicated, and retried with its pa
 
 test("retry() skips a dead job that has been rescheduled, so only the new payload runs", async () => {
   const shop = new Shop();
-  await shop.enqueue("refund", "job", { payload: "old" });
+  await shop.call("timer.schedule", { id: "job", options: { task: "refund", after: 0, retry: false, payload: "old" } });
   await shop.call("timer.schedule", { id: "job", options: { task: "refund", after: "1h", payload: "new" } });
   shop.isBankDown = false;
   is(await codeOf(() => shop.call("job.act", { id: "job", action: "retry" })), "KRON_JOB_STATE");
@@ -351,7 +351,7 @@ test("successful jobs don't evict dead or cancelled timers, and large payloads a
   shop.registerTasks();
   await shop.enqueue("refund", "dead");
   await rig.add("cancelled", { every: "1h" });
-  await shop.call("job.act", { id: "cancelled", action: "cancel" });
+  await shop.call("timer.cancel", { id: "cancelled" });
   rig.task("store", () => undefined);
   const payload = new Uint8Array(40_000);
   for (let from = 0; from < 1_000; from += 200) {
