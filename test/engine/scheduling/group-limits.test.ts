@@ -7,7 +7,6 @@ import { rejects } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
 import { resolveQueue } from "../../../src/core/policy/queue.ts";
 import type { Rate } from "../../../src/core/policy/queue-limits.ts";
-import { GroupStarts } from "../../../src/core/state/queues/group-starts.ts";
 import { QueueTable } from "../../../src/core/state/queues/queue-table.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
@@ -255,8 +254,9 @@ test("invalid input changes nothing", async () => {
 });
 
 test("nothing is kept for a group once its window has passed", () => {
-  const [clock, logged] = [new VirtualClock(), new GroupStarts()];
-  const rates = new GroupRates(logged, clock, noop);
+  const [clock, { queues }] = [new VirtualClock(), new State()];
+  const logged = queues.groupStarts;
+  const rates = new GroupRates(queues, clock, noop);
   logged.add("crawl", "a", clock.nowMs(), 1_000);
   logStart(rates, { count: 2, withinMs: 1_000 }, "b");
   ok(Number.isFinite(rates.nextCheckMs));
@@ -289,7 +289,7 @@ test("a queue's forgotten group pauses are one warning, which other tenants can'
 test("recent starts count toward the backlog until they expire, even if the log is idle", async () => {
   const clock = new VirtualClock();
   const state = new State();
-  const rates = new GroupRates(state.queues.groupStarts, clock, noop);
+  const rates = new GroupRates(state.queues, clock, noop);
   const backPressure = new BackPressure(state, undefined, () => rates.bytes);
   const heapBytesAfter = async (ms: number): Promise<number> => {
     await clock.advance(ms);

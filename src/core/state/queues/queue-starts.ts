@@ -62,6 +62,12 @@ export class QueueStarts {
     }
   }
 
+  /** Keeps a queue's starts for at least `withinMs`. */
+  lengthen(queueKey: string, withinMs: number): void {
+    const starts = this.#byQueue.get(queueKey);
+    if (starts !== undefined && starts.withinMs < withinMs) this.#byQueue.set(queueKey, { ...starts, withinMs });
+  }
+
   /** Makes the starts of each pair's first queue count toward the second too. */
   copy(pairs: readonly (readonly [fromKey: string, toKey: string])[], format: number): void {
     for (const [source, toKey] of pairs.map(([from, to]) => [this.#byQueue.get(from), to] as const)) {
