@@ -38,8 +38,6 @@ import { applyTimer } from "./apply-timer.ts";
 const recoveryMs = 60_000;
 /** Critical issues that begin within this time are one outage, and an issue has recovered once it's been over this long. */
 const outageWindowMs = 15 * 60_000;
-/** In earlier formats, an issue that joins an outage after its alert sends nothing. */
-const followUpFormat = 4;
 /** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
 const maxDeliveryCheckMs = 300_000;
 /** Per group, which keeps a message readable. */
@@ -125,7 +123,8 @@ export function reportIssue(context: ApplyContext, alert: AlertEvent, rules = co
     const hasReplaced = withdrawRecovery(context, ruleKey, subject, factsOf(context, rule, alert));
 
     let notifiedAtMs = joined?.notifiedAtMs ?? 0;
-    const canFollowUp = state.format >= followUpFormat;
+    // In format 3, an issue that joins an outage after its alert sends nothing.
+    const canFollowUp = state.format >= 4;
     if (!hasReplaced && (canFollowUp || joined === undefined || notifiedAtMs > atMs)) {
       const notBeforeMs = canFollowUp && joined?.outage ? nextMessageAtMs(context, rule, joined.outage) : 0;
       notifiedAtMs = addToNotification(context, entry, alert, { isAfterRecovery: true, notBeforeMs }).dueMs;

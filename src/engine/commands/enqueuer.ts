@@ -4,7 +4,6 @@ import type { Outcome } from "../../core/apply/applied.ts";
 import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
-import { notUpgradedError } from "../../core/model/format.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import { parseNewTimerId, scopedId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { encodePayload } from "../../core/model/payload.ts";
@@ -18,7 +17,7 @@ import {
 } from "../../core/model/record.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { parseTags } from "../../core/model/tags.ts";
-import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import { definitionKey, encodeDefinition, requireOptionsInFormat } from "../../core/model/timers/definition-codec.ts";
 import { type TimerDefinition, withOwnPriority } from "../../core/model/timers/timer-definition.ts";
 import { type ParsedDependsOn, parseDependsOn } from "../../core/options/depends-on.ts";
 import { jobIdPrefix, toTimerOptions } from "../../core/options/job-options.ts";
@@ -333,7 +332,7 @@ export class Enqueuer {
 
   /** Writes the batch, and resolves to its outcome. Throws `KRON_BACKLOG_FULL`. */
   #commit(batch: readonly PlannedJob[], receipt: Receipt | undefined): Promise<Outcome> {
-    const { backPressure, mergesInFlight, outboxOrder, clock } = this.#engine;
+    const { backPressure, mergesInFlight, outboxOrder, logWriter, clock } = this.#engine;
 
     // A job's dependencies go in a separate `TIMER_BLOCKED` record.
     const blocks = batch
@@ -348,9 +347,7 @@ export class Enqueuer {
 
     const { request } = batch[0] as PlannedJob;
     const growth = outboxOrder.reserve(request, clock.monotonicMs(), () => {
-      // The log writer would refuse it too, but only after the rows behind it had gone ahead.
-      if (batch.some((job) => job.request.definition.cost !== undefined) && this.#engine.logWriter.formatToWrite() < 4)
-        throw notUpgradedError("The cost option", 4);
+      for (const { definition } of batch) requireOptionsInFormat(definition, logWriter.formatToWrite());
       return backPressure.reserve(records);
     });
     for (const job of batch) {

@@ -174,6 +174,14 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
   return Array.from({ length: Math.max(values.length, notificationIndex + 1) }, (_, index) => values[index] ?? null);
 }
 
+/** Throws `KRON_DATA_VERSION` if the definition has an option that `format` doesn't. */
+export function requireOptionsInFormat(definition: Partial<TimerDefinition>, format: number): void {
+  for (const { name, field, sinceFormat = minFormat } of optionalPolicies) {
+    if (sinceFormat > format && definition[field] !== undefined)
+      throw notUpgradedError(`The ${name} option`, sinceFormat);
+  }
+}
+
 function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefinition> {
   const values = asArray(value, "optional fields");
   if (values.length > maxOptionalFields) throw newerVersionError("a timer with an unknown option");
@@ -181,11 +189,11 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
     throw corruptDefinitionError("optional fields", `at least ${notificationIndex + 1} values`, values.length);
 
   const fields: Record<string, unknown> = {};
-  for (const { name, field, logIndex, sinceFormat = minFormat, type } of optionalPolicies) {
+  for (const { field, logIndex, type } of optionalPolicies) {
     if (logIndex >= values.length || values[logIndex] === null) continue;
-    if (sinceFormat > format) throw notUpgradedError(`The ${name} option`, sinceFormat);
     fields[field] = type.decode(values[logIndex], field);
   }
+  requireOptionsInFormat(fields, format);
 
   for (const [flag, index] of flagIndexes) if (asOneOf(values[index] ?? 0, [false, true], flag)) fields[flag] = true;
 
