@@ -55,12 +55,22 @@ test("Client and Worker", async () => {
   const rig = new ServerRig();
   await rig.start();
   const client = new Client(rig.address, { token: adminToken });
-  const worker = new Worker(rig.address, { token: adminToken, logger: silent });
+  const warnings: { jobId?: string }[] = [];
+  const logger = { ...silent, warn: (fields: object) => void warnings.push(fields) };
+  const worker = new Worker(rig.address, { token: adminToken, logger });
   worker.task(ask, limits, noop);
   const running = worker.run();
   try {
     await useUpRate(client);
+    await assert.rejects(client.jobs.update("held", { payload: 1 }), { code: "KRON_OPTION_INVALID" });
     await checkHeldUntilRaised(client);
+
+    await (await client.enqueue("ask", 5, { id: "no-cost", group: "other" })).result();
+    await (await client.enqueue("ask", 5, { id: "no-group", cost: 5 })).result();
+    assert.deepEqual(
+      warnings.flatMap(({ jobId }) => jobId ?? []),
+      ["no-cost", "no-group"],
+    );
   } finally {
     await worker.shutdown();
     await running;
@@ -93,6 +103,10 @@ test("a producer's transaction", async () => {
     await producer.start();
     await useUpRate(producer, () => database.transaction((query) => producer.within(query).enqueueMany(jobs)));
     await checkHeldUntilRaised(producer);
+
+    const free = await producer.tenant("acme").enqueue(ask, 0);
+    const { state, error } = await free.finished();
+    assert.deepEqual([state, error?.code], ["dead", "KRON_OPTION_INVALID"]);
   } finally {
     await Promise.all([producer.shutdown(), database.close()]);
     await close();

@@ -25,12 +25,13 @@ import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-
 import { parsePacing } from "../../core/options/pacing.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
-import { isKronError, KronError } from "../../primitives/errors.ts";
+import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { taskHashOf } from "../../primitives/hash.ts";
 import type { Engine } from "../engine.ts";
 import type { Receipt, Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
+import { rejectZeroCostIfShared } from "./cost-checks.ts";
 import { isDebounced } from "./outbox-order.ts";
 import {
   blockRecord,
@@ -55,6 +56,9 @@ import type { Call } from "./sessions.ts";
  * each record.
  */
 const maxBatchBytes = 8 * 1024 * 1024;
+
+/** The errors that a row's writer can't foresee, because they depend on the state. */
+const rejectionCodes: readonly KronErrorCode[] = ["KRON_ID_TAKEN", "KRON_DEPENDENCY_INVALID", "KRON_OPTION_INVALID"];
 
 /** Parses a job into a timer registration. Throws the same errors as `parseRegistration`. */
 export function parseJobRegistration(
@@ -195,7 +199,7 @@ export class Enqueuer {
     try {
       return await this.#enqueue(jobs, /* areIdsNew */ false, call);
     } catch (error) {
-      const isRejection = isKronError(error, "KRON_ID_TAKEN") || isKronError(error, "KRON_DEPENDENCY_INVALID");
+      const isRejection = isKronError(error) && rejectionCodes.includes(error.code);
       // Format 3 has no record for this, so the row stays in its table with the error.
       if (!isRejection || this.#engine.state.format < 4) throw error;
       return this.#enqueue(this.#toRejectedJobs(jobs, error), /* areIdsNew */ false, call);
@@ -417,7 +421,9 @@ export class Enqueuer {
   }
 
   #plan(job: Registration): PlannedJob {
-    const { state, recurrences, clock, taskDefaults, outboxOrder } = this.#engine;
+    const { state, recurrences, clock, taskDefaults, outboxOrder, queues } = this.#engine;
+    if (job.rejection === undefined) rejectZeroCostIfShared(job, queues);
+
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
 
     // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
