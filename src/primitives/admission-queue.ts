@@ -26,7 +26,8 @@ export interface Scope {
   readonly pipeline?: string | undefined;
 }
 
-const maxWaitingCalls = 100_000;
+/** The most calls that may wait for earlier ones. */
+export const maxWaitingCalls = 100_000;
 
 interface Ticket {
   readonly scope: Scope;
