@@ -192,7 +192,7 @@ test("works with every durability mode and profile", async () => {
   }
 });
 
-test("history() honors limit, since, and before, and nextRuns() lists due times", async () => {
+test("history() honors limit, since, and until, and nextRuns() lists due times", async () => {
   const kron = createKron();
   await kron.start();
   await kron.schedule("t", { every: "1h", overlap: "allow" }, ({ payload }) => payload);

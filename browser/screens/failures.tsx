@@ -69,7 +69,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
       <p class="faint below">
         {groupCount > groups.length &&
           `${pluralize(groupCount - groups.length, "other error isn't", "other errors aren't")} shown. `}
-        Shows runs that failed permanently. <a href={searchHref("is:failed")}>Search all failed runs</a>
+        Shows runs that failed permanently. <a href={searchHref("is:dead")}>Search all failed runs</a>
       </p>
     </>
   );
@@ -146,7 +146,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
 export function groupHref({ key, timerGroups, timerGroupCount, firstAtMs, untilMs }: FailureGroup): string {
   const [only] = timerGroupCount === 1 ? timerGroups : [];
   return searchHref(
-    "is:failed",
+    "is:dead",
     only ? timerGroupSearchTerm(only) : "",
     key === "others" ? "" : fingerprintTerm(key),
     `since:${new Date(firstAtMs).toISOString()}`,

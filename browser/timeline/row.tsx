@@ -183,7 +183,7 @@ function drawFailures(drawing: Drawing): void {
         : `${pluralize(count, "run")} failed, ${formatSpan(failed, times)}`,
       text: "",
       tone: "bad",
-      href: isSingle ? runHref(mark.timerId, mark.runId) : spanSearchHref(drawing, failed, "is:failed"),
+      href: isSingle ? runHref(mark.timerId, mark.runId) : spanSearchHref(drawing, failed, "is:dead"),
       failed: mark,
     });
   }
@@ -293,7 +293,7 @@ function drawCounts(drawing: Drawing): void {
       title,
       text: formatSpan(step, times),
       tone,
-      href: spanSearchHref(drawing, step, failedCount > 0 ? "is:failed" : ""),
+      href: spanSearchHref(drawing, step, failedCount > 0 ? "is:dead" : ""),
     });
   }
 

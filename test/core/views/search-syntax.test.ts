@@ -16,7 +16,7 @@ test("parses outcomes, states, names, times, and free text", () => {
     text: ["mail"],
     since: Date.parse("2026-10-24T22:00:00Z"),
   });
-  assert.equal(parse("is:Failed DEAD missed is:waiting running"), {
+  assert.equal(parse("is:Dead DEAD missed is:waiting running"), {
     outcome: ["DEAD", "MISSED"],
     state: ["waiting", "running"],
   });
