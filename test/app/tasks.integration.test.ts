@@ -141,7 +141,7 @@ test("any JSON payload round-trips, distinct from undefined, through attached ap
   const first = createKron({ dataDir });
   await first.start();
   for (const [i, payload] of payloads.entries()) await first.enqueue("echo", payload, { id: `j${i}` });
-  await first.enqueue("echo", undefined, { id: "none" });
+  await first.schedule("none", { task: "echo", after: 0 });
   await first.shutdown();
   const kron = createKron({ dataDir });
   await kron.start();
