@@ -7,7 +7,7 @@
 import { equal, is, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker } from "../../src/client.ts";
-import { activeJobs } from "../support/inspect.ts";
+import { activeJobs, cancelHeldOccurrences } from "../support/inspect.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
 import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./history-checks.ts";
@@ -138,6 +138,7 @@ export class ClusterLab {
     this.#isStopping = true;
     await this.#timerCreation;
     for (const id of [...recurringIds, claimedTimerId]) await client.timers.pause(id);
+    await cancelHeldOccurrences(client);
     await until(async () => ((await activeJobs(client)).length === 0 ? true : undefined), "all runs have finished");
     const registers = await this.#registers.end();
     for (const calls of registers) throwIfViolated(findRegisterViolation(calls), calls);

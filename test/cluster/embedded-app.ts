@@ -6,7 +6,7 @@
 import { appendFileSync } from "node:fs";
 import { Ledger } from "../races/ledger.ts";
 import { Racer } from "../races/racer.ts";
-import { liveRuns } from "../support/inspect.ts";
+import { cancelHeldOccurrences, liveRuns } from "../support/inspect.ts";
 import { Seeded } from "../support/seeded.ts";
 import { isKronError, Kron, type KronOptions, type RunContext } from "../support/shipped.ts";
 
@@ -88,6 +88,7 @@ const methods = {
     isLoading = false;
     await Promise.all([load, racer?.stop()]);
     if ((await kron.status("tick"))?.state !== "paused") await kron.timers.pause("tick");
+    await cancelHeldOccurrences(kron);
   },
   /** Blocks the event loop, like a CPU-bound handler. */
   block: async (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms),

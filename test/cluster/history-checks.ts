@@ -74,8 +74,11 @@ function checkRuns(id: string, history: readonly HistoryEntry[], executions: Exe
   is(new Set(all.map(({ fencingToken }) => fencingToken)).size, all.length, `${id}: no token was issued twice`);
   for (const { runId, outcome, result, fencingToken } of history) {
     if (runId === undefined) continue;
-    is(outcome, "SUCCEEDED", `${id} ${runId}: the handler never fails`);
     const attempts = all.filter((execution) => execution.runId === runId);
+    // See `cancelHeldOccurrences`.
+    if (outcome === "CANCELLED" && attempts.length === 0) continue;
+
+    is(outcome, "SUCCEEDED", `${id} ${runId}: the handler never fails`);
     const last = attempts.reduce((a, b) => (b.attempt > a.attempt ? b : a));
     equal(
       [result, fencingToken],
