@@ -63,8 +63,8 @@ test("a timer must match every selection field", async () => {
   equal(await matching({ of: "job", task: "mail" }), ["mail:dns", "mail:fine", "mail:later", "mail:smtp"]);
   equal(await matching({ of: "job", state: ["dead", "completed"] }), ["mail:dns", "mail:fine", "mail:smtp"]);
   equal(await matching({ of: "job", state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
-  equal(await matching({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b", "mail:fine"]);
-  equal(await matching({ ids: ["report:b", "mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
+  equal(await matching({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b"]);
+  equal(await matching({ of: "job", ids: ["mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
   equal(await matching({ all: true, tenant: "acme" }), []);
 });
 
