@@ -55,14 +55,17 @@ test("a connected producer hears of a conflict, unless its own earlier call reso
   is((await worker.timers.get("daily"))?.payload, 1);
 });
 
-test("a row can reuse the ID of another task's completed job, as a direct call can", async () => {
+test("a row can reuse the ID of another task's completed timer, but not an enqueued job's", async () => {
   await using worker = stores.createFactory()();
   await using producer = createProducer();
   worker.task("old", () => undefined);
   await worker.start();
-  await (await worker.enqueue("old", null, { id: "reused" })).result();
+  await worker.schedule("reused", { task: "old", after: 0 });
+  await worker.jobs.finished("reused");
+  await (await worker.enqueue("old", null, { id: "job" })).result();
 
-  await producer.schedule("reused", { task: "new", after: "1h" });
+  for (const id of ["reused", "job"]) await producer.schedule(id, { task: "new", after: "1h" });
+  is((await worker.jobs.get("job"))?.task, "old");
   is((await worker.jobs.get("reused"))?.task, "new");
 });
 
