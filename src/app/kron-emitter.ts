@@ -11,13 +11,25 @@ export class KronEmitter extends EventEmitter<KronEvents> {
   }
 }
 
-/** Node's own signatures accept any name, and then report that the listener isn't a `never`. */
+/**
+ * Node's own signatures accept any name, and then report that the listener isn't a `never`. `& string` makes the error
+ * list the names, instead of saying `keyof KronEvents`.
+ */
 export interface KronEmitter {
-  on<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
-  once<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
-  off<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
-  addListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
-  removeListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
-  prependListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
-  prependOnceListener<Name extends keyof KronEvents>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  on<Name extends keyof KronEvents & string>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  once<Name extends keyof KronEvents & string>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  off<Name extends keyof KronEvents & string>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  addListener<Name extends keyof KronEvents & string>(name: Name, listener: (...args: KronEvents[Name]) => void): this;
+  removeListener<Name extends keyof KronEvents & string>(
+    name: Name,
+    listener: (...args: KronEvents[Name]) => void,
+  ): this;
+  prependListener<Name extends keyof KronEvents & string>(
+    name: Name,
+    listener: (...args: KronEvents[Name]) => void,
+  ): this;
+  prependOnceListener<Name extends keyof KronEvents & string>(
+    name: Name,
+    listener: (...args: KronEvents[Name]) => void,
+  ): this;
 }

@@ -99,7 +99,7 @@ export function Interval(
  * Calls a method for each [event](docs/guide/events.md), in every process. If it throws or rejects, the error is
  * logged.
  */
-export function OnKronEvent<Name extends keyof KronEvents>(
+export function OnKronEvent<Name extends keyof KronEvents & string>(
   event: Name,
   filter: KronEventFilter = {},
 ): HandlerDecorator<(event: KronEvents[Name][0]) => unknown> {

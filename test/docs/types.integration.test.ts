@@ -264,6 +264,13 @@ test("tasks with Zod, Valibot, and ArkType schemas also compile with TypeScript 
   assert.is(compile("@typescript/typescript6/bin/tsc6", { "tasks.mts": schemas }, options), "");
 });
 
+test("the error for a wrong event name lists the right ones", () => {
+  const invalidCode = `import { Kron } from "kron-scheduler";
+    new Kron().on("finished", () => undefined);`;
+  const options = { module: "nodenext", skipLibCheck: true };
+  assert.match(compile("typescript/bin/tsc", { "wrong.mts": invalidCode }, options), '"job:completed"');
+});
+
 test("compiler errors call out a Map in a payload and show a task's own payload type", () => {
   const invalidCode = `import { Kron } from "kron-scheduler";
     const kron = new Kron();
