@@ -170,10 +170,7 @@ test("an unknown ID exits with 3 and suggests the closest match", () => {
     assert.is(stderr, text('kron: Timer "nighly" not found', 'hint: Did you mean "nightly"?'));
   }
   const noMatch = kron(exampleArgs("timer", "status", "\u001b[2J"));
-  assert.is(
-    noMatch.stderr,
-    text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron job list` or `kron timer list` to see their IDs"),
-  );
+  assert.is(noMatch.stderr, text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron timer list` to see their IDs"));
 });
 
 test("a missing or empty directory exits with 3 and is left untouched", () => {
