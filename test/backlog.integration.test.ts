@@ -31,18 +31,18 @@ async function fillAndDrain(kron: Kron): Promise<void> {
     () => kron.timers.trigger("yearly", { payload }),
     () => kron.jobs.retry("cancelled"),
   ]) {
-    assert.equal(await codeOf(call), "KRON_BACKLOG_FULL", String(call));
+    assert.strictEqual(await codeOf(call), "KRON_BACKLOG_FULL", String(call));
   }
   const retried = await kron.jobs.retry({ queue: "upload", state: "cancelled" });
   assert.deepEqual([retried.matchedCount, retried.changedCount], [1, 0]);
-  assert.equal((await enqueue(0)).isDuplicate, true);
+  assert.strictEqual((await enqueue(0)).isDuplicate, true);
 
   const findIssue = async () => (await kron.health()).issues.find(({ kind }) => kind === "backlog-limit");
-  assert.equal((await until(findIssue, "health reports the backlog")).severity, "critical");
+  assert.strictEqual((await until(findIssue, "health reports the backlog")).severity, "critical");
 
   await queue.resume();
-  for (let n = 0; n < 10; n++) assert.equal((await kron.jobs.finished(`job-${n}`)).state, "completed");
-  assert.equal((await enqueue(10)).isDuplicate, false);
+  for (let n = 0; n < 10; n++) assert.strictEqual((await kron.jobs.finished(`job-${n}`)).state, "completed");
+  assert.strictEqual((await enqueue(10)).isDuplicate, false);
 }
 
 // `deploy` can't pass options to a supervisor or server, which host the same engine.
@@ -71,14 +71,14 @@ test("rejects new work while there's still room to checkpoint, restart, and drai
   const enqueue = () => producer.enqueue("upload", randomBytes(100_000), { id: `job-${count}` });
   while ((await codeOf(enqueue)) === "none") count += 1;
   assert.ok(count > 0);
-  assert.equal(await codeOf(enqueue), "KRON_BACKLOG_FULL");
+  assert.strictEqual(await codeOf(enqueue), "KRON_BACKLOG_FULL");
   await producer.checkpoint();
   await producer.shutdown();
 
   const consumer = createKron(options);
   consumer.task("upload", () => undefined);
   await consumer.start();
-  for (let n = 0; n < count; n++) assert.equal((await consumer.jobs.finished(`job-${n}`)).state, "completed");
+  for (let n = 0; n < count; n++) assert.strictEqual((await consumer.jobs.finished(`job-${n}`)).state, "completed");
   await consumer.checkpoint();
   await consumer.shutdown();
 });

@@ -26,21 +26,21 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   const codes = await Promise.all(ids.map((id) => codeOf(() => enqueue(id))));
   for (const [at, id] of ids.entries()) {
     if (codes[at] === "none") continue;
-    assert.equal(codes[at], "KRON_TOO_MANY_WRITES");
-    assert.equal((await enqueue(id)).isDuplicate, false);
+    assert.strictEqual(codes[at], "KRON_TOO_MANY_WRITES");
+    assert.strictEqual((await enqueue(id)).isDuplicate, false);
   }
 
-  assert.equal(await kron.jobs.count(), ids.length);
+  assert.strictEqual(await kron.jobs.count(), ids.length);
   await Promise.all(ids.map(async (id) => assert.ok((await kron.jobs.get(id))?.payload === payload)));
 
-  assert.equal((await queue.clear()).changedCount, ids.length);
-  assert.equal((await kron.jobs.retry({ queue: "large", state: "cancelled" })).changedCount, ids.length);
+  assert.strictEqual((await queue.clear()).changedCount, ids.length);
+  assert.strictEqual((await kron.jobs.retry({ queue: "large", state: "cancelled" })).changedCount, ids.length);
 
   const finished = Promise.all(ids.map((id) => kron.jobs.finished(id)));
   await queue.resume();
   for (const run of await finished) assert.ok(run.result === result);
   assert.ok((await search(kron, "task:large")).items.length > 0);
-  assert.equal((await kron.jobs.history("job-0")).length, 2);
+  assert.strictEqual((await kron.jobs.history("job-0")).length, 2);
 }
 
 async function returnManyResults(kron: Kron): Promise<void> {

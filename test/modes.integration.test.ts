@@ -32,7 +32,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     kron.task("echo", ({ payload }) => payload);
     const job = await kron.enqueue("echo", { bed: 7 }, { id: "echo-1", tags: ["bed:north"] });
     assert.deepEqual(await job.result(), { bed: 7 });
-    assert.equal((await kron.enqueue("echo", 1, { id: "echo-1" })).isDuplicate, true);
+    assert.strictEqual((await kron.enqueue("echo", 1, { id: "echo-1" })).isDuplicate, true);
     assert.deepEqual(
       (await search(kron, "tag:bed:north")).items.map(({ timerId }) => timerId),
       ["echo-1"],
@@ -52,14 +52,14 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       deadIds.map((id) => [id, "nightly"]),
     );
     await kron.jobs.dismiss(deadIds[0] as string);
-    assert.equal((await kronAsync(["job", "retry", "--timer", "nightly", ...cliFlags])).exitCode, 0);
+    assert.strictEqual((await kronAsync(["job", "retry", "--timer", "nightly", ...cliFlags])).exitCode, 0);
 
     const results = await Promise.all(deadIds.map((id) => kron.jobs.finished(id)));
     assert.deepEqual(
       results.map(({ state }) => state),
       ["dead", "completed", "completed"],
     );
-    assert.equal((await report.queue.counts()).dead, 0);
+    assert.strictEqual((await report.queue.counts()).dead, 0);
   },
 
   async "a later request keeps an earlier one's dependencies, waiters, and cursor"({ kron }) {
@@ -81,8 +81,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     kron.task("after-resync", async ({ dependencies }) => (await dependencies())[0]?.result);
     kron.task("shard", () => undefined);
-    assert.equal(await dependent.result(), "first");
-    assert.equal((await kron.jobs.finished("resync")).result, "last");
+    assert.strictEqual(await dependent.result(), "first");
+    assert.strictEqual((await kron.jobs.finished("resync")).result, "last");
     const parts = ["shard-1", "shard-2"];
     assert.deepEqual(seen, [
       ["first", undefined, parts],
@@ -93,7 +93,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "a queue can be counted, limited, and paused before it has a worker"({ kron }) {
     const queue = kron.queue("video");
-    assert.equal((await queue.counts()).waiting, 0);
+    assert.strictEqual((await queue.counts()).waiting, 0);
     await queue.update({ globalConcurrency: 1 });
     await queue.pause();
 
@@ -101,14 +101,14 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const { isPaused, waiting } = await queue.counts();
     assert.deepEqual([isPaused, waiting], [true, 1]);
     await queue.resume();
-    assert.equal(await job.result(), "encoded");
+    assert.strictEqual(await job.result(), "encoded");
   },
 
   async "bare payloads and durations are rejected, and an undefined element doesn't discard a result"({ kron }) {
     const scan = kron.task("scan", () => ({ count: 2, emails: ["ada@example.org", undefined] }));
-    assert.equal(await codeOf(() => scan.enqueueMany([{ id: "u1" }] as never)), "KRON_OPTION_INVALID");
-    assert.equal(await codeOf(() => scan.enqueue(null, { after: "120" })), "KRON_DURATION_INVALID");
-    assert.equal((await (await scan.enqueue()).result()).count, 2);
+    assert.strictEqual(await codeOf(() => scan.enqueueMany([{ id: "u1" }] as never)), "KRON_OPTION_INVALID");
+    assert.strictEqual(await codeOf(() => scan.enqueue(null, { after: "120" })), "KRON_DURATION_INVALID");
+    assert.strictEqual((await (await scan.enqueue()).result()).count, 2);
   },
 
   async "a long chain can derive each ID from the last idempotency key"({ kron }) {
@@ -126,7 +126,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const run = async (task: string, payload: string) =>
       (await kron.enqueue(task, payload, { id: "contact:7", unique: "waiting" })).result();
     await run("contact", "erased-address");
-    assert.equal(await run("crm.contact", "erased-address"), "crm.contact erased-address");
+    assert.strictEqual(await run("crm.contact", "erased-address"), "crm.contact erased-address");
     assert.notDeepEqual((await search(kron, "erased-address")).items, []);
 
     await kron.jobs.remove("contact:7");
@@ -144,8 +144,11 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       tenant.enqueue("join", null, { dependsOn: ["part-1"] }),
       tenant.enqueue("join-isolated", null, { dependsOn: ["part-1"] }),
     ]);
-    assert.equal(await tenant.jobs.count({ state: "blocked" }), 2);
-    assert.equal(await codeOf(() => kron.enqueue("join", null, { dependsOn: ["part-1"] })), "KRON_DEPENDENCY_INVALID");
+    assert.strictEqual(await tenant.jobs.count({ state: "blocked" }), 2);
+    assert.strictEqual(
+      await codeOf(() => kron.enqueue("join", null, { dependsOn: ["part-1"] })),
+      "KRON_DEPENDENCY_INVALID",
+    );
 
     kron.task("part", () => result);
     for (const join of joins) assert.deepEqual(await join.result(), [{ id: "part-1", state: "completed", result }]);
@@ -179,18 +182,18 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "debounced and throttled requests are merged, from code or the CLI"({ kron, cliFlags }) {
     const index = kron.task("reindex", ({ payload }) => payload);
-    assert.equal(await (await index.enqueue(1, { id: "throttled", throttle: "1h" })).result(), 1);
+    assert.strictEqual(await (await index.enqueue(1, { id: "throttled", throttle: "1h" })).result(), 1);
     await kronAsync(["enqueue", "reindex", "2", "--id", "throttled", "--throttle", "1h", ...cliFlags]);
     const { state, payload } = (await index.jobs.get("throttled")) ?? {};
     assert.deepEqual([state, payload], ["scheduled", 2]);
 
     await kronAsync(["enqueue", "reindex", "1", "--id", "debounced", "--debounce", "1h", ...cliFlags]);
-    assert.equal(await (await index.enqueue(2, { id: "debounced", debounce: 1 })).result(), 2);
+    assert.strictEqual(await (await index.enqueue(2, { id: "debounced", debounce: 1 })).result(), 2);
   },
 
   async "a module enqueues its next step, and its errors keep their status"({ kron }) {
     kron.task("next-step", ({ payload }) => payload);
-    assert.equal(
+    assert.strictEqual(
       await (await kron.task("split", { module, export: "enqueueNext" }).enqueue("next-step")).result(),
       false,
     );
@@ -208,27 +211,27 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const head = await kron.enqueue("link", null, { id: "link-1" });
     await kronAsync(["enqueue", "link", "--id", "link-2", "--depends-on", head.id, ...cliFlags]);
     const tail = await kron.enqueue("link", null, { dependsOn: ["link-2"] });
-    assert.equal((await tail.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
+    assert.strictEqual((await tail.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
 
     await kron.jobs.retry(head.id);
-    assert.equal((await tail.finished()).state, "completed");
+    assert.strictEqual((await tail.finished()).state, "completed");
   },
 
   async "a callback timer can be triggered, paused and cancelled"({ kron }) {
     await kron.schedule("yearly", { cron: "0 0 1 1 *" }, () => 7);
-    assert.equal((await (await kron.timers.trigger("yearly")).finished()).result, 7);
+    assert.strictEqual((await (await kron.timers.trigger("yearly")).finished()).result, 7);
     await kron.timers.pause("yearly");
-    assert.equal((await kron.status("yearly"))?.state, "paused");
+    assert.strictEqual((await kron.status("yearly"))?.state, "paused");
     await kron.timers.cancel("yearly");
-    assert.equal((await kron.status("yearly"))?.state, "cancelled");
-    assert.equal(await codeOf(() => kron.timers.trigger("no-such-timer")), "KRON_TIMER_NOT_FOUND");
+    assert.strictEqual((await kron.status("yearly"))?.state, "cancelled");
+    assert.strictEqual(await codeOf(() => kron.timers.trigger("no-such-timer")), "KRON_TIMER_NOT_FOUND");
   },
 
   async "a pause takes a Retry-After header, and a job that expires during it triggers onDead"({ kron }) {
     const expired: unknown[] = [];
     kron.task("give-up", ({ payload }) => void expired.push(payload));
     const call = kron.task("call", { onDead: "give-up" }, () => undefined);
-    assert.equal((await call.queue.pause({ for: "Sun Nov  6 08:49:37 1994" })).changed, false);
+    assert.strictEqual((await call.queue.pause({ for: "Sun Nov  6 08:49:37 1994" })).changed, false);
 
     await call.queue.pause({ for: "120" });
     await call.enqueue(null, { expireAfter: 50 });
@@ -269,11 +272,11 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "a timeout or a cancellation aborts the handler"({ kron }) {
     kron.task("hang", { retry: false }, untilAborted);
-    assert.equal((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).state, "dead");
+    assert.strictEqual((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).state, "dead");
     const job = await kron.enqueue("hang");
     await until(async () => (await job.get())?.state === "running", "the job is running");
     await job.cancel({ abort: true });
-    assert.equal((await job.finished()).state, "cancelled");
+    assert.strictEqual((await job.finished()).state, "cancelled");
   },
 
   async "a cancellation is visible to the handler and in its run"({ kron }) {
@@ -284,11 +287,11 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     await kron.jobs.cancel(job.id, { abort: true });
     await until(() => signal.aborted, "the signal is aborted");
-    assert.equal(signal.reason.code, "KRON_CANCELLED");
-    assert.equal((await liveRuns(kron)).find(({ timerId }) => timerId === job.id)?.isCancelling, true);
+    assert.strictEqual(signal.reason.code, "KRON_CANCELLED");
+    assert.strictEqual((await liveRuns(kron)).find(({ timerId }) => timerId === job.id)?.isCancelling, true);
 
     fail(signal.reason);
-    assert.equal((await job.finished()).state, "cancelled");
+    assert.strictEqual((await job.finished()).state, "cancelled");
   },
 
   async "a handler that outlives its timeout holds up its queue until its job is cancelled"({ kron }) {
@@ -311,8 +314,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await task.enqueue(null, { id: "mute-1", timeout: 20, grace: 0 });
     await until(async () => (await task.jobs.remove({ state: "running" })).changedCount === 1, "the job is removed");
 
-    assert.equal(await task.jobs.count({ state: "cancelled" }), 0);
-    assert.equal(await (await task.enqueue("again", { id: "mute-1" })).result(), "again");
+    assert.strictEqual(await task.jobs.count({ state: "cancelled" }), 0);
+    assert.strictEqual(await (await task.enqueue("again", { id: "mute-1" })).result(), "again");
   },
 
   async "a job that crashes its process dies alone"({ kron, cliFlags }, mode) {
@@ -337,10 +340,10 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const billing = kron.queue("billing", { concurrency: 1 });
     kron.task("charge", { queue: "billing" }, () => "new");
     await until(async () => (await billing.status()).pause?.reason === "prices", "the pause has moved");
-    assert.equal((await billing.counts()).waiting, 1);
+    assert.strictEqual((await billing.counts()).waiting, 1);
 
     await billing.resume();
-    assert.equal(await job.result(), "new");
+    assert.strictEqual(await job.result(), "new");
     assert.ok((await kron.queues()).every(({ name }) => name !== "charge"));
   },
 
@@ -367,7 +370,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     });
     const jobs = await kron.enqueueMany(Array.from({ length: 6 }, () => ({ task: "few" })));
     await Promise.all(jobs.map((job) => job.finished()));
-    assert.equal(peak, 2);
+    assert.strictEqual(peak, 2);
   },
 
   async "listeners get a run's events, log lines and progress"({ kron }) {
@@ -389,8 +392,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     writeFileSync(module, "export default ({ payload }) => payload + 1;");
     await kron.schedule("module", { after: 0, module, payload: 4 });
     await kron.schedule("command", { after: 0, command: ["echo", "soil is dry"] });
-    assert.equal((await kron.jobs.finished("module")).result, 5);
-    assert.equal((await kron.jobs.finished("command")).state, "completed");
+    assert.strictEqual((await kron.jobs.finished("module")).result, 5);
+    assert.strictEqual((await kron.jobs.finished("command")).state, "completed");
     // In a cluster, output stays on the node that ran the command.
     if (mode === "cluster follower") return;
     const { stdout, stderr } = await kronAsync(["timer", "logs", "command", ...cliFlags]);
@@ -403,7 +406,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     const { state, error } = await (await spin.enqueue()).finished();
     assert.deepEqual([state, error?.code], ["dead", "KRON_RUN_TIMEOUT"]);
-    assert.equal(await (await crash.enqueue()).result(), 2);
+    assert.strictEqual(await (await crash.enqueue()).result(), 2);
   },
 
   async "tenants have separate IDs"({ kron }) {
@@ -419,7 +422,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const enqueued = await kronAsync(["enqueue", "shout", '"mint"', "--wait", "--json", ...cliFlags]);
     assert.match(enqueued.stdout, /"MINT"/, enqueued.stderr);
     const doctor = await kronAsync(["doctor", ...cliFlags]);
-    assert.equal(doctor.exitCode, 0, doctor.stdout + doctor.stderr);
+    assert.strictEqual(doctor.exitCode, 0, doctor.stdout + doctor.stderr);
   },
 
   async "a stopped task finishes its running job, takes no more, and can be defined again"({ kron }) {
@@ -440,9 +443,9 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const third = await old.enqueue(null);
     finish?.("old");
     await stopped;
-    assert.equal((await kron.jobs.get(first.id))?.result, "old");
+    assert.strictEqual((await kron.jobs.get(first.id))?.result, "old");
 
-    assert.equal(await codeOf(async () => kron.task("relay", { queue: "typo" }, () => 0)), "KRON_OPTION_INVALID");
+    assert.strictEqual(await codeOf(async () => kron.task("relay", { queue: "typo" }, () => 0)), "KRON_OPTION_INVALID");
     let startedCount = 0;
     kron.task("relay", async () => {
       startedCount += 1;
@@ -501,8 +504,8 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     }
 
     kron.task("mailing", () => "whole");
-    assert.equal(await job.result(), "whole");
-    assert.equal((await single.finished()).state, "dead");
+    assert.strictEqual(await job.result(), "whole");
+    assert.strictEqual((await single.finished()).state, "dead");
   },
 
   async "stop() resolves after abandoning a handler that hangs, and its job runs again"({ kron }) {
@@ -516,7 +519,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     await task.stop({ drain: 0 });
     kron.task("stuck", () => "new");
-    assert.equal(await job.result(), "new");
+    assert.strictEqual(await job.result(), "new");
   },
 
   async "drain() stops every handler without waiting for a stuck parent, and calls keep working"({ kron }) {
@@ -526,13 +529,13 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await until(() => kron.jobs.get("page-1"), "the parent has enqueued its child");
 
     await kron.drain({ drain: "1h" });
-    assert.equal((await kron.jobs.get(book.id))?.state, "waiting");
+    assert.strictEqual((await kron.jobs.get(book.id))?.state, "waiting");
     const binding = await kron.timers.trigger("binding");
 
     kron.task("book", () => "new");
-    assert.equal(await book.result(), "new");
+    assert.strictEqual(await book.result(), "new");
     await kron.schedule("binding", { cron: "0 0 1 1 *" }, () => "new");
-    assert.equal((await binding.finished()).result, "new");
+    assert.strictEqual((await binding.finished()).result, "new");
   },
 };
 
@@ -548,7 +551,7 @@ async function releaseOccurrence({ kron }: Deployment, id: string): Promise<void
   await until(async () => (await kron.jobs.get(id))?.runId, "the job has become a run");
   await kron.timers.update("held-invoice", { every: "60d" });
   await kron.queue("held-invoice").resume();
-  assert.equal((await kron.jobs.finished(id)).result, id);
+  assert.strictEqual((await kron.jobs.finished(id)).result, id);
 }
 
 const comparison = new Comparison({ ...scripts, ...createSequences(roundsOf(50)) });

@@ -37,7 +37,7 @@ test("a test scheduler runs with a faked queueMicrotask, and leaves no files beh
   try {
     const kron = await createTestKron();
     const job = await kron.task("answer", () => 42).enqueue();
-    assert.equal((await job.finished()).result, 42);
+    assert.strictEqual((await job.finished()).result, 42);
     await kron[Symbol.asyncDispose]();
   } finally {
     globalThis.queueMicrotask = queueMicrotask;
@@ -80,7 +80,7 @@ test("drain skips ahead through a rate limit", async () => {
   await kron.task(task, { rate: "2/1m" }, () => undefined).enqueueMany([1, 2, 3, 4, 5].map((payload) => ({ payload })));
 
   await kron.runJobs({ delayed: true });
-  assert.equal(await kron.jobs.count({ task, state: "completed" }), 5);
+  assert.strictEqual(await kron.jobs.count({ task, state: "completed" }), 5);
   await kron.shutdown();
 });
 

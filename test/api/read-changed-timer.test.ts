@@ -1,4 +1,4 @@
-import { equal, rejects } from "node:assert/strict";
+import { rejects, strictEqual } from "node:assert/strict";
 import { readChangedTimer } from "../../src/api/contract/handles/read-changed-timer.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
@@ -7,7 +7,7 @@ const test = suite("reading a changed timer");
 const details = { action: "updated" };
 
 test("returns the timer", async () => {
-  equal(await readChangedTimer(async () => "timer", "updated"), "timer");
+  strictEqual(await readChangedTimer(async () => "timer", "updated"), "timer");
 });
 
 test("a failed read doesn't claim that nothing changed", async () => {

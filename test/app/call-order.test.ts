@@ -32,7 +32,7 @@ test("calls keep their order through validation, the start, and the shutdown", a
   assert.deepEqual([(await kron.jobs.get("a"))?.state, (await kron.jobs.get("b"))?.state], ["paused", "cancelled"]);
 
   const [, cleared] = await Promise.all([mail.enqueue(1, { after: "1h" }), mail.queue.clear(), kron.shutdown()]);
-  assert.equal(cleared.changedCount, 2);
+  assert.strictEqual(cleared.changedCount, 2);
 });
 
 test("a stalled call doesn't hold up other queues or tenants", async () => {
@@ -63,7 +63,7 @@ test("a handler can await changes that conflict with its own job", async () => {
   await kron.start();
 
   const [job] = await Promise.all([mail.enqueue(1, { id: "a" }), queue.resume()]);
-  assert.equal(await job.result(), "done");
+  assert.strictEqual(await job.result(), "done");
   await kron.shutdown();
 });
 
@@ -122,8 +122,8 @@ test("calls keep their order while their process takes over as the leader", asyn
     await setImmediate();
   }
 
-  assert.equal((await Promise.all(calls)).lastIndexOf(false), 0);
-  assert.equal((await kron.jobs.get("b"))?.payload, calls.length - 1);
+  assert.strictEqual((await Promise.all(calls)).lastIndexOf(false), 0);
+  assert.strictEqual((await kron.jobs.get("b"))?.payload, calls.length - 1);
   await kron.shutdown();
 });
 

@@ -32,7 +32,7 @@ async function useUpRate(caller: Caller, enqueue = (): Promise<unknown> => calle
 async function checkHeldUntilRaised(caller: Caller): Promise<void> {
   await until(async () => (await caller.jobs.get("held"))?.delayedBy === "groupRate 100/1h", "the job is held");
   await caller.queue("ask").update({ group: "acme", groupRate: "120/1h" });
-  assert.equal((await caller.jobs.finished("held")).state, "completed");
+  assert.strictEqual((await caller.jobs.finished("held")).state, "completed");
 }
 
 test("a cluster's next leader picks up the costs", async () => {

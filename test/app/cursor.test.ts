@@ -42,7 +42,7 @@ test("an invalid cursor, or one from an attempt that has ended, changes nothing"
 
   const job = await task.enqueue(null);
   assert.deepEqual(await job.result(), ["KRON_PAYLOAD_INVALID", "KRON_LEASE_LOST", null, null]);
-  assert.equal((await kron.jobs.get(job.id))?.cursor, undefined);
+  assert.strictEqual((await kron.jobs.get(job.id))?.cursor, undefined);
 });
 
 test("overlapping saves leave the newest cursor", async () => {
@@ -51,7 +51,7 @@ test("overlapping saves leave the newest cursor", async () => {
     await Promise.all([1, 2, 3].map(saveCursor));
     return (await kron.jobs.get(jobId))?.cursor;
   });
-  assert.equal(await (await task.enqueue(null)).result(), 3);
+  assert.strictEqual(await (await task.enqueue(null)).result(), 3);
 });
 
 test("a follow-up keeps its own payload, and starts without a cursor", async () => {
@@ -80,17 +80,17 @@ test.slow("dead jobs keep their cursors across a restart, even if they are too l
   const kron = await start({ dataDir });
   kron.task("scan", ({ jobId, cursor }) => cursor === jobId + padding);
   await kron.jobs.retry({ task: "scan" });
-  for (const { id } of jobs) assert.equal((await kron.jobs.finished(id)).result, true);
+  for (const { id } of jobs) assert.strictEqual((await kron.jobs.finished(id)).result, true);
 });
 
 test("a timer's dead run resumes if it's retried, but its next run starts over", async () => {
   const kron = await start();
   await kron.schedule("nightly", { cron: "0 0 1 1 *", payload: 7 }, saveAndDie);
   const jobs = [await kron.timers.trigger("nightly"), await kron.timers.trigger("nightly")] as const;
-  for (const job of jobs) assert.equal((await job.finished()).state, "dead");
+  for (const job of jobs) assert.strictEqual((await job.finished()).state, "dead");
 
   await kron.jobs.retry(jobs[0].id);
-  assert.equal(await jobs[0].result(), 7);
+  assert.strictEqual(await jobs[0].result(), 7);
 });
 
 test("a shutdown stops a handler at its next save, even if it swallows the error, unless it's at-most-once", async () => {
@@ -109,8 +109,8 @@ test("a shutdown stops a handler at its next save, even if it swallows the error
 
   const kron = await start({ dataDir });
   kron.task("scan", ({ cursor }) => cursor);
-  assert.equal((await kron.jobs.finished("resumed")).result, "page 2");
-  assert.equal((await kron.jobs.finished("once")).result, "none");
+  assert.strictEqual((await kron.jobs.finished("resumed")).result, "page 2");
+  assert.strictEqual((await kron.jobs.finished("once")).result, "none");
 });
 
 test("a handler can still save after its signal is aborted", async () => {
@@ -122,8 +122,8 @@ test("a handler can still save after its signal is aborted", async () => {
   });
 
   const job = await task.enqueue(null);
-  assert.equal((await job.finished()).error?.code, "KRON_RUN_TIMEOUT");
-  assert.equal((await kron.jobs.get(job.id))?.cursor, 1);
+  assert.strictEqual((await job.finished()).error?.code, "KRON_RUN_TIMEOUT");
+  assert.strictEqual((await kron.jobs.get(job.id))?.cursor, 1);
 });
 
 test("an annotation gives the cursor a type", async () => {
@@ -133,7 +133,7 @@ test("an annotation gives the cursor a type", async () => {
     await saveCursor("2");
     return payload + cursor;
   });
-  assert.equal(await (await task.enqueue(2)).result(), 3);
+  assert.strictEqual(await (await task.enqueue(2)).result(), 3);
 });
 
 test.run();

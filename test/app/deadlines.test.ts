@@ -18,8 +18,8 @@ test("a job is missed at its deadline, whatever is holding it up, and fails its 
   await kron.clock.advance("2m");
   assert.deepEqual([await kron.jobs.count({ state: "missed" }), (await dependent.get())?.state], [0, "blocked"]);
   await kron.clock.advance(1);
-  assert.equal(await kron.jobs.count({ state: "missed" }), 3);
-  assert.equal((await dependent.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
+  assert.strictEqual(await kron.jobs.count({ state: "missed" }), 3);
+  assert.strictEqual((await dependent.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
 });
 
 test("a job dies as soon as its next attempt would be too late, and a retry restarts the clock", async () => {
@@ -55,9 +55,9 @@ test("a merged request restarts the clock", async () => {
   const job = await request();
 
   await kron.clock.advance("2m");
-  assert.equal((await job.get())?.state, "waiting");
+  assert.strictEqual((await job.get())?.state, "waiting");
   await kron.clock.advance(1);
-  assert.equal((await job.get())?.state, "missed");
+  assert.strictEqual((await job.get())?.state, "missed");
 });
 
 test("a follow-up that expires isn't answered by the run before it", async () => {
@@ -101,7 +101,7 @@ test("a job or timer can be given a deadline, updated, and copied from its optio
   await kron.clock.advance("50s");
   await kron.jobs.update(job.id, { payload: 2 });
   await kron.clock.advance("11s");
-  assert.equal((await job.get())?.state, "missed");
+  assert.strictEqual((await job.get())?.state, "missed");
 
   await kron.schedule("hourly", { task: "send", every: "1h", expireAfter: "1m" });
   await kron.timers.update("hourly", { every: "2h" });

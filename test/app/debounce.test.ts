@@ -126,7 +126,7 @@ test("promoting a merged request ends its wait, and starts its deadline", async 
   await app.kron.queue("sync").pause();
   await app.kron.jobs.promote("doc");
   await app.kron.clock.advance("2h1s");
-  assert.equal((await app.kron.jobs.get("doc"))?.state, "missed");
+  assert.strictEqual((await app.kron.jobs.get("doc"))?.state, "missed");
 });
 
 test.run();

@@ -28,21 +28,21 @@ for (const mode of ["embedded", "attached"] as const) {
     for (const id of ["later", "done"]) {
       const before = await kron.jobs.get(id);
       for (const verb of ["pause", "resume", "cancel", "dismiss", "remove", "history", "nextRuns"] as const)
-        assert.equal(await codeOf(() => kron.timers[verb](id)), "KRON_TIMER_NOT_FOUND", verb);
-      assert.equal(await codeOf(() => kron.timers.trigger(id)), "KRON_TIMER_NOT_FOUND");
-      assert.equal(await codeOf(() => kron.timers.update(id, { command: ["true"] })), "KRON_TIMER_NOT_FOUND");
-      assert.equal((await kron.timers.remove({ ids: [id] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
-      assert.equal(await kron.timers.get(id), undefined);
+        assert.strictEqual(await codeOf(() => kron.timers[verb](id)), "KRON_TIMER_NOT_FOUND", verb);
+      assert.strictEqual(await codeOf(() => kron.timers.trigger(id)), "KRON_TIMER_NOT_FOUND");
+      assert.strictEqual(await codeOf(() => kron.timers.update(id, { command: ["true"] })), "KRON_TIMER_NOT_FOUND");
+      assert.strictEqual((await kron.timers.remove({ ids: [id] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
+      assert.strictEqual(await kron.timers.get(id), undefined);
 
-      assert.equal(await codeOf(() => mail.schedule(id, { after: "2h" })), "KRON_ID_TAKEN");
-      assert.equal(await codeOf(() => kron.schedule(id, { every: "1h" }, () => undefined)), "KRON_ID_TAKEN");
+      assert.strictEqual(await codeOf(() => mail.schedule(id, { after: "2h" })), "KRON_ID_TAKEN");
+      assert.strictEqual(await codeOf(() => kron.schedule(id, { every: "1h" }, () => undefined)), "KRON_ID_TAKEN");
       assert.deepEqual(await kron.jobs.get(id), before);
     }
 
     // A cancelled job's ID is free, and a merge doesn't turn a timer back into a job.
     await mail.schedule("cancelled", { after: "1h" });
     await mail.enqueue(2, { id: "cancelled", unique: "waiting" });
-    assert.equal((await kron.timers.get("cancelled"))?.payload, 2);
+    assert.strictEqual((await kron.timers.get("cancelled"))?.payload, 2);
   });
 
   test(`${mode}: jobs.history has the log lines of any job, but not of a recurring timer`, async () => {
@@ -63,10 +63,10 @@ for (const mode of ["embedded", "attached"] as const) {
     }
     assert.deepEqual(await kron.jobs.history("later"), []);
 
-    assert.equal(await codeOf(() => kron.jobs.history("daily")), "KRON_JOB_NOT_FOUND");
-    assert.equal(await codeOf(() => kron.tenant("acme").jobs.history("done")), "KRON_JOB_NOT_FOUND");
-    assert.equal(await codeOf(() => kron.task("other", () => 1).jobs.history("done")), "KRON_JOB_NOT_FOUND");
-    assert.equal(await codeOf(() => mail.enqueue(1, { id: "daily" })), "KRON_ID_TAKEN");
+    assert.strictEqual(await codeOf(() => kron.jobs.history("daily")), "KRON_JOB_NOT_FOUND");
+    assert.strictEqual(await codeOf(() => kron.tenant("acme").jobs.history("done")), "KRON_JOB_NOT_FOUND");
+    assert.strictEqual(await codeOf(() => kron.task("other", () => 1).jobs.history("done")), "KRON_JOB_NOT_FOUND");
+    assert.strictEqual(await codeOf(() => mail.enqueue(1, { id: "daily" })), "KRON_ID_TAKEN");
   });
 }
 
@@ -120,7 +120,7 @@ test("kron job never mentions timers", async () => {
     );
     for (const { stdout, stderr } of outputs) assert.doesNotMatch(stdout + stderr, /timer/i);
   }
-  assert.equal((await kron.jobs.get("later"))?.payload, 2);
+  assert.strictEqual((await kron.jobs.get("later"))?.payload, 2);
 });
 
 test.run();

@@ -30,14 +30,14 @@ test("each test gets the app's tasks and timers with fresh data, whatever the en
 
   for (const _ of ["first", "second"]) {
     await using testKron = await createTestKron(kron);
-    assert.equal((await email.enqueue("hello", { id: "once" })).isDuplicate, false);
+    assert.strictEqual((await email.enqueue("hello", { id: "once" })).isDuplicate, false);
     await testKron.clock.advance("1d");
     assert.deepEqual([sent.splice(0), await email.jobs.count()], [["hello", "welcome", "digest"], 3]);
     await assert.rejects(createTestKron(kron), { code: "KRON_ALREADY_STARTED" });
   }
 
   await using fresh = await createTestKron({ logger: false });
-  assert.equal(await (await fresh.task("one", () => 1).enqueue()).result(), 1);
+  assert.strictEqual(await (await fresh.task("one", () => 1).enqueue()).result(), 1);
 });
 
 test("a producer rejects a timer that it can't store, rather than leave it to the workers", async () => {
@@ -78,8 +78,8 @@ test("explicit options win over the environment", async () => {
   ]) {
     const { kron, email } = await importApp({ ...options, role: "worker" });
     await kron.start(startOptions);
-    assert.equal((await (await email.enqueue("hello")).finished()).state, "completed");
-    assert.equal((await kron.timers.list()).items.length, 2);
+    assert.strictEqual((await (await email.enqueue("hello")).finished()).state, "completed");
+    assert.strictEqual((await kron.timers.list()).items.length, 2);
     await kron.shutdown();
   }
 });

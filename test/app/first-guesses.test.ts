@@ -15,7 +15,7 @@ test("rows of bare payloads, and durations without a unit, are rejected", async 
   await assert.rejects(sync.enqueueMany([{ id: "u1" }] as never), { code: "KRON_OPTION_INVALID" });
   await assert.rejects(kron.pauseAll({ for: "120" }), { code: "KRON_DURATION_INVALID" });
   assert.doesNotThrow(() => new SnoozeError("120"), "it takes a Retry-After header");
-  assert.equal(await sync.jobs.count(), 0);
+  assert.strictEqual(await sync.jobs.count(), 0);
 });
 
 test("an undefined element becomes null, as in JSON", async () => {
@@ -41,7 +41,7 @@ test("a chain can derive each ID from the last step's key, however long it is", 
 test("another task can run a completed job's ID again, but can't take over a dead one", async () => {
   await using kron = await start();
   const seen: unknown[] = [];
-  kron.task("old", { retry: false }, ({ jobId }) => assert.notEqual(jobId, "dead"));
+  kron.task("old", { retry: false }, ({ jobId }) => assert.notStrictEqual(jobId, "dead"));
   kron.task("new", ({ jobId }) => void seen.push(jobId));
   for (const id of ["a", "b", "dead"]) await kron.enqueue("old", null, { id });
   await kron.runJobs();
@@ -72,8 +72,8 @@ test("clear() covers the same tenants as jobs.count(), unless you ask for all", 
   for (const owner of [kron, kron.tenant("acme"), kron.tenant("globex")]) await owner.enqueue("mail");
 
   assert.deepEqual([await kron.jobs.count({ queue: "mail" }), (await kron.queue("mail").clear()).changedCount], [1, 1]);
-  assert.equal((await kron.tenant("acme").queue("mail").clear({ allTenants: true })).changedCount, 1);
-  assert.equal((await kron.queue("mail").clear({ allTenants: true })).changedCount, 1);
+  assert.strictEqual((await kron.tenant("acme").queue("mail").clear({ allTenants: true })).changedCount, 1);
+  assert.strictEqual((await kron.queue("mail").clear({ allTenants: true })).changedCount, 1);
 });
 
 test("a list can start with the oldest job, from any page", async () => {
@@ -132,7 +132,7 @@ test("BullMQ's methods and options lead to their equivalents, and replace none o
   for (const [guess, hint] of guesses) await assert.rejects(async () => guess(), { code: "KRON_OPTION_INVALID", hint });
 
   assert.deepEqual(["add" in { ...mail }, (await mail.queue.pause()).changed], [false, true]);
-  assert.equal(Object.assign(kron, { isPaused: false }).isPaused, false, "a subclass can use the name");
+  assert.strictEqual(Object.assign(kron, { isPaused: false }).isPaused, false, "a subclass can use the name");
   await mail.stop();
   await kron.drain();
 });
@@ -142,7 +142,7 @@ test("a handler that reads job.data fails, rather than succeeding with nothing",
   const mail = kron.task("mail", { retry: false }, (job) => Reflect.get(job, "data"));
 
   const { error } = await (await mail.enqueue({ to: "ada" })).finished();
-  assert.equal(error?.code, "KRON_OPTION_INVALID");
+  assert.strictEqual(error?.code, "KRON_OPTION_INVALID");
   assert.match(error.message, /payload/, "a job's stored error has no hint, so the message must name the fix");
 });
 
@@ -162,7 +162,7 @@ test("a task's jobs.finished() never returns another task's result", async () =>
   const mail = kron.task("mail", () => "sent");
   const { id } = await mail.enqueue();
 
-  assert.equal((await mail.jobs.finished(id)).result, "sent");
+  assert.strictEqual((await mail.jobs.finished(id)).result, "sent");
   await assert.rejects(kron.task("count", () => 1).jobs.finished(id), { code: "KRON_ID_TAKEN" });
 });
 

@@ -22,7 +22,7 @@ test("a group comes from the parsed payload, unless the job has its own", async 
   assert.deepEqual(await Promise.all(jobs.map(async (job) => (await job.get())?.group)), ["7", "8", "own", "a.test"]);
 
   await mail.schedule("mail", { every: "1d", payload: { customer: 9 } });
-  assert.equal((await kron.timers.get("mail"))?.group, "9");
+  assert.strictEqual((await kron.timers.get("mail"))?.group, "9");
 });
 
 test("a payload that has no group is rejected, rather than put in everyone's", async () => {
@@ -69,7 +69,7 @@ test("a job that has started holds up its own group, through a retry, a snooze, 
   await first.enqueueMany(["a1", "a2", "b1", "b2"].map((id) => ({ task: "hook", id, group: id[0] })));
   await clock.advance("1s");
   assert.deepEqual(calls.splice(0), ["a1", "b1", "b2"]);
-  assert.equal((await first.jobs.get("a2"))?.delayedBy, 'ordered: behind "a1"');
+  assert.strictEqual((await first.jobs.get("a2"))?.delayedBy, 'ordered: behind "a1"');
   await first.shutdown();
 
   await using _ = await deploy();
@@ -86,11 +86,11 @@ test("a process that only has a later job's task doesn't overtake, until the ear
   const earlier = await kron.enqueue("create");
   const later = await kron.enqueue("delete");
   await kron.clock.advance("1m");
-  assert.equal((await later.get())?.state, "waiting");
+  assert.strictEqual((await later.get())?.state, "waiting");
 
   await earlier.cancel();
   await kron.runJobs();
-  assert.equal((await later.finished()).state, "completed");
+  assert.strictEqual((await later.finished()).state, "completed");
 });
 
 test("a release that orders a queue respects the jobs that are already retrying", async () => {

@@ -41,9 +41,9 @@ for (const mode of modes) {
       );
 
       await kron.enqueue("send", "pass", { id: "a" });
-      assert.equal((await kron.jobs.finished("a")).result, "a send mail");
+      assert.strictEqual((await kron.jobs.finished("a")).result, "a send mail");
       const [progress] = await reported;
-      assert.equal(identityOf(progress), "a send mail");
+      assert.strictEqual(identityOf(progress), "a send mail");
       assert.deepEqual(progress.data, { sent: 2, at: new Date(0).toISOString() });
 
       // Each occurrence of a timer is a job too.
@@ -107,7 +107,7 @@ test("progress that can't be stored is reported once, and doesn't fail a tenant'
 
     const completed = once(kron, "job:completed");
     await kron.tenant("acme").enqueue("report", undefined, { id: "a" });
-    assert.equal(identityOf((await completed)[0]), "a report report");
+    assert.strictEqual(identityOf((await completed)[0]), "a report report");
     assert.deepEqual(events, ["warn acme a"]);
   } finally {
     await close();

@@ -35,7 +35,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   gate.emit("open");
   await first.kron.shutdown();
   const [checkpoint] = first.matching(/Wrote a checkpoint/);
-  assert.equal(checkpoint?.level, "debug");
+  assert.strictEqual(checkpoint?.level, "debug");
   const snapshotIndex = checkpoint.snapshotIndex;
   assert.ok(Number(snapshotIndex) > 0);
 
@@ -44,7 +44,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   await second.kron.shutdown();
   const [start, stop, ...rest] = second.lines.filter(({ level }) => level === "info");
   assert.deepEqual(rest, []);
-  assert.equal(typeof start?.durationMs, "number");
+  assert.strictEqual(typeof start?.durationMs, "number");
   assert.deepEqual(
     { ...start, durationMs: 0 },
     {

@@ -32,7 +32,7 @@ test("once a shutdown has started, no event reopens the runtime or closes it twi
 test("start() with invalid options leaves the instance ready for another start", async () => {
   const kron = new Kron({ logger: false });
   const rejected = kron.start({ attach: "maybe" as never });
-  assert.equal(kron.state, "new");
+  assert.strictEqual(kron.state, "new");
   await assert.rejects(rejected, { code: "KRON_OPTION_INVALID" });
 });
 

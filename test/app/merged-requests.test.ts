@@ -37,7 +37,7 @@ test("a waiter still gets its own run's result if the job becomes a timer", asyn
   await kron.clock.advance("1s");
   await kron.schedule("job", { task: "slow", every: "1d" });
   await kron.clock.advance("2m");
-  assert.equal(await result, "new");
+  assert.strictEqual(await result, "new");
 });
 
 test("two tasks can't both take a completed job's ID at once", async () => {
@@ -120,7 +120,7 @@ for (const fate of ["promote", "cancel"] as const) {
     await kron.clock.advance("1h");
     const followUp = fate === "promote" ? ["second 0", "second 1", "second 2"] : [];
     assert.deepEqual(pages, ["first 0", "first 1", "first 2", ...followUp]);
-    assert.equal((await kron.jobs.get("job"))?.state, fate === "promote" ? "completed" : "dead");
+    assert.strictEqual((await kron.jobs.get("job"))?.state, fate === "promote" ? "completed" : "dead");
   });
 }
 

@@ -29,11 +29,11 @@ test("a rollback doesn't kill the jobs that only the newer schema accepts", asyn
 
   const rolledBack = await app.deploy(accepting("welcome"));
   await app.clock.advance("1h");
-  assert.equal((await rolledBack.jobs.get("never-valid"))?.state, "dead");
+  assert.strictEqual((await rolledBack.jobs.get("never-valid"))?.state, "dead");
 
   const fixed = await app.deploy(accepting("receipt"));
   await app.clock.advance("11m");
-  assert.equal((await fixed.jobs.get("valid"))?.state, "completed");
+  assert.strictEqual((await fixed.jobs.get("valid"))?.state, "completed");
 });
 
 test("a task's new name shares the pause that its old name brings into their queue", async () => {
@@ -46,7 +46,7 @@ test("a task's new name shares the pause that its old name brings into their que
   });
   const job = await renamed.enqueue("billing.charge");
   await app.clock.advance("1m");
-  assert.equal((await job.get())?.state, "waiting");
+  assert.strictEqual((await job.get())?.state, "waiting");
 });
 
 test.run();

@@ -65,7 +65,7 @@ test("doesn't start over after an API's final null token", async () => {
 
   const job = await sync.enqueue();
   await kron.runJobs({ delayed: true });
-  assert.equal(await job.result(), "last-page");
+  assert.strictEqual(await job.result(), "last-page");
 });
 
 test.run();

@@ -10,7 +10,7 @@ const backlogFull = { code: "KRON_BACKLOG_FULL" };
 /** Starts an app that has room for one `payload`. */
 async function start(dataDir = freshDirectory()) {
   const kron = createKron({ dataDir, maxBacklog: 1_500 });
-  kron.task("mail", { retry: false }, (context) => assert.equal(context.payload, payload));
+  kron.task("mail", { retry: false }, (context) => assert.strictEqual(context.payload, payload));
   await kron.start();
   return kron;
 }

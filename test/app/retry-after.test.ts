@@ -44,13 +44,13 @@ async function waitsOf(header: string | null | undefined, now = "2027-03-01T00:0
 for (const [header, now] of rfcExamples) {
   test(`everything takes "${header}"`, async () => {
     assert.deepEqual(await waitsOf(header, now), { pause: 120, snooze: 120, retry: 120, when: 120 });
-    assert.equal(parseRetryAfter({ "retry-after": header, date: new Date(now).toUTCString() }), "120");
+    assert.strictEqual(parseRetryAfter({ "retry-after": header, date: new Date(now).toUTCString() }), "120");
   });
 }
 
 test("seconds may be fractional, as some servers send them", async () => {
   assert.deepEqual(await waitsOf("119.25"), { pause: 119.25, snooze: 119.25, retry: 119.25, when: 119.25 });
-  assert.equal(parseRetryAfter({ "retry-after": "119.25" }), "120");
+  assert.strictEqual(parseRetryAfter({ "retry-after": "119.25" }), "120");
 });
 
 test("zero, a negative number, or a past date means no wait", async () => {
@@ -61,7 +61,7 @@ test("zero, a negative number, or a past date means no wait", async () => {
 test("without a header, a retry follows its policy, and a pause or a snooze lasts 30 seconds", async () => {
   for (const header of [null, undefined])
     assert.deepEqual(await waitsOf(header), { pause: 30, snooze: 30, retry: 45, when: 45 });
-  assert.equal(parseRetryAfter({}), undefined);
+  assert.strictEqual(parseRetryAfter({}), undefined);
 });
 
 test("a header never starts or ends an indefinite pause", async () => {
@@ -70,16 +70,16 @@ test("a header never starts or ends an indefinite pause", async () => {
   await assert.rejects(queue.pause({ for: undefined }), { code: "KRON_OPTION_INVALID" });
 
   await queue.pause();
-  for (const header of [null, "0", "120"]) assert.equal((await queue.pause({ for: header })).changed, false);
+  for (const header of [null, "0", "120"]) assert.strictEqual((await queue.pause({ for: header })).changed, false);
 });
 
 test("a date may have a short year in this century or a leap second, but it must exist", () => {
   const secondsUntil = (date: string) =>
     parseRetryAfter({ "retry-after": date, date: "Sat, 31 Dec 2016 23:59:00 GMT" });
-  assert.equal(secondsUntil("Saturday, 31-Dec-16 23:59:30 GMT"), "30");
-  assert.equal(secondsUntil("Sat Dec 31 23:59:60 2016"), "60");
+  assert.strictEqual(secondsUntil("Saturday, 31-Dec-16 23:59:30 GMT"), "30");
+  assert.strictEqual(secondsUntil("Sat Dec 31 23:59:60 2016"), "60");
   for (const date of ["31 Feb 2017 00:00:00", "01 Foo 2017 00:00:00", "01 Jan 2017 24:00:00"])
-    assert.equal(secondsUntil(`Sun, ${date} GMT`), undefined);
+    assert.strictEqual(secondsUntil(`Sun, ${date} GMT`), undefined);
 });
 
 test.run();

@@ -30,12 +30,12 @@ test("start() rejects with setup's own error, keeps its changes, and can be call
   await kron.schedule("tick", { every: "1h" }, () => "ran");
   const setup = () => kron.pauseAll().then(() => readFileSync(freshDirectory()));
   await assert.rejects(kron.start({ setup }), { code: "ENOENT" });
-  assert.equal(kron.state, "new");
+  assert.strictEqual(kron.state, "new");
 
   await kron.start();
-  assert.equal((await kron.pauses()).length, 1);
+  assert.strictEqual((await kron.pauses()).length, 1);
   await kron.resumeAll();
-  assert.equal(await (await kron.timers.trigger("tick")).result(), "ran");
+  assert.strictEqual(await (await kron.timers.trigger("tick")).result(), "ran");
 });
 
 test("setup can't end up waiting for itself", async () => {
@@ -63,7 +63,7 @@ test("work that setup leaves running can wait for a job after the start", async 
 
   await kron.start({ setup });
   started.resolve();
-  assert.equal(await result, "sent");
+  assert.strictEqual(await result, "sent");
 });
 
 test("a second start() warns about options that the first didn't have, but not about a repeat", async () => {
@@ -92,7 +92,7 @@ test("a call gives up on a start that's stuck, and has no effect later", async (
 
   isValid.resolve(true);
   await Promise.all(starting);
-  assert.equal(await kron.jobs.count(), 0);
+  assert.strictEqual(await kron.jobs.count(), 0);
 });
 
 test.run();

@@ -73,11 +73,11 @@ test("a task's handle enqueues batches, schedules only with an ID, and operates 
   await kron.start();
 
   await echo.queue.pause();
-  assert.equal((await kron.queue("math").counts()).isPaused, true);
+  assert.strictEqual((await kron.queue("math").counts()).isPaused, true);
   const jobs = await echo.enqueueMany([{ payload: 1 }, { payload: 2 }]);
   await echo.queue.resume();
   assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [1, 2]);
-  assert.equal((await echo.schedule("hourly", { every: "1h" })).id, "hourly");
+  assert.strictEqual((await echo.schedule("hourly", { every: "1h" })).id, "hourly");
   for (const options of [{ after: "1h" }, { every: "1h" }])
     await assert.rejects(Reflect.apply(echo.schedule, echo, [options]), invalidOption);
 
@@ -100,13 +100,13 @@ test("a definition validates payloads without its handler, and parses them for i
   await assert.rejects(kron.enqueue(measure, "x"), invalidPayload);
   await assert.rejects(kron.schedule("a", { task: measure, every: "1h", payload: "x" }), invalidPayload);
   await assert.rejects(kron.enqueueMany(["ok", "x"].map((id) => ({ task: measure, id, payload: id }))), invalidPayload);
-  assert.equal(await kron.jobs.get("ok"), undefined);
+  assert.strictEqual(await kron.jobs.get("ok"), undefined);
   assert.throws(() => kron.task(measure, { schema } as never, noop), invalidOption);
   assert.throws(() => defineTask("a", { schema, timeout: 1 } as never), invalidOption);
 
   const job = await kron.enqueue(measure, "four");
   kron.task(measure, ({ payload }) => payload);
-  assert.equal(await job.result(), 4);
+  assert.strictEqual(await job.result(), 4);
   await kron.shutdown();
 });
 

@@ -6,7 +6,7 @@
  * kernel couldn't reclaim from it ever comes close to that limit.
  */
 
-import { equal, ok } from "node:assert/strict";
+import { ok, strictEqual } from "node:assert/strict";
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -80,7 +80,7 @@ class LimitedProcess {
     running.delete(this);
     process.stdout.write(`${this.#name}: peak of ${this.#peakMb} MB\n`);
 
-    equal(code ?? signal, expected, this.#output);
+    strictEqual(code ?? signal, expected, this.#output);
     ok(this.#peakMb <= limitMb, `${this.#name} used ${this.#peakMb} MB`);
   }
 
@@ -118,7 +118,7 @@ function createLedger(count: number): string {
 async function drain(app: LimitedProcess, ledger: string): Promise<void> {
   await app.ask({ kind: "work", ledger });
   await until(async () => (await app.ask({ kind: "countPending" })) === 0, "the backlog has drained", timeoutMs);
-  equal(readFileSync(ledger).indexOf(0), -1, "every job ran, with its payload intact");
+  strictEqual(readFileSync(ledger).indexOf(0), -1, "every job ran, with its payload intact");
 }
 
 function findLeader(apps: readonly LimitedProcess[]): Promise<LimitedProcess> {
@@ -157,19 +157,19 @@ for (const snapshot of ["file", "lmdb"] as const) {
 
     // A checkpoint moves the copy to this backend.
     const restored = startApp("restored", { dataDir: copy, snapshot });
-    equal(await restored.ask({ kind: "countPending" }), count);
+    strictEqual(await restored.ask({ kind: "countPending" }), count);
     await restored.ask({ kind: "checkpoint" });
     await restored.kill();
 
     await runCommand(copy, "queue", "clear", "webhook");
     const cleared = startApp("cleared", { dataDir: copy, snapshot });
-    equal(await cleared.ask({ kind: "countPending" }), 0);
+    strictEqual(await cleared.ask({ kind: "countPending" }), 0);
     await cleared.ask({ kind: "shutdown" });
     await cleared.kill();
     rmSync(copy, { recursive: true });
 
     const restarted = startApp("first half", { dataDir, snapshot });
-    equal(await restarted.ask({ kind: "countPending" }), count);
+    strictEqual(await restarted.ask({ kind: "countPending" }), count);
     await until(
       () => restarted.residentMb <= maxWaitingMb,
       () => `the RSS has settled, but it's ${restarted.residentMb} MB`,
@@ -194,7 +194,7 @@ test("a cluster fails over, and a blank node catches up from a snapshot", async 
   const leader = await findLeader(nodes);
   await leader.kill();
   const successor = await findLeader(nodes.filter((node) => node !== leader));
-  equal(await successor.ask({ kind: "countPending" }), count);
+  strictEqual(await successor.ask({ kind: "countPending" }), count);
 
   const id = `n${nodes.indexOf(leader)}`;
   rmSync(join(directory, id), { recursive: true });
@@ -222,7 +222,7 @@ test("PostgreSQL fails over, to a standby and then from a snapshot", async () =>
 
     await leader.kill();
     await findLeader([follower]);
-    equal(await follower.ask({ kind: "countPending" }), count);
+    strictEqual(await follower.ask({ kind: "countPending" }), count);
 
     await follower.ask({ kind: "checkpoint" });
     await follower.kill();
@@ -246,7 +246,7 @@ test("moves to PostgreSQL and back", async () => {
   try {
     await runCommand(server.url, "restore", backup);
     const moved = startApp("on PostgreSQL", { store: server.url });
-    equal(await moved.ask({ kind: "countPending" }), count);
+    strictEqual(await moved.ask({ kind: "countPending" }), count);
     await moved.kill();
     await runCommand(server.url, "backup", backup, "--force");
   } finally {

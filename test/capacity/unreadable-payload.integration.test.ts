@@ -2,7 +2,7 @@
  * A spilled payload can be needed almost anywhere. If it can't be read, the state is loaded again, and no job suffers.
  */
 
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
@@ -51,8 +51,8 @@ for (const [reader, read] of Object.entries(readers)) {
     const restarted = createKron({ dataDir });
     restarted.task("measure", ({ payload }) => (payload as string).length);
     await restarted.start();
-    if (reader === "an attempt") equal((await restarted.jobs.finished("last")).result, text.length);
-    equal((await restarted.jobs.get("last"))?.payload, text);
+    if (reader === "an attempt") strictEqual((await restarted.jobs.finished("last")).result, text.length);
+    strictEqual((await restarted.jobs.get("last"))?.payload, text);
     await restarted.shutdown();
   });
 }
@@ -71,16 +71,16 @@ test("makes a PostgreSQL leader step down and load the state again", async () =>
     await startWithSpilledJob(kron, faults);
 
     faults.fault = "read";
-    equal((await kron.jobs.get("last"))?.payload, text);
-    equal(faults.fault, undefined, "the leader has stepped down");
+    strictEqual((await kron.jobs.get("last"))?.payload, text);
+    strictEqual(faults.fault, undefined, "the leader has stepped down");
 
     await kron.jobs.promote("last");
-    equal((await kron.jobs.finished("last")).result, text.length);
+    strictEqual((await kron.jobs.finished("last")).result, text.length);
   } finally {
     await kron.shutdown();
     await server.remove();
   }
-  equal(faults.openCount, 0);
+  strictEqual(faults.openCount, 0);
 });
 
 test.run();

@@ -35,10 +35,10 @@ test("a tenant that learns another's request ID can neither read its result nor 
     put(`t${sequence}?tenant_id=${tenant}&request_id=kron_${"a".repeat(20)}_${sequence}_${sequence}`, tenant);
 
   await putAs("acme", 1);
-  assert.equal((await putAs("rival", 1)).payload, "rival");
+  assert.strictEqual((await putAs("rival", 1)).payload, "rival");
 
   await putAs("rival", 1_000);
-  assert.equal((await putAs("acme", 2)).action, "created");
+  assert.strictEqual((await putAs("acme", 2)).action, "created");
 });
 
 test("a repeated PUT doesn't bring back a removed timer, and says that it took effect", async () => {

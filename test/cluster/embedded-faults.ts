@@ -154,7 +154,7 @@ export const embeddedFaults = {
 
   async rollingRestart(lab) {
     for (const app of lab.apps) {
-      assert.equal(await app.stop("SIGTERM"), 0);
+      assert.strictEqual(await app.stop("SIGTERM"), 0);
       await lab.restart([app]);
     }
   },

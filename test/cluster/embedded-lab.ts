@@ -191,7 +191,7 @@ export class EmbeddedLab {
     const startMs = Date.now();
     const check = async (app: AppProcess): Promise<void> => {
       const id = await until(() => app.call("enqueue"), `${app.name} has enqueued a job`);
-      assert.equal(await app.call("finished", id), "completed");
+      assert.strictEqual(await app.call("finished", id), "completed");
     };
     await Promise.all(apps.map(check));
     const isNewTick = (line: LedgerLine): boolean =>
@@ -248,17 +248,17 @@ export class EmbeddedLab {
     for (const { runId, fencingToken } of executions)
       lastTokens.set(runId, Math.max(fencingToken, lastTokens.get(runId) ?? 0));
     for (const { runId, result } of [...ticks, ...histories.flat()])
-      assert.equal(result, lastTokens.get(runId), `the result of ${runId} is from its last attempt`);
+      assert.strictEqual(result, lastTokens.get(runId), `the result of ${runId} is from its last attempt`);
     let dueMs: number | undefined;
     for (const { scheduledAtMs, lastScheduledAtMs } of ticks.toSorted((a, b) => a.scheduledAtMs - b.scheduledAtMs)) {
-      assert.equal(scheduledAtMs, dueMs ?? scheduledAtMs, "each due time has exactly one outcome");
+      assert.strictEqual(scheduledAtMs, dueMs ?? scheduledAtMs, "each due time has exactly one outcome");
       dueMs = lastScheduledAtMs + everyMs;
     }
 
-    for (const app of this.apps) assert.equal(await app.stop("SIGTERM"), 0, `${app.name} shuts down cleanly`);
+    for (const app of this.apps) assert.strictEqual(await app.stop("SIGTERM"), 0, `${app.name} shuts down cleanly`);
     for (const { dataDir } of this.apps) {
       const { exitCode, stdout } = await kronAsync(["doctor", "--data-dir", dataDir]);
-      assert.equal(exitCode, 0, stdout);
+      assert.strictEqual(exitCode, 0, stdout);
     }
     return { jobs: jobs.length, occurrences: ticks.length, "racing calls": races.callCount };
   }

@@ -49,7 +49,7 @@ function create(id: Id, options: KronOptions = {}): Kron {
 
 async function view(id: Id): Promise<ClusterView> {
   const { stdout, stderr } = await kronAsync(["cluster", "status", "--json", "--data-dir", directories[id]]);
-  assert.notEqual(stdout, "", stderr);
+  assert.notStrictEqual(stdout, "", stderr);
   return JSON.parse(stdout).cluster;
 }
 
@@ -75,8 +75,8 @@ test("rejects invalid options", async () => {
     { cluster: { ...cluster, peers: { n1: "a:1", n2: "a:1" } } },
     { cluster, dataDir: undefined, store: "postgres://localhost/x" },
   ];
-  for (const options of invalid) assert.equal(await codeOf(() => createKron(options)), "KRON_OPTION_INVALID");
-  assert.equal(await codeOf(() => createKron({ cluster }).start({ attach: true })), "KRON_OPTION_INVALID");
+  for (const options of invalid) assert.strictEqual(await codeOf(() => createKron(options)), "KRON_OPTION_INVALID");
+  assert.strictEqual(await codeOf(() => createKron({ cluster }).start({ attach: true })), "KRON_OPTION_INVALID");
 });
 
 test("with keepAlive: false, the process exits once its calls have returned", async () => {
@@ -87,7 +87,7 @@ test("with keepAlive: false, the process exits once its calls have returned", as
     await kron.start();
     console.log((await kron.enqueue("later")).isDuplicate);`;
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script]);
-  assert.equal(stdout, "false\n");
+  assert.strictEqual(stdout, "false\n");
 });
 
 test("start() resolves only once the node can vote, so it's safe to stop another", async () => {
@@ -112,12 +112,12 @@ test("a new cluster waits for every node, and rejects one with the wrong secret 
   const started = Promise.all([create("n1").start(), create("n2").start()]);
   await until(() => String(waitingFor.get("n1")) === "n3", "n1 reports that it's waiting for n3");
   const wrongSecret = { id: "n3", peers, secret: secret.toUpperCase() };
-  assert.equal(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
+  assert.strictEqual(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
   const wrongPeers = { id: "n3", peers: { ...peers, n4: "127.0.0.1:1" }, secret };
-  assert.equal(await codeOf(() => create("n3", { cluster: wrongPeers }).start()), "KRON_PEERS_MISMATCH");
-  assert.equal(nodes.n1.state, "starting");
+  assert.strictEqual(await codeOf(() => create("n3", { cluster: wrongPeers }).start()), "KRON_PEERS_MISMATCH");
+  assert.strictEqual(nodes.n1.state, "starting");
   await Promise.all([started, create("n3").start()]);
-  assert.equal((await nodes.n1.jobs.finished("from-before")).result, "n3");
+  assert.strictEqual((await nodes.n1.jobs.finished("from-before")).result, "n3");
   await waitForVoters("n1,n2,n3");
 });
 
@@ -154,7 +154,7 @@ test("a run survives the leader's shutdown", async () => {
   await until(() => finish, "the run has started");
   await nodes[leader].shutdown();
   finish?.("done");
-  assert.equal((await job.finished()).result, "done");
+  assert.strictEqual((await job.finished()).result, "done");
   assert.deepEqual(
     (await follower.jobs.history("held")).map(({ attempts }) => attempts),
     [1],
@@ -166,20 +166,20 @@ test("a blocked event loop causes no election", async () => {
   const { term } = await view("n3");
   // All three apps share this event loop. The handler outlasts the longest election timeout.
   nodes.n1.task("block", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_000));
-  assert.equal((await (await nodes.n2.enqueue("block")).finished()).state, "completed");
-  assert.equal((await view("n3")).term, term);
+  assert.strictEqual((await (await nodes.n2.enqueue("block")).finished()).state, "completed");
+  assert.strictEqual((await view("n3")).term, term);
 });
 
 test("a cloned directory is rejected, and a blank one rejoins", async () => {
   await nodes.n1.shutdown();
   const twin = { id: "n2", peers, secret, listen: peers.n1 };
-  assert.equal(await codeOf(() => createKron({ cluster: twin }).start()), "KRON_NODE_CLONED");
+  assert.strictEqual(await codeOf(() => createKron({ cluster: twin }).start()), "KRON_NODE_CLONED");
   const clone = freshDirectory();
   copyDirectory(directories.n1, clone);
-  assert.equal(await codeOf(() => createNode("n2", peers, { dataDir: clone }).start()), "KRON_NODE_CLONED");
+  assert.strictEqual(await codeOf(() => createNode("n2", peers, { dataDir: clone }).start()), "KRON_NODE_CLONED");
   rmSync(directories.n1, { recursive: true });
   await create("n1").start();
-  assert.equal((await nodes.n1.jobs.finished("held")).result, "done");
+  assert.strictEqual((await nodes.n1.jobs.finished("held")).result, "done");
   await waitForVoters("n1,n2,n3");
 });
 
@@ -191,11 +191,11 @@ test("a server can join as a fourth node, and a removed node fails", async () =>
   const failed = new Promise<KronError>((resolve) => nodes.n1.once("error", resolve));
   // A named node can't be removed by its internal number, including the one that n1 had before it rejoined.
   for (const number of ["1", "2", "3"])
-    assert.equal((await kronAsync(["cluster", "leave", number, "--data-dir", directories.n3])).exitCode, 2);
-  assert.equal((await kronAsync(["cluster", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
-  assert.equal((await failed).code, "KRON_NODE_REPLACED");
+    assert.strictEqual((await kronAsync(["cluster", "leave", number, "--data-dir", directories.n3])).exitCode, 2);
+  assert.strictEqual((await kronAsync(["cluster", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
+  assert.strictEqual((await failed).code, "KRON_NODE_REPLACED");
   await nodes.n1.shutdown();
-  assert.equal(await codeOf(() => create("n1").start()), "KRON_NODE_REPLACED");
+  assert.strictEqual(await codeOf(() => create("n1").start()), "KRON_NODE_REPLACED");
   server.child.kill("SIGTERM");
   await server.exited();
 });
@@ -203,7 +203,7 @@ test("a server can join as a fourth node, and a removed node fails", async () =>
 test("a member without a quorum reports it, and stops waiting on shutdown", async () => {
   await nodes.n3.shutdown();
   const wrongSecret = { id: "n3", peers: { n2: String(peers.n2), n3: String(peers.n3) }, secret: secret.toUpperCase() };
-  assert.equal(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
+  assert.strictEqual(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
   await nodes.n2.shutdown();
   rmSync(notificationsPath, { force: true });
   const metrics = `127.0.0.1:${await freePort()}`;
@@ -214,7 +214,7 @@ test("a member without a quorum reports it, and stops waiting on shutdown", asyn
   // This rule was declared while there was still a quorum.
   await until(() => readNotifications().includes("quorum-lost n3"), "n3 sends a notification");
   await nodes.n3.shutdown();
-  assert.equal(await started, "KRON_STOPPED");
+  assert.strictEqual(await started, "KRON_STOPPED");
 });
 
 test("a cluster follows its peer list after every address changes", async () => {

@@ -80,20 +80,20 @@ for (const state of Object.keys(engineTable) as EnginePhase[]) {
       const work = new Work(rig, 0);
       rig.runner.register(0, work.run);
       for (const earlier of pathTo[state]) await send(rig, earlier);
-      assert.equal(rig.engine.phase, state, cell);
+      assert.strictEqual(rig.engine.phase, state, cell);
       const stopCount = countOf(rig, Kind.RUNTIME_STOPPED);
       const entryCount = rig.store.length;
 
       await send(rig, event);
       const next = expected[state].trim().split(/ +/)[column]?.replace("-", state) ?? "";
-      assert.equal(rig.engine.phase, next, cell);
+      assert.strictEqual(rig.engine.phase, next, cell);
       const isStopRecorded = event === "stop" && leading.has(state);
-      assert.equal(countOf(rig, Kind.RUNTIME_STOPPED) - stopCount, isStopRecorded ? 1 : 0, cell);
-      if (next === "stopped" || next === "failed") assert.equal(rig.clock.pendingTimeouts, 0, cell);
+      assert.strictEqual(countOf(rig, Kind.RUNTIME_STOPPED) - stopCount, isStopRecorded ? 1 : 0, cell);
+      if (next === "stopped" || next === "failed") assert.strictEqual(rig.clock.pendingTimeouts, 0, cell);
       await rig.clock.advance("1m");
-      assert.equal(work.startedAt.length, next === "running" ? 1 : 0, cell);
-      assert.equal(rig.engine.checkWritable() === undefined, leading.has(next), cell);
-      if (!leading.has(next) && !isStopRecorded) assert.equal(rig.store.length, entryCount, cell);
+      assert.strictEqual(work.startedAt.length, next === "running" ? 1 : 0, cell);
+      assert.strictEqual(rig.engine.checkWritable() === undefined, leading.has(next), cell);
+      if (!leading.has(next) && !isStopRecorded) assert.strictEqual(rig.store.length, entryCount, cell);
     }
   });
 }

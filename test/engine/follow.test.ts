@@ -17,16 +17,16 @@ test("a follower applies the leader's entries and emits their events without pro
   await leader.clock.advance(180_000);
   await follower.clock.advance(600_000);
   follower.replicate(leader);
-  assert.equal(digest(follower.engine.state), digest(leader.engine.state));
-  assert.equal(follower.store.length, leader.store.length);
+  assert.strictEqual(digest(follower.engine.state), digest(leader.engine.state));
+  assert.strictEqual(follower.store.length, leader.store.length);
   assert.deepEqual(follower.runEvents("beat"), leader.runEvents("beat"));
-  assert.equal(follower.engine.dispatcher.activeCount, 0);
+  assert.strictEqual(follower.engine.dispatcher.activeCount, 0);
 });
 
 test("a follower rejects changes with KRON_NOT_LEADER", async () => {
   const follower = new EngineRig({ isFollower: true });
   await assert.rejects(follower.add("beat", { every: "1m" }), { code: "KRON_NOT_LEADER" });
-  assert.equal(follower.store.length, 0);
+  assert.strictEqual(follower.store.length, 0);
 });
 
 test("a new leader continues without losing or repeating runs", async () => {
@@ -54,28 +54,28 @@ test("stepping down aborts running attempts, and the next term retries them", as
   const work = new Work(rig, 30_000);
   await rig.add("slow", { every: "1m" }, work.run);
   await rig.clock.advance(61_000);
-  assert.equal(work.executing, 1);
+  assert.strictEqual(work.executing, 1);
   const entries = rig.store.length;
   rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Not the leader");
   rig.engine.step("yield");
   await rig.clock.advance(300_000);
-  assert.equal(work.executing, 0);
-  assert.equal(work.contexts[0]?.signal.aborted, true);
-  assert.equal(rig.store.length, entries);
+  assert.strictEqual(work.executing, 0);
+  assert.strictEqual(work.contexts[0]?.signal.aborted, true);
+  assert.strictEqual(rig.store.length, entries);
   assert.deepEqual(rig.engine.stopper.interruptedRuns, [], "a later shutdown doesn't report this run as interrupted");
   rig.log.proposeError = undefined;
   rig.engine.step("lead");
   await rig.clock.advance(15_000);
-  assert.equal(rig.engine.state.runs.size, 1, "the lost attempt is retried");
-  assert.equal(work.startedAt.length, 2);
+  assert.strictEqual(rig.engine.state.runs.size, 1, "the lost attempt is retried");
+  assert.strictEqual(work.startedAt.length, 2);
 });
 
 test("a stopped engine ignores an election that its node wins before the log closes", async () => {
   const rig = new EngineRig({ isFollower: true });
   rig.engine.step("stop");
   rig.engine.step("lead");
-  assert.equal(rig.engine.phase, "stopped");
-  assert.equal(rig.clock.pendingTimeouts, 0, "a pending wait would keep the process alive");
+  assert.strictEqual(rig.engine.phase, "stopped");
+  assert.strictEqual(rig.clock.pendingTimeouts, 0, "a pending wait would keep the process alive");
 });
 
 test("rejects a change whose entry was overwritten by another leader", async () => {
@@ -90,7 +90,7 @@ test("rejects a change whose entry was overwritten by another leader", async () 
   rig.log.drop(rig.log.proposeError, entries);
   await assert.rejects(change, { code: "KRON_NOT_LEADER" });
   assert.ok(entries.length >= 1);
-  assert.equal(rig.engine.logWriter.isWritable, true);
+  assert.strictEqual(rig.engine.logWriter.isWritable, true);
 });
 
 test("a new leader uses its own clock after a leader whose clock was a year ahead", async () => {

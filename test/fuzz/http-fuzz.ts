@@ -121,7 +121,7 @@ export class HttpFuzzer {
     const probe = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
     if (name !== "raft") assert.match(await this.#send(name, [probe], "await-response"), /^HTTP\/1\.1 [24]/);
     for (const { child, stderr } of this.#processes) {
-      assert.equal(child.exitCode ?? child.signalCode, null, "A process has exited");
+      assert.strictEqual(child.exitCode ?? child.signalCode, null, "A process has exited");
       assert.doesNotMatch(stderr, /\(node:\d+\)|\bERR_[A-Z_]+/);
     }
     await this.#checkAbandoned();

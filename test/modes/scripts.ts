@@ -55,8 +55,8 @@ export const scripts: Readonly<Record<string, Script>> = {
     const resultFor = async (payload: unknown) => (await kron.timers.trigger("timer", { payload })).result();
     assert.deepEqual(await resultFor(sentValue), receivedValue);
     assert.deepEqual(await resultFor(Buffer.of(1)), Buffer.of(1));
-    assert.equal(await resultFor(null), null);
-    assert.equal(await resultFor(undefined), "the timer's");
+    assert.strictEqual(await resultFor(null), null);
+    assert.strictEqual(await resultFor(undefined), "the timer's");
 
     await kron.timers.update("timer", { payload: sentValue });
     assert.deepEqual(await resultFor(undefined), receivedValue);
@@ -83,14 +83,17 @@ export const scripts: Readonly<Record<string, Script>> = {
   async "a job runs as soon as it's promoted, moved, or requested again"({ writer, kron }) {
     const promoted = await writer.enqueue("mirror", 1, { after: "1h" });
     await kron.jobs.promote(promoted.id);
-    assert.equal(await promoted.result(), 1);
+    assert.strictEqual(await promoted.result(), 1);
 
     const moved = await writer.enqueue("mirror", 2, { at });
     await kron.jobs.update(moved.id, { after: 0 });
-    assert.equal(await moved.result(), 2);
+    assert.strictEqual(await moved.result(), 2);
 
     for (const payload of [3, 4, 5])
-      assert.equal(await (await writer.enqueue("mirror", payload, { id: "a", unique: "waiting" })).result(), payload);
+      assert.strictEqual(
+        await (await writer.enqueue("mirror", payload, { id: "a", unique: "waiting" })).result(),
+        payload,
+      );
   },
 
   async "a duplicate changes neither the payload nor the due time"({ writer, kron, note }) {
@@ -105,7 +108,7 @@ export const scripts: Readonly<Record<string, Script>> = {
     await kron.jobs.cancel("ship:4");
     assert.deepEqual([(await short.get())?.state, (await long.get())?.state], ["cancelled", "waiting"]);
     await long.cancel();
-    assert.equal((await long.get())?.state, "cancelled");
+    assert.strictEqual((await long.get())?.state, "cancelled");
   },
 
   async "an ordered group runs in the order of the calls"({ writer, starts }) {
@@ -135,13 +138,13 @@ export const scripts: Readonly<Record<string, Script>> = {
   async "a partial batch waits, a call has one group, and a rate counts calls"({ writer, kron, note }) {
     const enqueue = (id: string) => writer.enqueue("pair", id, { id, group: id.slice(0, 1) });
     const cancelled = await enqueue("x0");
-    assert.equal((await cancelled.get())?.state, "waiting");
+    assert.strictEqual((await cancelled.get())?.state, "waiting");
     await cancelled.cancel();
 
     for (const id of ["x1", "y1", "x2", "y2", "x3", "x4", "x5", "x6"]) await enqueue(id);
     const calls = await Promise.all(["x1", "y1", "x3"].map(async (id) => (await kron.jobs.finished(id)).result));
     assert.deepEqual(calls.map(String), ["x1,x2", "y1,y2", "x3,x4"]);
-    assert.equal((await kron.jobs.get("x5"))?.state, "waiting");
+    assert.strictEqual((await kron.jobs.get("x5"))?.state, "waiting");
     await note("clear", kron.queue("pair").clear());
   },
 
@@ -154,19 +157,19 @@ export const scripts: Readonly<Record<string, Script>> = {
     assert.deepEqual(starts, [6, 11]);
 
     await kron.jobs.cancel(costly.id);
-    assert.equal(await cheap.result(), 4);
+    assert.strictEqual(await cheap.result(), 4);
   },
 
   async "a group's own rate applies to its waiting jobs, and to no other group"({ writer, kron, operator, note }) {
     const enqueue = (group: string) => writer.enqueue("metered", createOrder(1), { group, cost: 5 });
     const limits = { group: "free", groupRate: "5/1d", groupConcurrency: 1 };
-    assert.equal(await codeOf(() => kron.queue("metered").update(limits)), "KRON_FORBIDDEN");
+    assert.strictEqual(await codeOf(() => kron.queue("metered").update(limits)), "KRON_FORBIDDEN");
     await operator.queue("metered").update(limits);
 
     await (await enqueue("free")).result();
     const held = await enqueue("free");
     for (const group of ["paid", "paid"]) await (await enqueue(group)).result();
-    assert.equal((await held.get())?.state, "waiting");
+    assert.strictEqual((await held.get())?.state, "waiting");
     await note("held", held.get());
 
     await operator.queue("metered").update({ group: "free", groupRate: null, groupConcurrency: null });
@@ -209,7 +212,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   async "a bulk change by ID finds a job that has just been enqueued"({ writer, kron }) {
     for (const action of ["cancel", "pause", "promote", "remove"] as const) {
       const { id } = await writer.enqueue("mirror", null, { at });
-      assert.equal((await kron.jobs[action]({ ids: [id] })).changedCount, 1, action);
+      assert.strictEqual((await kron.jobs[action]({ ids: [id] })).changedCount, 1, action);
     }
   },
 
@@ -229,15 +232,15 @@ export const scripts: Readonly<Record<string, Script>> = {
     const ids = [...first.items, ...second.items].map(({ id }) => id);
     assert.deepEqual([ids, second.cursor], [["audit:7", "digest:7"], undefined]);
 
-    assert.equal((await kron.timers.remove({ group: 7 })).changedCount, 2);
-    assert.equal((await kron.jobs.remove({ group: 7 })).changedCount, 4);
+    assert.strictEqual((await kron.timers.remove({ group: 7 })).changedCount, 2);
+    assert.strictEqual((await kron.jobs.remove({ group: 7 })).changedCount, 4);
     for (const { list } of [kron.timers, kron.jobs]) {
       assert.deepEqual((await list({ group: 7 })).items, []);
-      assert.equal(await codeOf(() => list({ group: undefined })), "KRON_OPTION_INVALID");
+      assert.strictEqual(await codeOf(() => list({ group: undefined })), "KRON_OPTION_INVALID");
     }
 
     // Removing only the jobs leaves their timers.
-    assert.equal((await kron.jobs.remove({ group: 8 })).changedCount, 4);
+    assert.strictEqual((await kron.jobs.remove({ group: 8 })).changedCount, 4);
     assert.deepEqual([await kron.jobs.count(), (await kron.timers.list()).items.length], [0, 2]);
   },
 
@@ -250,10 +253,10 @@ export const scripts: Readonly<Record<string, Script>> = {
       const job = await kron.timers.trigger("audit-books");
       const { waiting, scheduled } = await queue.counts();
       assert.deepEqual([waiting, scheduled, await kron.jobs.count({ task: "audit", state: "waiting" })], [1, 0, 1]);
-      assert.equal(await codeOf(() => kron.jobs.pause(job.id)), "KRON_JOB_STATE");
+      assert.strictEqual(await codeOf(() => kron.jobs.pause(job.id)), "KRON_JOB_STATE");
 
       await cancel();
-      assert.equal((await job.get())?.state, "cancelled");
+      assert.strictEqual((await job.get())?.state, "cancelled");
     }
     assert.deepEqual(await kron.timers.nextRuns("audit-books"), schedule);
   },
@@ -271,7 +274,7 @@ async function enqueueInvalid({ writer, kron, note, starts }: ScriptContext, inv
       { ...job, ...invalid },
     ]);
 
-    assert.equal(await kron.jobs.count({ state: "dead" }), 2);
+    assert.strictEqual(await kron.jobs.count({ state: "dead" }), 2);
     return { diedOf: (await kron.jobs.finished("valid")).error?.code };
   };
   await note("verdict", verdict());

@@ -12,12 +12,12 @@ test("behaves like a sorted list of numbers", () => {
       const set = BitSet.of(values);
       const sorted = [...values].sort((a, b) => a - b);
       assert.deepEqual(set.values(), sorted);
-      assert.equal(set.size, sorted.length);
+      assert.strictEqual(set.size, sorted.length);
       for (let at = 0; at <= 64; at += 1) {
-        assert.equal(set.next(at), sorted.find((value) => value >= at) ?? -1, `next(${at})`);
-        assert.equal(set.prev(at - 1), sorted.findLast((value) => value <= at - 1) ?? -1, `prev(${at - 1})`);
-        assert.equal(set.countBelow(at), sorted.filter((value) => value < at).length, `countBelow(${at})`);
-        if (at < 64) assert.equal(set.has(at), values.includes(at), `has(${at})`);
+        assert.strictEqual(set.next(at), sorted.find((value) => value >= at) ?? -1, `next(${at})`);
+        assert.strictEqual(set.prev(at - 1), sorted.findLast((value) => value <= at - 1) ?? -1, `prev(${at - 1})`);
+        assert.strictEqual(set.countBelow(at), sorted.filter((value) => value < at).length, `countBelow(${at})`);
+        if (at < 64) assert.strictEqual(set.has(at), values.includes(at), `has(${at})`);
       }
     }),
   );
@@ -27,10 +27,10 @@ test("key() is equal exactly when the sets are", () => {
   fc.assert(
     fc.property(numbers, numbers, (some, others) => {
       const same = JSON.stringify([...some].sort()) === JSON.stringify([...others].sort());
-      assert.equal(BitSet.of(some).key() === BitSet.of(others).key(), same);
+      assert.strictEqual(BitSet.of(some).key() === BitSet.of(others).key(), same);
     }),
   );
-  assert.equal(BitSet.of([31, 63]).key(), BitSet.of([63, 31, 31]).key());
+  assert.strictEqual(BitSet.of([31, 63]).key(), BitSet.of([63, 31, 31]).key());
 });
 
 test("bitCount() and lowestBit() treat the sign bit like any other", () => {

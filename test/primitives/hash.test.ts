@@ -8,7 +8,7 @@ test("stableHash() matches its golden values", () => {
   // Stored schedules depend on these values. Never change them.
   const hashes = ["", "a", "minute", "backup", "Ünïcödé €", "timer-000001"].map((text) => stableHash(text));
   assert.deepEqual(hashes, [2872998923, 2448022055, 1868068969, 4247534926, 2860503846, 823328669]);
-  assert.equal(stableHash("minute", 42), 4044722502);
+  assert.strictEqual(stableHash("minute", 42), 4044722502);
 });
 
 test("stableHash() spreads similar strings evenly across minutes", () => {
@@ -24,7 +24,7 @@ test("stableHash() returns an unsigned 32-bit integer that depends on the seed",
   for (let seed = -5; seed < 1000; seed += 1) {
     const hash = stableHash("x", seed);
     assert.ok(Number.isInteger(hash) && hash >= 0 && hash < 2 ** 32);
-    assert.notEqual(hash, stableHash("x", seed + 1));
+    assert.notStrictEqual(hash, stableHash("x", seed + 1));
   }
 });
 

@@ -49,7 +49,7 @@ async function checkSchemas(kron: Operator, releases: readonly Release[]): Promi
   );
 
   const invalid = await kron.enqueue("mail", "neither");
-  assert.equal((await invalid.finished()).error?.code, "KRON_PAYLOAD_INVALID");
+  assert.strictEqual((await invalid.finished()).error?.code, "KRON_PAYLOAD_INVALID");
 }
 
 async function checkConcurrency(kron: Operator, releases: readonly Release[]): Promise<void> {
@@ -94,7 +94,8 @@ async function deployAndRollBack(kron: Operator, flags: readonly string[]): Prom
       const releases = [...processes.keys()];
       await checkConcurrency(kron, releases);
       await checkSchemas(kron, releases);
-      for (const id of heldIds) assert.equal((await kron.jobs.get(id))?.state, "waiting", `${id} with ${releases}`);
+      for (const id of heldIds)
+        assert.strictEqual((await kron.jobs.get(id))?.state, "waiting", `${id} with ${releases}`);
     }
 
     for (const { name, isPaused } of await kron.queues()) if (isPaused) await kron.queue(name).resume();

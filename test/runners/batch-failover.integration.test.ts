@@ -46,7 +46,7 @@ async function killDuringCall(leader: KronOptions, ...others: KronOptions[]): Pr
 
     child.kill("SIGKILL");
     await until(async () => (await task.queue.counts()).running === 4, "the leader's call is given up");
-    assert.equal(calls.length, 1);
+    assert.strictEqual(calls.length, 1);
 
     gate.resolve();
     await Promise.all(jobs.map((job) => job.result()));

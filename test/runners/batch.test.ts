@@ -36,7 +36,7 @@ test("a full batch goes at once, and the rest after the wait, but never with ano
 
   await app.kron.clock.advance("1s");
   assert.deepEqual([app.calls.slice(1).sort(), await app.jobs[5]?.result()], [[[4, 5], [9]], 10]);
-  assert.equal(await runTask(app.task, 21), 42);
+  assert.strictEqual(await runTask(app.task, 21), 42);
 });
 
 test("one job fails, dies, or snoozes without the others", async () => {
@@ -46,7 +46,7 @@ test("one job fails, dies, or snoozes without the others", async () => {
 
 test("a rejection from Promise.allSettled fails its job", async () => {
   await using app = await start(4, (jobs) =>
-    Promise.allSettled(jobs.map(async ({ payload }) => assert.notEqual(payload, 2))),
+    Promise.allSettled(jobs.map(async ({ payload }) => assert.notStrictEqual(payload, 2))),
   );
   assert.deepEqual(await app.states(), ["completed", "completed", "retrying", "completed"]);
 });
@@ -117,7 +117,7 @@ test("a full batch that loses a job goes back to filling", async () => {
   await using app = await start(8, untilAborted);
   for (const id of "70123") await app.kron.jobs.cancel(id, { abort: true });
   await app.kron.clock.advance(999);
-  assert.equal(app.calls.length, 1);
+  assert.strictEqual(app.calls.length, 1);
   await app.kron.clock.advance(1);
   assert.deepEqual(app.calls[1], [4, 5, 6]);
 });
@@ -132,7 +132,7 @@ for (const [options, callCount] of [
 ] as const) {
   test(`${JSON.stringify(options)} allows ${callCount} full calls, each for one group`, async () => {
     await using app = await start(24, untilAborted, { ...options, group: (payload) => Number(payload) % 2 });
-    assert.equal(app.calls.length, callCount);
+    assert.strictEqual(app.calls.length, callCount);
     for (const call of app.calls) assert.match(call.map((payload) => payload % 2).join(""), /^(0000|1111)$/);
   });
 }
@@ -156,7 +156,7 @@ test("a call keeps its slot until its last job has finished", async () => {
   await using app = await start(8, (jobs) => jobs.map(({ payload }) => payload === 1 && once(gate, "open")));
   app.kron.task("other", { concurrency: 1 }, noop);
   await app.kron.clock.advance(0);
-  assert.equal(app.calls.length, 1);
+  assert.strictEqual(app.calls.length, 1);
 
   gate.emit("open");
   await app.jobs[7]?.result();
@@ -187,7 +187,7 @@ test("a call doesn't wait for a job whose payload is invalid", async () => {
   const [job] = await kron.enqueueMany([1, "two", 3].map((payload) => ({ task: "track", payload })));
   kron.task("track", { schema: z.number(), timeout: 500 }, batch({ size: 3 }, noop));
   await kron.clock.advance(0);
-  assert.equal((await job?.get())?.state, "completed");
+  assert.strictEqual((await job?.get())?.state, "completed");
 });
 
 test("a call waits a second for a job that middleware is holding up", async () => {
@@ -196,7 +196,7 @@ test("a call waits a second for a job that middleware is holding up", async () =
   app.kron.configure({ middleware: [({ payload }, next) => (payload === 0 ? once(gate, "open").then(next) : next())] });
   await app.task.enqueueMany([0, 1, 2, 3].map((payload) => ({ payload })));
   await app.kron.clock.advance(999);
-  assert.equal(app.calls.length, 0);
+  assert.strictEqual(app.calls.length, 0);
   await app.kron.clock.advance(1);
 
   gate.emit("open");
@@ -240,7 +240,7 @@ test("a long wait is healthy, for a timer's job too, and a restart doesn't end o
 
   await using second = await boot();
   await clock.advance("9m");
-  assert.equal(sizes.length, 0);
+  assert.strictEqual(sizes.length, 0);
   await clock.advance("1m");
   assert.deepEqual([sizes, (await second.health()).issues], [[2], []]);
 });

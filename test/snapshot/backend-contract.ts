@@ -1,6 +1,6 @@
 /** Contract tests that every snapshot backend must pass. */
 
-import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { deepEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import type { SnapshotBackend, SnapshotBatch } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import type { Suite } from "../support/suite.ts";
@@ -80,8 +80,8 @@ type AddTest = (name: string, body: (store: SnapshotBackend, rig: BackendRig) =>
 
 function addReads(add: AddTest): void {
   add("starts out empty", async (store) => {
-    equal(store.bytes, 0);
-    equal(store.get(bytesOf("a")), undefined);
+    strictEqual(store.bytes, 0);
+    strictEqual(store.get(bytesOf("a")), undefined);
     deepEqual(pairsOf(store), []);
   });
 
@@ -146,9 +146,9 @@ function addOwnership(add: AddTest): void {
       value.fill(0);
     });
     const stored = store.get(bytesOf("key"));
-    equal(Buffer.from(stored ?? []).toString(), "value");
+    strictEqual(Buffer.from(stored ?? []).toString(), "value");
     stored?.fill(0);
-    equal(Buffer.from(store.get(bytesOf("key")) ?? []).toString(), "value");
+    strictEqual(Buffer.from(store.get(bytesOf("key")) ?? []).toString(), "value");
   });
 }
 
@@ -206,7 +206,7 @@ function addLongWrites(add: AddTest): void {
         deepEqual(pairsOf(store), [["a", "1"]]);
       }
     });
-    equal(pairsOf(store).length, 101);
+    strictEqual(pairsOf(store).length, 101);
   });
 
   add("rejects another write or a copy while a write is in progress", async (store, rig) => {
@@ -234,7 +234,7 @@ function addLongWrites(add: AddTest): void {
       }
     }
     await put(store, { ["k".repeat(64)]: "1" });
-    equal(pairsOf(store).length, 1);
+    strictEqual(pairsOf(store).length, 1);
   });
 
   add("close() aborts a write in progress without changing anything", async (store, rig) => {
@@ -270,7 +270,7 @@ function addFiles(add: AddTest): void {
     await put(reopened, { c: "3" });
     await reopened.close();
     const third = await rig.open();
-    equal(pairsOf(third).length, 3);
+    strictEqual(pairsOf(third).length, 3);
     await third.close();
   });
 
@@ -282,7 +282,7 @@ function addFiles(add: AddTest): void {
     await put(store, { a: "changed" });
     const copy = await rig.openAt(path);
     deepEqual(pairsOf(copy, "a", "b"), [["a", "1"]]);
-    equal(copy.get(bytesOf("b"))?.length, 300_000);
+    strictEqual(copy.get(bytesOf("b"))?.length, 300_000);
     await copy.close();
     await store.copyTo(path);
     const second = await rig.openAt(path);
@@ -332,8 +332,8 @@ function addLargeContents(add: AddTest): void {
       expected += 1;
       return true;
     });
-    equal(count, 33_333);
-    equal(reopened.get(keyOf(3)), undefined);
+    strictEqual(count, 33_333);
+    strictEqual(reopened.get(keyOf(3)), undefined);
     ok(reopened.get(keyOf(4)) !== undefined);
     await reopened.close();
   });

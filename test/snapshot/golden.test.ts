@@ -4,7 +4,7 @@
  * and keep the old file.
  */
 
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, ok, strictEqual } from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
@@ -66,7 +66,7 @@ test("the example in docs/internals/snapshot-format.md decodes to the documented
   ];
   ok((await write(example)).equals(bytes), (await write(example)).toString("hex"));
   deepEqual(await read(bytes), example);
-  equal(bytes.length, 118);
+  strictEqual(bytes.length, 118);
 });
 
 test.run();

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { deepEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { until } from "../../scripts/harness/deadline.ts";
 import { LargePayloads } from "../../src/core/state/timers/large-payloads.ts";
 import { SpillFiles } from "../../src/snapshot/spill-files.ts";
@@ -43,7 +43,7 @@ for (const budgetBytes of [0, 20_000]) {
       table.delete(timerIndex);
       if (payload !== undefined) table.add(timerIndex, payload);
 
-      equal(
+      strictEqual(
         table.bytes,
         [...model.values()].reduce((sum, { length }) => sum + length, 0),
       );
@@ -54,7 +54,7 @@ for (const budgetBytes of [0, 20_000]) {
     for (const timerIndex of model.keys()) table.delete(timerIndex);
     deepEqual([table.bytes, table.residentBytes, spill.fileBytes], [0, 0, 0]);
     spill.close();
-    equal(faults.openCount, 0);
+    strictEqual(faults.openCount, 0);
   });
 }
 
@@ -77,7 +77,7 @@ test("payloads that can't be written count as memory, and are reported once", ()
   for (const timerIndex of [0, 1]) table.add(timerIndex, payloadOf(timerIndex));
 
   ok(table.residentBytes >= table.bytes);
-  equal(notices.filter((kind) => kind === "spill-failed").length, 1);
+  strictEqual(notices.filter((kind) => kind === "spill-failed").length, 1);
   spill.close();
 });
 

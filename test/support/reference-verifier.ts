@@ -110,9 +110,13 @@ class Checker {
 
   finish(): void {
     for (const [timerIndex, model] of this.#timers) {
-      assert.equal(this.state.timers.nextAtMs.get(timerIndex), model.nextAtMs, `next due time of timer ${timerIndex}`);
+      assert.strictEqual(
+        this.state.timers.nextAtMs.get(timerIndex),
+        model.nextAtMs,
+        `next due time of timer ${timerIndex}`,
+      );
     }
-    for (const [id, run] of this.#runs) assert.equal(run.isFinished, !this.state.runs.has(id));
+    for (const [id, run] of this.#runs) assert.strictEqual(run.isFinished, !this.state.runs.has(id));
   }
 
   #timer(record: LogRecord, timerIndex: number, atMs: number): void {
@@ -189,7 +193,12 @@ class Checker {
   #checkNothingDropped(timerIndex: number, model: TimerModel, atMs: number): void {
     if (model.nextAtMs === 0) return;
     if (!isOneShot(model.definition)) assert.ok(model.nextAtMs > atMs, `occurrence ${model.nextAtMs} has no outcome`);
-    else assert.equal(outcomeOf(this.state.timers.lastOutcome.get(timerIndex)), "CANCELLED", "the job's pending run");
+    else
+      assert.strictEqual(
+        outcomeOf(this.state.timers.lastOutcome.get(timerIndex)),
+        "CANCELLED",
+        "the job's pending run",
+      );
   }
 
   /** Checks that a job has a pending run at `dueMs`, unless the one it had keeps its time. */
@@ -199,7 +208,8 @@ class Checker {
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const unusedMs = timers.lastScheduledAtMs.get(timerIndex) + 1;
     const hasPendingRun = runs.ofTimer(timerIndex).some((run) => run.state !== "running");
-    if (keepsTime && model.nextAtMs !== 0) assert.equal(nextAtMs, model.nextAtMs, "the pending run keeps its time");
+    if (keepsTime && model.nextAtMs !== 0)
+      assert.strictEqual(nextAtMs, model.nextAtMs, "the pending run keeps its time");
     else if (nextAtMs === 0) assert.ok(hasPendingRun && model.nextAtMs === 0, "the job has a pending run");
     else assert.ok(nextAtMs === dueMs || (nextAtMs > dueMs && nextAtMs === unusedMs), "the job is due when requested");
     model.nextAtMs = nextAtMs;
@@ -216,7 +226,7 @@ class Checker {
         break;
       case Kind.RUN_TRIGGERED:
         // Triggering a pending job starts its own run early.
-        assert.equal(run.isManual, !isOneShot(model.definition) || model.nextAtMs === 0, "one request, one run");
+        assert.strictEqual(run.isManual, !isOneShot(model.definition) || model.nextAtMs === 0, "one request, one run");
         if (!run.isManual) {
           Object.assign(model, { nextAtMs: run.scheduledAtMs, lastAtMs: 0 });
           this.#consume(run.timerIndex, run.scheduledAtMs, run.scheduledAtMs, 1, 0);
@@ -252,11 +262,11 @@ class Checker {
 
   #attempt(run: Run, model: TimerModel, isPrefetched = false): void {
     const runModel = this.#runOf(run);
-    assert.equal(runModel.token, 0, "an attempt starts only after the previous one finishes");
+    assert.strictEqual(runModel.token, 0, "an attempt starts only after the previous one finishes");
     assert.ok(!runModel.isCancelled, "a cancelled run starts no attempts");
     assert.ok(!this.tokens.has(run.token), "tokens are unique");
     const { overlap, concurrency } = model.definition;
-    if (overlap !== "allow") assert.equal(model.running.size, 0, `overlap under ${overlap}`);
+    if (overlap !== "allow") assert.strictEqual(model.running.size, 0, `overlap under ${overlap}`);
     else if (concurrency > 0)
       assert.ok(model.running.size < concurrency * (isPrefetched ? 2 : 1), "more runs than allowed");
     runModel.attempts += 1;
@@ -269,7 +279,7 @@ class Checker {
   /** A released or snoozed attempt doesn't count. */
   #undoAttempt(run: Run, model: TimerModel): void {
     const runModel = this.#runOf(run);
-    assert.notEqual(runModel.token, 0, "only a running attempt can be released");
+    assert.notStrictEqual(runModel.token, 0, "only a running attempt can be released");
     runModel.attempts -= 1;
     runModel.token = 0;
     model.running.delete(run.id);
@@ -281,7 +291,7 @@ class Checker {
     const runModel = this.#runOf(run);
     runModel.isCancelled = true;
     if (runModel.token !== 0) return;
-    assert.equal(run.state, "finished", "a cancelled run isn't left pending");
+    assert.strictEqual(run.state, "finished", "a cancelled run isn't left pending");
     runModel.isFinished = true;
     this.counts.cancelled += 1;
     this.#checkFixedDelay(run.timerIndex, this.#modelOf(run.timerIndex));
@@ -318,14 +328,15 @@ class Checker {
   /** Checks that occurrences get their outcomes in order, with no gaps or duplicates. */
   #consume(timerIndex: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
     const model = this.#modelOf(timerIndex);
-    assert.equal(firstAtMs, model.nextAtMs, "outcomes are recorded in occurrence order");
+    assert.strictEqual(firstAtMs, model.nextAtMs, "outcomes are recorded in occurrence order");
     assert.ok(firstAtMs > model.lastAtMs, "due times increase");
     let atMs = firstAtMs;
     for (let n = 1; n < count; n++) atMs = expectedAfter(model, atMs);
-    assert.equal(atMs, lastAtMs, `the last of ${count} occurrences`);
+    assert.strictEqual(atMs, lastAtMs, `the last of ${count} occurrences`);
     const expectedMs = expectedAfter(model, atMs);
     // A missed fixed-delay timer restarts at the time given in its record.
-    if (expectedMs !== 0 || !isFixedDelay(model.definition)) assert.equal(nextAtMs, expectedMs, "the next occurrence");
+    if (expectedMs !== 0 || !isFixedDelay(model.definition))
+      assert.strictEqual(nextAtMs, expectedMs, "the next occurrence");
     model.lastAtMs = lastAtMs;
     model.latestAtMs = Math.max(model.latestAtMs, lastAtMs);
     model.nextAtMs = nextAtMs;
@@ -337,7 +348,7 @@ class Checker {
       if (!isReboot(model.definition) || model.nextAtMs !== 0) continue;
       if (this.state.timers.status.get(timerIndex) === Status.CANCELLED) continue;
       model.nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
-      assert.equal(model.nextAtMs, Math.max(atMs, model.latestAtMs + 1), "@reboot is due at startup");
+      assert.strictEqual(model.nextAtMs, Math.max(atMs, model.latestAtMs + 1), "@reboot is due at startup");
     }
   }
 

@@ -87,7 +87,7 @@ test("an uncaught error prints the app's line, or at most a single line of Kron'
     'kron.schedule("t", { every: "5 parsecs" }, () => {});',
     'await kron.start(); await kron.timers.pause("t");',
   ]) {
-    assert.equal(printed("app.mjs", line), line);
+    assert.strictEqual(printed("app.mjs", line), line);
   }
   assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^\s*throw withCallerStack\(\w+, \w+\);$/);
   assert.match(printed("late.cjs", 'void kron.start(); void kron.timers.pause("t");'), /\bnew KronError\(/);

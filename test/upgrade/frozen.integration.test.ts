@@ -53,7 +53,7 @@ for (const name of ["directory-file", "directory-lmdb", "only the journal"]) {
     if (name === "only the journal") rmSync(join(dataDir, "kron.snapshot.pages"));
     const journal = readFileSync(join(dataDir, "kron.aof"));
 
-    assert.equal(await codeOf(() => new Kron({ ...frozenOptions, dataDir }).start()), "KRON_DATA_VERSION");
+    assert.strictEqual(await codeOf(() => new Kron({ ...frozenOptions, dataDir }).start()), "KRON_DATA_VERSION");
     assert.ok(readFileSync(join(dataDir, "kron.aof")).equals(journal));
   });
 }
@@ -69,7 +69,10 @@ test("rejects a store in format 1", async () => {
   const server = await PostgresServer.start("fsync=off");
   try {
     await server.restore("kron", readFileSync(join(unsupportedPath, "postgres.sql"), "utf8"));
-    assert.equal(await codeOf(() => new Kron({ ...frozenOptions, store: server.url }).start()), "KRON_DATA_VERSION");
+    assert.strictEqual(
+      await codeOf(() => new Kron({ ...frozenOptions, store: server.url }).start()),
+      "KRON_DATA_VERSION",
+    );
   } finally {
     await server.remove();
   }

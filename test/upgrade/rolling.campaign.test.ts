@@ -78,7 +78,7 @@ async function upgrade(fleet: Fleet, mode: FleetMode): Promise<void> {
   }
 
   const { timer } = JSON.parse(await nextKron("timer", "status", "weighted", "--json", ...location));
-  assert.equal(timer.options[newOption], 2);
+  assert.strictEqual(timer.options[newOption], 2);
   assert.ok((await nextKron("journal", "dump", ...location)).includes(newRecord));
   assert.deepEqual(await fleet.finish(), []);
   await assert.rejects(first.start(), /KRON_DATA_VERSION/, "the old build can't open the data");

@@ -60,7 +60,9 @@ const outages: Record<string, Scenario> = {
 
 const normalWorkloads: Record<string, Scenario> = {
   "one customer's endpoint is gone"({ kron }) {
-    kron.task("webhook", { retry: { maxAttempts: 12, base: "5m" } }, ({ group }) => assert.notEqual(group, "gone"));
+    kron.task("webhook", { retry: { maxAttempts: 12, base: "5m" } }, ({ group }) =>
+      assert.notStrictEqual(group, "gone"),
+    );
     return async (minute) => {
       if (minute % 10 === 0) await kron.enqueue("webhook", null, { group: `customer-${minute}` });
       if (minute === 12) await kron.enqueueMany(jobs("webhook", 3).map((job) => ({ ...job, group: "gone" })));

@@ -32,7 +32,7 @@ function scenario(title: string, run: (kron: TestKron) => Promise<void>): void {
 
 scenario("a dependent of a dead job dies instead of waiting (BullMQ #1333)", async (kron) => {
   const job = await kron.enqueue("echo", 1, { dependsOn: [await kron.enqueue("fail")] });
-  assert.equal((await job.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
+  assert.strictEqual((await job.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
 });
 
 scenario("a batch callback runs after failures (BullMQ #3122, #3362)", async (kron) => {
@@ -64,7 +64,7 @@ scenario("a dependent is retried, and can still read its dependencies (BullMQ #3
   kron.task("flaky", { maxAttempts: 2 }, (context) => (context.isManual ? collect(context) : assert.fail()));
   const job = await kron.enqueue("flaky", null, { dependsOn: [await kron.enqueue("echo", 1, { id: "a" })] });
   await kron.runJobs({ delayed: true });
-  assert.equal((await kron.jobs.get(job.id))?.attempts, 2);
+  assert.strictEqual((await kron.jobs.get(job.id))?.attempts, 2);
 
   await kron.jobs.retry(job.id);
   assert.deepEqual(await job.result(), [{ id: "a", state: "completed", result: 1 }]);
@@ -86,7 +86,7 @@ scenario("rate limits and delays apply on both sides (BullMQ #2644, #2909)", asy
 
   for (const state of ["blocked", "scheduled", "completed"]) {
     await kron.clock.advance("4m");
-    assert.equal((await kron.jobs.get(id))?.state, state);
+    assert.strictEqual((await kron.jobs.get(id))?.state, state);
   }
 });
 
@@ -98,7 +98,7 @@ scenario("two pipelines can share a deduplicated job (BullMQ #552, #1163)", asyn
     ]);
   }
   await kron.runJobs({ delayed: true });
-  assert.equal(await kron.jobs.count({ state: "completed" }), 3);
+  assert.strictEqual(await kron.jobs.count({ state: "completed" }), 3);
 });
 
 scenario("an empty list blocks nothing (BullMQ #547)", async (kron) => {
@@ -121,7 +121,7 @@ scenario("results that span several pages keep their order", async (kron) => {
   const compare = kron.task("compare", async ({ dependencies }) => {
     return (await dependencies()).filter(({ result }, index) => result === payloads[index]).length;
   });
-  assert.equal(await (await compare.enqueue(undefined, { dependsOn })).result(), payloads.length);
+  assert.strictEqual(await (await compare.enqueue(undefined, { dependsOn })).result(), payloads.length);
 });
 
 scenario("a handler can extend a pipeline, as in PeerTube's transcoding", async (kron) => {
@@ -158,12 +158,12 @@ scenario("health and a `dead` alert only report the root of a failure", async (k
   assert.doesNotMatch(await kron.metrics(), /state="waiting"} 30$/m);
 
   await kron.clock.advance("2m");
-  assert.equal(await kron.jobs.count({ state: "dead" }), 31);
+  assert.strictEqual(await kron.jobs.count({ state: "dead" }), 31);
   assert.deepEqual(
     (await kron.health()).issues.map(({ task }) => task),
     ["fail"],
   );
-  assert.equal(alerts.length, 1);
+  assert.strictEqual(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /echo/);
 });
 
@@ -182,7 +182,7 @@ scenario("if a dependency is cancelled, a `dead` alert reports the first job tha
     (await kron.health()).issues.map(({ task }) => task),
     ["echo"],
   );
-  assert.equal(alerts.length, 1);
+  assert.strictEqual(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /states/);
 });
 

@@ -37,7 +37,7 @@ test.slow("nothing is listed or found, through restarts and until the rows are p
   await kron.timers.remove({ group: 7 });
   assert.deepEqual(await countFound(), [4, 4]);
   const { items } = await kron.jobs.remove({ group: 7 });
-  for (const { id } of items) assert.equal(await kron.jobs.get(id), undefined);
+  for (const { id } of items) assert.strictEqual(await kron.jobs.get(id), undefined);
 
   for (const downtime of ["1d", "40d"] as const) {
     assert.deepEqual(await countFound(), [0, 0]);
@@ -52,7 +52,7 @@ test.slow("nothing is listed or found, through restarts and until the rows are p
 
   assert.deepEqual(await countFound(), [0, 0]);
   await kron.shutdown();
-  assert.equal(await countRemovals(), 0);
+  assert.strictEqual(await countRemovals(), 0);
 });
 
 test.run();

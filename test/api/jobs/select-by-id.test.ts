@@ -31,7 +31,7 @@ test("changes nothing if no job has that ID", async () => {
   await kron.enqueue("ship", null, { id: "ship:42", after: "1h" });
 
   await assert.rejects(kron.jobs.cancel("ship:4"), { code: "KRON_JOB_NOT_FOUND" });
-  assert.equal((await kron.jobs.get("ship:42"))?.state, "scheduled");
+  assert.strictEqual((await kron.jobs.get("ship:42"))?.state, "scheduled");
   await kron.shutdown();
 });
 

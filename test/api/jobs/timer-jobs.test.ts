@@ -24,7 +24,7 @@ for (const overlap of overlapPolicies) {
     assert.deepEqual([failed[0]?.jobId, (await report.queue.counts()).dead], ["nightly@20260101T020000.000Z", 4]);
 
     isDown = false;
-    assert.equal((await report.jobs.retry({ state: "dead" })).changedCount, 4);
+    assert.strictEqual((await report.jobs.retry({ state: "dead" })).changedCount, 4);
     await kron.clock.advance("1m");
     assert.deepEqual(
       calls.toSorted((a, b) => a.jobId.localeCompare(b.jobId)),
@@ -32,7 +32,7 @@ for (const overlap of overlapPolicies) {
     );
     assert.deepEqual([await report.jobs.count({ state: "completed" }), await report.jobs.count()], [4, 4]);
     assert.deepEqual([(await report.queue.counts()).dead, (await kron.health()).status], [0, "ok"]);
-    assert.equal((await kron.timers.get("nightly"))?.nextRunAtMs, nextRunAtMs);
+    assert.strictEqual((await kron.timers.get("nightly"))?.nextRunAtMs, nextRunAtMs);
   });
 }
 
@@ -44,10 +44,10 @@ test("a query for a timer's ID selects that timer's jobs, and no others", async 
   await kron.clock.advance("1d");
 
   const query = "id:nightly";
-  assert.equal(await kron.jobs.count({ query, ids: ["once", "other@20260101T020000.000Z"] }), 0);
-  assert.equal(await kron.jobs.count({ query, timer: "other" }), 0);
-  assert.equal(await kron.jobs.count({ query, timer: false }), 0);
-  assert.equal((await kron.jobs.dismiss({ query })).changedCount, 1);
+  assert.strictEqual(await kron.jobs.count({ query, ids: ["once", "other@20260101T020000.000Z"] }), 0);
+  assert.strictEqual(await kron.jobs.count({ query, timer: "other" }), 0);
+  assert.strictEqual(await kron.jobs.count({ query, timer: false }), 0);
+  assert.strictEqual((await kron.jobs.dismiss({ query })).changedCount, 1);
 });
 
 test("no change to jobs alters a schedule", async () => {
@@ -61,7 +61,7 @@ test("no change to jobs alters a schedule", async () => {
   );
   for (const change of [...changes, () => queue.clear()]) {
     await kron.clock.advance("1h");
-    assert.equal(await kron.jobs.count({ timer: "hourly", state: "waiting" }), 1);
+    assert.strictEqual(await kron.jobs.count({ timer: "hourly", state: "waiting" }), 1);
     await change();
   }
 
@@ -100,7 +100,7 @@ test("the next occurrence doesn't replace their retries", async () => {
 
   await report.jobs.retry({ state: "dead" });
   await kron.clock.advance("100m");
-  assert.equal(await report.jobs.count({ state: "completed" }), 3);
+  assert.strictEqual(await report.jobs.count({ state: "completed" }), 3);
 });
 
 test("a dead one can't be retried once its timer has another task", async () => {

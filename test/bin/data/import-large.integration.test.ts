@@ -20,11 +20,11 @@ test("can be piped in even if it's larger than the heap", async () => {
     { NODE_OPTIONS: "--max-old-space-size=64" },
     input,
   );
-  assert.equal(exitCode, 0, stderr);
+  assert.strictEqual(exitCode, 0, stderr);
 
   const app = createKron({ dataDir });
   await app.start();
-  for (const n of [0, 350, 699]) assert.equal((await app.jobs.get(`job-${n}`))?.payload, payloadOf(n));
+  for (const n of [0, 350, 699]) assert.strictEqual((await app.jobs.get(`job-${n}`))?.payload, payloadOf(n));
   await app.shutdown();
 });
 

@@ -3,7 +3,7 @@
  * cluster.
  */
 
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, match, ok, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
 import { ExitCode } from "../../../bin/exit-codes.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
@@ -81,7 +81,7 @@ async function start({ kron, otherNodes }: Place) {
 
 async function run({ flags }: Place, ...args: string[]): Promise<string> {
   const { exitCode, stdout, stderr } = await kronAsync([...args, ...flags]);
-  equal(exitCode, 0, stdout + stderr);
+  strictEqual(exitCode, 0, stdout + stderr);
   return stdout;
 }
 
@@ -178,8 +178,8 @@ for (const from of kinds) {
       }, "another node leads");
       deepEqual(await describeJobs(target), jobs);
 
-      equal(await (await kron.enqueue("charge", new Date(0), { id: "completed" })).result(), 42n);
-      equal((await kron.jobs.finished("cancelled")).state, "cancelled");
+      strictEqual(await (await kron.enqueue("charge", new Date(0), { id: "completed" })).result(), 42n);
+      strictEqual((await kron.jobs.finished("cancelled")).state, "cancelled");
       await kron.jobs.promote("retrying");
       await kron.jobs.finished("retrying");
       deepEqual(
@@ -202,10 +202,10 @@ for (const kind of ["directory", "postgres"] as const) {
     const restore = ["restore", await createBackup(), ...target.flags];
     await start(target);
     await target.kron.enqueue("charge", null, { id: "existing", after: "1d" });
-    equal((await kronAsync(restore)).exitCode, kind === "postgres" ? ExitCode.LOCKED : ExitCode.FAILURE);
+    strictEqual((await kronAsync(restore)).exitCode, kind === "postgres" ? ExitCode.LOCKED : ExitCode.FAILURE);
 
     await target.kron.shutdown();
-    equal((await kronAsync(restore)).exitCode, ExitCode.FAILURE);
+    strictEqual((await kronAsync(restore)).exitCode, ExitCode.FAILURE);
     match(await run(target, "job", "list"), /existing/);
   });
 }
@@ -232,7 +232,7 @@ test("a restore that's killed leaves the store empty, and can be repeated", asyn
   command.child.kill("SIGKILL");
   await command.exited();
   await resume();
-  equal(await sql("select (select count(*) from kron.snapshot) + (select max(last) from kron.log)"), "0");
+  strictEqual(await sql("select (select count(*) from kron.snapshot) + (select max(last) from kron.log)"), "0");
 
   await run(target, "restore", file);
   await run(target, "doctor");
@@ -246,8 +246,8 @@ test("an app that starts during a restore waits for it", async () => {
   await resume();
   await starting;
 
-  equal((await command.exited()).exitCode, 0);
-  equal((await target.kron.jobs.get("dead"))?.state, "dead");
+  strictEqual((await command.exited()).exitCode, 0);
+  strictEqual((await target.kron.jobs.get("dead"))?.state, "dead");
 });
 
 test("terms and fencing tokens don't go back in a database with an earlier clock", async () => {

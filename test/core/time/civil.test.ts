@@ -34,7 +34,7 @@ test("dayOfDate() is correct at the extremes of the supported years", () => {
   ] as const) {
     const date = new Date(0);
     date.setUTCFullYear(year, month - 1, day);
-    assert.equal(dayOfDate(year, month, day), date.getTime() / dayMs);
+    assert.strictEqual(dayOfDate(year, month, day), date.getTime() / dayMs);
     assert.deepEqual(dateOfDay(dayOfDate(year, month, day)), { year, month, day });
   }
 });
@@ -48,7 +48,7 @@ test("daysInMonth() follows the Gregorian leap year rule", () => {
   assert.deepEqual(lengths, [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]);
   for (let month = 1990 * 12; month < 2010 * 12; month += 1) {
     const length = daysInMonth(Math.floor(month / 12), (month % 12) + 1);
-    assert.equal(firstDayOfMonth(month + 1) - firstDayOfMonth(month), length);
+    assert.strictEqual(firstDayOfMonth(month + 1) - firstDayOfMonth(month), length);
   }
 });
 

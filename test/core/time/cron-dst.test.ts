@@ -32,17 +32,17 @@ test("next() and prev() match cronsim's DST test vectors", () => {
   const { cases } = JSON.parse(readFileSync(repositoryPath("test/data/cronsim-dst.json"), "utf8")) as {
     cases: readonly Vector[];
   };
-  assert.equal(cases.length, 33);
+  assert.strictEqual(cases.length, 33);
   for (const { pattern, tz, from, expected } of cases) {
     const cron = compileCron(pattern, { zone: zones.get(tz) });
     let at = Date.parse(from);
     for (const time of expected) {
       at = cron.next(at) ?? Number.NaN;
-      assert.equal(at, Date.parse(time), `${pattern} after ${from}: ${time}`);
+      assert.strictEqual(at, Date.parse(time), `${pattern} after ${from}: ${time}`);
     }
     for (const time of expected.toReversed().slice(1)) {
       at = cron.prev(at) ?? Number.NaN;
-      assert.equal(at, Date.parse(time), `${pattern} back to ${time}`);
+      assert.strictEqual(at, Date.parse(time), `${pattern} back to ${time}`);
     }
   }
 });
@@ -73,17 +73,17 @@ test("each DST policy behaves in New York as docs/reference/cron.md describes", 
 test("next() moves from the first pass of a repeated hour into the second", () => {
   const zone = zones.get("America/New_York");
   const lastOfFirstPass = Date.UTC(2026, 10, 1, 5, 50);
-  assert.equal(compileCron("*/10 1 1 11 *", { zone }).next(lastOfFirstPass), Date.UTC(2026, 10, 1, 6));
+  assert.strictEqual(compileCron("*/10 1 1 11 *", { zone }).next(lastOfFirstPass), Date.UTC(2026, 10, 1, 6));
   // Without the second pass, the next match would be in 2027, which the year field rules out.
-  assert.equal(compileCron("0 */10 1 1 11 * 2026", { zone }).next(lastOfFirstPass), Date.UTC(2026, 10, 1, 6));
-  assert.equal(compileCron("0 10 1 1 11 * 2026", { zone }).next(lastOfFirstPass), undefined);
+  assert.strictEqual(compileCron("0 */10 1 1 11 * 2026", { zone }).next(lastOfFirstPass), Date.UTC(2026, 10, 1, 6));
+  assert.strictEqual(compileCron("0 10 1 1 11 * 2026", { zone }).next(lastOfFirstPass), undefined);
 });
 
 test("count() skips the second pass of a repeated hour for a fixed-time schedule", () => {
   const secondPass = [Date.UTC(2026, 10, 1, 6), Date.UTC(2026, 10, 1, 6, 59)] as const;
   const zone = zones.get("America/New_York");
-  assert.equal(compileCron("15,30 0-23 * * *", { zone }).count(...secondPass), 0);
-  assert.equal(compileCron("15,30 * * * *", { zone }).count(...secondPass), 2);
+  assert.strictEqual(compileCron("15,30 0-23 * * *", { zone }).count(...secondPass), 0);
+  assert.strictEqual(compileCron("15,30 * * * *", { zone }).count(...secondPass), 2);
 });
 
 test("handles Lord Howe's 30-minute transitions", () => {
@@ -177,7 +177,7 @@ test.slow("next() and prev() match brute force around every kind of transition, 
       const backward: number[] = [];
       for (let at = cron.prev(until); at !== undefined && at >= from; at = cron.prev(at)) backward.unshift(at);
       assert.deepEqual(backward, expected);
-      assert.equal(cron.count(from - 1, until - 1), expected.length);
+      assert.strictEqual(cron.count(from - 1, until - 1), expected.length);
     },
   );
   fc.assert(property, { numRuns: 400 });
@@ -191,8 +191,8 @@ test("a schedule that always falls in a gap is never due, and the search is boun
     return berlin.spanAt(second);
   };
   const cron = compileCron("0 30 2 25-31 3 0", { zone: { ...berlin, spanAt }, dayMatch: "and", dst: "skip" });
-  assert.equal(cron.next(Date.parse("2026-01-01T00:00Z")), undefined);
-  assert.equal(cron.prev(Date.parse("9999-01-01T00:00Z")), undefined);
+  assert.strictEqual(cron.next(Date.parse("2026-01-01T00:00Z")), undefined);
+  assert.strictEqual(cron.prev(Date.parse("9999-01-01T00:00Z")), undefined);
   assert.ok(lookups < 500, `${lookups} lookups`);
 });
 

@@ -66,7 +66,7 @@ test("parses equivalent spellings to the same schedule", () => {
     ["0 0 l,lw * *", "0 0 LW,L * *"],
     ["0 0 0 1 1 * 2030/2000", "0 0 0 1 1 * 2030-9999/2000"],
   ] as const;
-  for (const [left, right] of pairs) assert.equal(keyOf(left), keyOf(right), `${left} and ${right}`);
+  for (const [left, right] of pairs) assert.strictEqual(keyOf(left), keyOf(right), `${left} and ${right}`);
 });
 
 test("parseCron() distinguishes similar expressions", () => {
@@ -79,7 +79,7 @@ test("parseCron() distinguishes similar expressions", () => {
     ["0 0 L * *", "0 0 L-1 * *"],
     ["0 0 LW * *", "0 0 L * *"],
   ] as const;
-  for (const [left, right] of pairs) assert.notEqual(keyOf(left), keyOf(right), `${left} and ${right}`);
+  for (const [left, right] of pairs) assert.notStrictEqual(keyOf(left), keyOf(right), `${left} and ${right}`);
 });
 
 test.slow("resolves H from the seed, within its range and step", () => {
@@ -88,11 +88,11 @@ test.slow("resolves H from the seed, within its range and step", () => {
     const parsed = parseCron("H H(2-4) H H H", seed);
     assert.ok(parsed.kind === "fields");
     const { minutes: minute, hours, monthDays, months, weekDays } = parsed.fields;
-    for (const set of [minute, hours, monthDays.days, months, weekDays.days]) assert.equal(set.size, 1);
+    for (const set of [minute, hours, monthDays.days, months, weekDays.days]) assert.strictEqual(set.size, 1);
     minutes.add(minute.next(0));
     assert.ok([2, 3, 4].includes(hours.next(0)));
     assert.ok(monthDays.days.next(0) >= 1 && monthDays.days.next(0) <= 28);
-    assert.equal(keyOf("H H * * *", seed), keyOf("h h * * *", seed));
+    assert.strictEqual(keyOf("H H * * *", seed), keyOf("h h * * *", seed));
     const quarter = parseCron("H/15 * * * *", seed);
     assert.ok(quarter.kind === "fields");
     const phase = quarter.fields.minutes.next(0);
@@ -103,19 +103,19 @@ test.slow("resolves H from the seed, within its range and step", () => {
     assert.ok([1, 2].includes(ranged.fields.weekDays.days.next(0)));
     const night = parseCron("0 H(22-2) * * *", seed);
     assert.ok(night.kind === "fields" && [22, 23, 0, 1, 2].includes(night.fields.hours.next(0)));
-    assert.equal(keyOf("H(0-2)/5 0 * * *", seed), keyOf("H(0-2)/3 0 * * *", seed));
+    assert.strictEqual(keyOf("H(0-2)/5 0 * * *", seed), keyOf("H(0-2)/3 0 * * *", seed));
   }
-  assert.equal(minutes.size, 60);
+  assert.strictEqual(minutes.size, 60);
 });
 
 test("parses stored expressions the same way as when they were accepted", () => {
   // Never edit a line of readings.tsv. Definitions in existing journals depend on these results, even if cron-parser
   // changes.
   const lines = readFileSync(repositoryPath("test/golden/cron/readings.tsv"), "utf8").trimEnd().split("\n");
-  assert.equal(lines.length, 91);
+  assert.strictEqual(lines.length, 91);
   for (const line of lines) {
     const [seed, expression = "", key] = line.split("\t");
-    assert.equal(keyOf(expression, Number(seed)), key, expression);
+    assert.strictEqual(keyOf(expression, Number(seed)), key, expression);
   }
 });
 
@@ -206,11 +206,11 @@ test("suggests corrections for common mistakes", () => {
   assert.match(errorOf("5 * *").hint ?? "", /^The fields are minute, hour, .* day of week\. .*"\* \* 5 \* \*"$/);
   assert.match(errorOf("0 0 * * 1-3#2").hint ?? "", /^Use 5L or FRI#L/);
   assert.match(errorOf("0 0 L-31 * *").hint ?? "", /^Use L /);
-  assert.equal(errorOf("@Daily").hint, "Did you mean @daily?");
-  assert.equal(errorOf("@sometimes").hint?.startsWith("Valid nicknames: @yearly"), true);
-  assert.equal(errorOf("0 0 * JANUARY *").hint, "Did you mean JAN?");
-  assert.equal(errorOf("0 0 * * FRYDAY").hint, "Did you mean FRI?");
-  assert.equal(errorOf("0 0 * * XYZ").hint, undefined);
+  assert.strictEqual(errorOf("@Daily").hint, "Did you mean @daily?");
+  assert.strictEqual(errorOf("@sometimes").hint?.startsWith("Valid nicknames: @yearly"), true);
+  assert.strictEqual(errorOf("0 0 * JANUARY *").hint, "Did you mean JAN?");
+  assert.strictEqual(errorOf("0 0 * * FRYDAY").hint, "Did you mean FRI?");
+  assert.strictEqual(errorOf("0 0 * * XYZ").hint, undefined);
 });
 
 test("limits the input length, and keeps error messages short and printable", () => {

@@ -51,7 +51,7 @@ test.slow("daily, weekly, and quarterly schedules advance without gaps in every 
   // Deduplicate, since about 300 zones share their transitions with another.
   for (const zone of casesOf(new Map(all.map((zone) => [transitionsOf(zone), zone])).values())) {
     const fixed = compileCron("30 2 * * *", { zone });
-    assert.equal(
+    assert.strictEqual(
       checkDueTimes(fixed, zone, fromMs, untilMs, dayMs + maxTransitionMs),
       fixed.count(fromMs - 1, untilMs - 1),
     );
@@ -84,7 +84,7 @@ test("wildcard schedules keep their interval through every transition in every z
         at + 6 * hourMs,
         hourMs + (Math.abs(shiftMs) % hourMs),
       );
-      if (shiftMs % hourMs === 0) assert.equal(hours, 12, `${name} ${new Date(at).toISOString()}`);
+      if (shiftMs % hourMs === 0) assert.strictEqual(hours, 12, `${name} ${new Date(at).toISOString()}`);
     }
   }
   assert.ok(changes > 5000, `${changes} changes`);

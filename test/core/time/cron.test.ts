@@ -42,7 +42,7 @@ test("next() is strictly after and prev() strictly before, to the millisecond", 
     [noon - 1, noon, noon + 1, noon + 1000].map((at) => cron.matches(at)),
     [false, true, false, false],
   );
-  assert.equal(cron.next(noon - 0.5), noon);
+  assert.strictEqual(cron.next(noon - 0.5), noon);
 });
 
 test("next() carries over seconds, minutes, hours, days, months and years", () => {
@@ -119,36 +119,36 @@ test("compileCron() rejects impossible dates up front", () => {
 
 test("next() and prev() stay within the year field, and within 1970 to 9999", () => {
   const past = compile("0 0 0 1 1 * 2020-2022");
-  assert.equal(past.next(Date.UTC(2022, 0, 1)), undefined);
-  assert.equal(past.prev(Date.UTC(2020, 0, 1)), undefined);
-  assert.equal(past.prev(Date.UTC(2050, 0, 1)), Date.UTC(2022, 0, 1));
+  assert.strictEqual(past.next(Date.UTC(2022, 0, 1)), undefined);
+  assert.strictEqual(past.prev(Date.UTC(2020, 0, 1)), undefined);
+  assert.strictEqual(past.prev(Date.UTC(2050, 0, 1)), Date.UTC(2022, 0, 1));
   const last = Date.UTC(9999, 11, 31);
   for (const zone of [utc, riga]) {
     const daily = compile("0 0 * * *", { zone });
     const end = daily.prev(Number.MAX_SAFE_INTEGER) ?? 0;
     assert.ok(Math.abs(end - last) < 86_400_000);
-    assert.equal(daily.next(end), undefined);
-    assert.equal(daily.next(Number.MAX_SAFE_INTEGER), undefined);
+    assert.strictEqual(daily.next(end), undefined);
+    assert.strictEqual(daily.next(Number.MAX_SAFE_INTEGER), undefined);
     const first = daily.next(-Number.MAX_SAFE_INTEGER) ?? -1;
     assert.ok(Math.abs(first) < 86_400_000);
-    assert.equal(daily.prev(first), undefined);
-    assert.equal(daily.prev(-Number.MAX_SAFE_INTEGER), undefined);
+    assert.strictEqual(daily.prev(first), undefined);
+    assert.strictEqual(daily.prev(-Number.MAX_SAFE_INTEGER), undefined);
   }
   const far = compile("0 0 0 1 7 * 9998", { zone: riga });
-  assert.equal(far.next(0), Date.UTC(9998, 5, 30, 21));
-  assert.equal(far.next(Date.UTC(9998, 6, 1)), undefined);
-  assert.equal(compile("0 0 0 1 7 * 1980", { zone: riga }).prev(Date.UTC(9000, 0, 1)), Date.UTC(1980, 5, 30, 21));
+  assert.strictEqual(far.next(0), Date.UTC(9998, 5, 30, 21));
+  assert.strictEqual(far.next(Date.UTC(9998, 6, 1)), undefined);
+  assert.strictEqual(compile("0 0 0 1 7 * 1980", { zone: riga }).prev(Date.UTC(9000, 0, 1)), Date.UTC(1980, 5, 30, 21));
 });
 
 test("@reboot is never due", () => {
   const cron = compile("@reboot");
-  assert.equal(cron.isReboot, true);
-  assert.equal(cron.expression, "@reboot");
-  assert.equal(cron.next(0), undefined);
-  assert.equal(cron.prev(0), undefined);
-  assert.equal(cron.count(0, 1e12), 0);
-  assert.equal(cron.matches(0), false);
-  assert.equal(cron.describe(), "Once each time Kron starts.");
+  assert.strictEqual(cron.isReboot, true);
+  assert.strictEqual(cron.expression, "@reboot");
+  assert.strictEqual(cron.next(0), undefined);
+  assert.strictEqual(cron.prev(0), undefined);
+  assert.strictEqual(cron.count(0, 1e12), 0);
+  assert.strictEqual(cron.matches(0), false);
+  assert.strictEqual(cron.describe(), "Once each time Kron starts.");
 });
 
 test.slow("count() agrees with iterating next()", () => {
@@ -162,7 +162,7 @@ test.slow("count() agrees with iterating next()", () => {
       const cron = compile(expression, { zone: zones.get(name), dst });
       let iterated = 0;
       for (let due = cron.next(from); due !== undefined && due <= from + lengthMs; due = cron.next(due)) iterated += 1;
-      assert.equal(cron.count(from, from + lengthMs), iterated);
+      assert.strictEqual(cron.count(from, from + lengthMs), iterated);
     }),
     { numRuns: 2000 },
   );
@@ -171,12 +171,12 @@ test.slow("count() agrees with iterating next()", () => {
 test("count() handles ten-year ranges, even for a per-second schedule", () => {
   const from = Date.UTC(2020, 0, 1) - 1;
   const until = Date.UTC(2030, 0, 1) - 1;
-  assert.equal(compile("* * * * * *").count(from, until), (until - from) / 1000);
-  assert.equal(compile("* * * * * *", { zone: riga }).count(from, until), (until - from) / 1000);
-  assert.equal(compile("30 2 * * *", { zone: riga }).count(from, until), 3653);
-  assert.equal(compile("30 2 1 */3 *", { zone: riga }).count(from, until), 40);
-  assert.equal(compile("0 0 0 1 1 * 2040").count(from, until), 0);
-  assert.equal(compile("0 0 * * *").count(until, from), 0);
+  assert.strictEqual(compile("* * * * * *").count(from, until), (until - from) / 1000);
+  assert.strictEqual(compile("* * * * * *", { zone: riga }).count(from, until), (until - from) / 1000);
+  assert.strictEqual(compile("30 2 * * *", { zone: riga }).count(from, until), 3653);
+  assert.strictEqual(compile("30 2 1 */3 *", { zone: riga }).count(from, until), 40);
+  assert.strictEqual(compile("0 0 0 1 1 * 2040").count(from, until), 0);
+  assert.strictEqual(compile("0 0 * * *").count(until, from), 0);
 });
 
 test("H varies between seeds and is stable for a given seed", () => {
@@ -184,11 +184,11 @@ test("H varies between seeds and is stable for a given seed", () => {
   for (let index = 0; index < 200; index += 1) {
     const hashSeed = stableHash(`timer-${index}`);
     const due = compile("H H * * *", { hashSeed }).next(0);
-    assert.equal(due, compile("H H * * *", { hashSeed }).next(0));
+    assert.strictEqual(due, compile("H H * * *", { hashSeed }).next(0));
     times.add(due);
   }
   assert.ok(times.size > 150);
-  assert.equal(compile("H H * * *").next(0), compile("H H * * *", { hashSeed: 0 }).next(0));
+  assert.strictEqual(compile("H H * * *").next(0), compile("H H * * *", { hashSeed: 0 }).next(0));
 });
 
 test("describe() renders the schedule in plain English", () => {
@@ -215,7 +215,8 @@ test("describe() renders the schedule in plain English", () => {
     ["0 0 0 1 1 * 2030", "At 00:00, on day 1 of the month, only in January, only in 2030"],
     ["0 0 0 * * * 2040/5", "At 00:00, every 5 years, 2040 through 9999"],
   ] as const;
-  for (const [expression, text] of cases) assert.equal(compile(expression).describe(), `${text}, in time zone UTC.`);
+  for (const [expression, text] of cases)
+    assert.strictEqual(compile(expression).describe(), `${text}, in time zone UTC.`);
 });
 
 test("describe() handles any combination of Kron's extensions", () => {
@@ -244,10 +245,10 @@ test("describe() explains the DST policy outside UTC", () => {
       .describe()
       .split(" When clocks change, ")[1];
   const fixed = "skipped times run once, right after the change, and repeated times run only the first time.";
-  assert.equal(dstSentence(undefined), fixed);
-  assert.equal(dstSentence("fixed"), fixed);
-  assert.equal(dstSentence("wildcard"), "skipped times don't run, and repeated times run twice.");
-  assert.equal(dstSentence("skip"), "skipped times don't run, and repeated times run only the first time.");
+  assert.strictEqual(dstSentence(undefined), fixed);
+  assert.strictEqual(dstSentence("fixed"), fixed);
+  assert.strictEqual(dstSentence("wildcard"), "skipped times don't run, and repeated times run twice.");
+  assert.strictEqual(dstSentence("skip"), "skipped times don't run, and repeated times run only the first time.");
 });
 
 test.run();

@@ -12,22 +12,22 @@ const otherZone = zones.get("Other");
 test("shares instances with the same expression, zone, and policies", () => {
   const crons = new CronCache();
   const cron = crons.get("*/5 * * * THU", { zone });
-  assert.equal(crons.get("*/5 * * * THU", { zone, dst: "vixie", dayMatch: "or", hashSeed: 7 }), cron);
-  assert.notEqual(crons.get("*/5 * * * THU", { zone: otherZone }), cron);
-  assert.notEqual(crons.get("*/5 * * * THU", { zone, dst: "skip" }), cron);
-  assert.notEqual(crons.get("*/5 * * * THU", { zone, dayMatch: "and" }), cron);
-  assert.equal(crons.get("@reboot", { zone }), crons.get("@reboot", { zone }));
-  assert.equal(crons.size, 5);
+  assert.strictEqual(crons.get("*/5 * * * THU", { zone, dst: "vixie", dayMatch: "or", hashSeed: 7 }), cron);
+  assert.notStrictEqual(crons.get("*/5 * * * THU", { zone: otherZone }), cron);
+  assert.notStrictEqual(crons.get("*/5 * * * THU", { zone, dst: "skip" }), cron);
+  assert.notStrictEqual(crons.get("*/5 * * * THU", { zone, dayMatch: "and" }), cron);
+  assert.strictEqual(crons.get("@reboot", { zone }), crons.get("@reboot", { zone }));
+  assert.strictEqual(crons.size, 5);
 });
 
 test.slow("caches H expressions by their resolved values", () => {
   const crons = new CronCache();
   for (let hashSeed = 0; hashSeed < 5000; hashSeed += 1) {
     const cron = crons.get("h * * * *", { zone, hashSeed });
-    assert.equal(cron.expression, "h * * * *");
-    assert.equal(crons.get("h * * * *", { zone, hashSeed }), cron);
+    assert.strictEqual(cron.expression, "h * * * *");
+    assert.strictEqual(crons.get("h * * * *", { zone, hashSeed }), cron);
   }
-  assert.equal(crons.size, 60);
+  assert.strictEqual(crons.size, 60);
 });
 
 test.slow("caches at most 10,000 expressions", () => {
@@ -36,9 +36,9 @@ test.slow("caches at most 10,000 expressions", () => {
   for (let index = 0; index < 10_000; index += 1) {
     crons.get(`0 ${index % 60} ${Math.floor(index / 60) % 24} ${1 + Math.floor(index / 1440)} 1 *`, { zone });
   }
-  assert.equal(crons.size, 10_000);
-  assert.notEqual(crons.get("0 0 0 1 1 * 1970", { zone }), first);
-  assert.equal(first.next(-1), 0);
+  assert.strictEqual(crons.size, 10_000);
+  assert.notStrictEqual(crons.get("0 0 0 1 1 * 1970", { zone }), first);
+  assert.strictEqual(first.next(-1), 0);
 });
 
 test("doesn't cache invalid expressions", () => {
@@ -48,7 +48,7 @@ test("doesn't cache invalid expressions", () => {
   assert.throws(() => crons.get("H 0 30 2 *", { zone }), isInvalid);
   assert.throws(() => crons.get("@Hourly", { zone }), isInvalid);
   assert.throws(() => crons.get("* * * * H,@", { zone }), isInvalid);
-  assert.equal(crons.size, 0);
+  assert.strictEqual(crons.size, 0);
 });
 
 test.run();

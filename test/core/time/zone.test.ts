@@ -31,7 +31,8 @@ test.slow("offsetMs() agrees with Intl at random instants in a sample of zones, 
   for (const name of names) {
     const zone = zones.get(name);
     const random = fc.sample(fc.integer({ min: -2_208_988_800, max: 4_102_444_800 }), { numRuns: 40, seed: 7 });
-    for (const second of random) assert.equal(zone.offsetMs(second * 1000), source.offsetMs(name, second * 1000), name);
+    for (const second of random)
+      assert.strictEqual(zone.offsetMs(second * 1000), source.offsetMs(name, second * 1000), name);
   }
 });
 
@@ -40,36 +41,36 @@ test("spanAt() returns contiguous spans, including across blocks", () => {
   const spans = spansOf(riga, -blockSeconds, 2 * blockSeconds);
   for (const [index, span] of spans.entries()) {
     assert.ok(span.end > span.start);
-    assert.equal(riga.spanAt(span.start), span);
-    assert.equal(riga.spanAt(span.end - 1), span);
-    assert.equal(span.end, spans[index + 1]?.start ?? span.end);
+    assert.strictEqual(riga.spanAt(span.start), span);
+    assert.strictEqual(riga.spanAt(span.end - 1), span);
+    assert.strictEqual(span.end, spans[index + 1]?.start ?? span.end);
   }
 });
 
 test("ZoneSpan.reached reflects the spring gap and the fall overlap", () => {
   const riga = zones.get("Europe/Riga");
   const summer = riga.spanAt(Date.UTC(2021, 6, 1) / 1000);
-  assert.equal(summer.start, Date.UTC(2021, 2, 28, 1) / 1000);
-  assert.equal(summer.start + summer.offset - summer.reached, 3600);
+  assert.strictEqual(summer.start, Date.UTC(2021, 2, 28, 1) / 1000);
+  assert.strictEqual(summer.start + summer.offset - summer.reached, 3600);
   const winter = riga.spanAt(summer.end);
-  assert.equal(winter.start, Date.UTC(2021, 9, 31, 1) / 1000);
-  assert.equal(winter.start + winter.offset - winter.reached, -3600);
+  assert.strictEqual(winter.start, Date.UTC(2021, 9, 31, 1) / 1000);
+  assert.strictEqual(winter.start + winter.offset - winter.reached, -3600);
 });
 
 test("spanAt() reports no gap or overlap where a block boundary splits a span", () => {
   const span = zones.get("Asia/Tokyo").spanAt(blockSeconds);
-  assert.equal(span.start, blockSeconds);
-  assert.equal(span.reached, span.start + span.offset);
+  assert.strictEqual(span.start, blockSeconds);
+  assert.strictEqual(span.reached, span.start + span.offset);
 });
 
 test("spanAt() handles a transition on a block boundary, and an overlap that crosses one", () => {
   const atEdge = createFakeZone(7200, [[blockSeconds, 3600]]).spanAt(blockSeconds);
-  assert.equal(atEdge.reached, blockSeconds + 7200);
+  assert.strictEqual(atEdge.reached, blockSeconds + 7200);
   const before = createFakeZone(7200, [[blockSeconds - 1800, 3600]]).spanAt(blockSeconds);
-  assert.equal(before.start, blockSeconds);
-  assert.equal(before.reached, blockSeconds - 1800 + 7200);
+  assert.strictEqual(before.start, blockSeconds);
+  assert.strictEqual(before.reached, blockSeconds - 1800 + 7200);
   const gapBefore = createFakeZone(3600, [[blockSeconds - 1800, 7200]]).spanAt(blockSeconds);
-  assert.equal(gapBefore.reached, blockSeconds + 7200);
+  assert.strictEqual(gapBefore.reached, blockSeconds + 7200);
 });
 
 test("spanAt() finds transitions a few days apart, and offsets with seconds", () => {
@@ -84,22 +85,23 @@ test("spanAt() finds transitions a few days apart, and offsets with seconds", ()
     spans.slice(1).map(({ start, offset }) => [start, offset]),
     changes,
   );
-  assert.equal(zones.get("Africa/Monrovia").offsetMs(0), -2_670_000);
+  assert.strictEqual(zones.get("Africa/Monrovia").offsetMs(0), -2_670_000);
 });
 
 test("Zones.get() returns one instance per name, with canonical capitalization", () => {
-  assert.equal(zones.get("Europe/Riga"), zones.get("europe/RIGA"));
-  assert.equal(zones.get("europe/riga").name, "Europe/Riga");
-  assert.equal(zones.get("utc").name, "UTC");
-  assert.equal(zones.get("Asia/Kolkata").name, "Asia/Kolkata");
-  assert.equal(zones.get("Asia/Kolkata").offsetMs(0), zones.get("Asia/Calcutta").offsetMs(0));
+  assert.strictEqual(zones.get("Europe/Riga"), zones.get("europe/RIGA"));
+  assert.strictEqual(zones.get("europe/riga").name, "Europe/Riga");
+  assert.strictEqual(zones.get("utc").name, "UTC");
+  assert.strictEqual(zones.get("Asia/Kolkata").name, "Asia/Kolkata");
+  assert.strictEqual(zones.get("Asia/Kolkata").offsetMs(0), zones.get("Asia/Calcutta").offsetMs(0));
 });
 
 test("Zones.get() stops caching aliases at its limit, but still resolves them", () => {
   const endless = new Zones({ canonicalName: () => "UTC", offsetMs: () => 0 });
-  for (let index = 0; index < 2100; index += 1) assert.equal(endless.get(`Alias/${index}`).name, `Alias/${index}`);
-  assert.equal(endless.get("Alias/7"), endless.get("Alias/7"));
-  assert.notEqual(endless.get("Alias/2050"), endless.get("Alias/2050"));
+  for (let index = 0; index < 2100; index += 1)
+    assert.strictEqual(endless.get(`Alias/${index}`).name, `Alias/${index}`);
+  assert.strictEqual(endless.get("Alias/7"), endless.get("Alias/7"));
+  assert.notStrictEqual(endless.get("Alias/2050"), endless.get("Alias/2050"));
 });
 
 test("Zones.get() rejects unknown names with a suggestion", () => {
@@ -116,10 +118,10 @@ test("Zones.get() rejects unknown names with a suggestion", () => {
       },
     );
   }
-  assert.equal(hints["Europe/Rgia"], 'Did you mean "Europe/Riga"?');
-  assert.equal(hints.riga, 'Did you mean "Europe/Riga"?');
-  assert.equal(hints["New York"], 'Did you mean "America/New_York"?');
-  assert.equal(hints["Mars/Olympus"], 'Use a name such as "Europe/Riga" or "UTC"');
+  assert.strictEqual(hints["Europe/Rgia"], 'Did you mean "Europe/Riga"?');
+  assert.strictEqual(hints.riga, 'Did you mean "Europe/Riga"?');
+  assert.strictEqual(hints["New York"], 'Did you mean "America/New_York"?');
+  assert.strictEqual(hints["Mars/Olympus"], 'Use a name such as "Europe/Riga" or "UTC"');
 });
 
 test("a zone caches only a limited number of years", () => {

@@ -52,7 +52,7 @@ test("a new leader replays a call as one, and counts its jobs singly until they 
   assert.deepEqual(await workers.claim("w", { max: 9 }), []);
 
   for (const claim of claims) await workers.succeed("w", claim);
-  assert.equal((await workers.claim("w", { max: 9 })).length, 6);
+  assert.strictEqual((await workers.claim("w", { max: 9 })).length, 6);
 });
 
 test("a call counts once toward a rate, for the next leader too", async () => {
@@ -106,7 +106,7 @@ test("on format 3, batches run without writing anything that rc.1 can't read", a
   assert.deepEqual(sizesOf(await workers.claim("w", { max: 9 })), [undefined]);
   runLocally(limits);
   await rig.clock.advance(0);
-  assert.equal([...state.runs.values()].length, 1 + 3);
+  assert.strictEqual([...state.runs.values()].length, 1 + 3);
   for (const entry of [...rig.store.entries()].slice(fromEntry)) checkEntry(entry, "the test", 3);
 
   await rig.settle(logWriter.submit([Kind.FORMAT_RAISED, 4]));

@@ -33,7 +33,7 @@ test("reaches its lanes over several event loop iterations, and still starts by 
 
     await kron.jobs.promote("head");
     await kron.jobs.finished("head");
-    assert.equal((await kron.queue("mail").counts()).waiting, 12_000);
+    assert.strictEqual((await kron.queue("mail").counts()).waiting, 12_000);
 
     await routine.finished();
     assert.deepEqual(ran, ["head", "urgent", "routine"]);

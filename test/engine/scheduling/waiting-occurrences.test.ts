@@ -75,8 +75,8 @@ test("pausing the timer holds its job, but not a triggered one, and isn't unheal
   assert.deepEqual(await report.resume(), []);
 
   await report.clock.advance("3h");
-  assert.equal((await report.waiting())[0]?.delayedBy, "the timer is paused");
-  assert.equal((await report.kron.health()).status, "ok");
+  assert.strictEqual((await report.waiting())[0]?.delayedBy, "the timer is paused");
+  assert.strictEqual((await report.kron.health()).status, "ok");
   await report.kron.timers.trigger("t");
   assert.deepEqual(await report.resume(), [4]);
 
@@ -98,7 +98,7 @@ test("each job that expires is missed, gets its own onDead, and makes way for th
   await report.clock.advance("3h45m");
 
   assert.deepEqual([expiredIds.size, await report.resume()], [2, [3]]);
-  for (const state of ["dead", "cancelled"] as const) assert.equal(await report.task.jobs.count({ state }), 0);
+  for (const state of ["dead", "cancelled"] as const) assert.strictEqual(await report.task.jobs.count({ state }), 0);
 });
 
 test("pauseAll is still downtime", async () => {
@@ -263,7 +263,7 @@ for (const groups of ["aaaaaaaa", "bcdefghi"]) {
     await task.enqueueMany(Array.from(groups, (group) => ({ payload: "backlog", group })));
     await task.schedule("t", { cron: hourly, overlap: "replace", payload: "timer", group: "a" });
     await kron.clock.advance("5h");
-    assert.equal(runCount, 1);
+    assert.strictEqual(runCount, 1);
   });
 }
 

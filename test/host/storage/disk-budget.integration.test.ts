@@ -97,7 +97,7 @@ test("keeps its dead jobs when another program takes most of the disk", async ()
   const third = new Kron(options);
   await third.start();
   try {
-    assert.equal((await third.jobs.get("job-0"))?.state, "dead");
+    assert.strictEqual((await third.jobs.get("job-0"))?.state, "dead");
   } finally {
     await third.shutdown();
   }
@@ -153,7 +153,7 @@ test("starting compacts a journal that has outgrown its share, in case the proce
 test("a full disk doesn't lift the backlog's limit", () => {
   resize("16m");
   fillDisk(disk);
-  assert.equal(new DiskBudget(disk, parseKronOptions({})).backlogBytes, 0);
+  assert.strictEqual(new DiskBudget(disk, parseKronOptions({})).backlogBytes, 0);
 });
 
 const errorPage = "<p>The service is down for maintenance.</p>".repeat(90);
@@ -277,7 +277,7 @@ for (const mode of ["an attached app", "an HTTP worker"]) {
       canFinish = true;
       await client.jobs.promote(id);
       await client.jobs.finished(id);
-      assert.equal((await client.jobs.get(id))?.result, 1);
+      assert.strictEqual((await client.jobs.get(id))?.result, 1);
     } finally {
       canFinish = true;
       await app.shutdown();

@@ -3,7 +3,7 @@
  * data.
  */
 
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
@@ -59,7 +59,7 @@ async function checkRejected(dataDir: string, commands: readonly string[]): Prom
   for (const command of commands) {
     const args = command.split(" ").map((word) => (word === "FILE" ? join(scratchDirectory(), "file") : word));
     const { exitCode, stderr } = kron([...args, "--data-dir", dataDir]);
-    equal(exitCode, 1, `${command}: ${stderr}`);
+    strictEqual(exitCode, 1, `${command}: ${stderr}`);
     match(stderr, /This version of Kron can't read .*\nhint: .*a newer version of Kron wrote it/, command);
   }
   deepEqual(files(), before);
@@ -114,7 +114,7 @@ test("an older version can reopen a directory until its format is upgraded", asy
   await runtime.shutdown();
   const older = new Kron({ dataDir, logger: quiet });
   await older.start();
-  equal((await older.list()).length, 1);
+  strictEqual((await older.list()).length, 1);
   await older.shutdown();
 });
 

@@ -32,7 +32,7 @@ for (const options of [{ snapshot: "file" }, { snapshot: "lmdb" }, { durability:
 
     rmSync(dataDir, { recursive: true });
     await once(kron, "error");
-    assert.equal(await enqueue(kron), "KRON_DIR_LOST");
+    assert.strictEqual(await enqueue(kron), "KRON_DIR_LOST");
 
     await codeOf(() => kron.shutdown());
     assert.deepEqual([errors, existsSync(dataDir)], [["KRON_DIR_LOST"], false]);
@@ -44,7 +44,7 @@ test("a change that's made right after the deletion is rejected", async () => {
   const { kron, errors } = await start(dataDir);
 
   rmSync(dataDir, { recursive: true });
-  assert.equal(await enqueue(kron), "KRON_DIR_LOST");
+  assert.strictEqual(await enqueue(kron), "KRON_DIR_LOST");
 
   await codeOf(() => kron.shutdown());
   assert.deepEqual(errors, ["KRON_DIR_LOST"]);
@@ -59,13 +59,13 @@ test("if it's moved and replaced, Kron leaves the new directory alone, and the o
   renameSync(replacement, dataDir);
   const before = contentsOf(dataDir);
 
-  assert.equal(await enqueue(kron), "KRON_DIR_LOST");
+  assert.strictEqual(await enqueue(kron), "KRON_DIR_LOST");
   await codeOf(() => kron.shutdown());
   assert.deepEqual(contentsOf(dataDir), before);
 
   const next = createKron({ dataDir: movedTo });
   await next.start();
-  assert.equal((await next.jobs.get("before"))?.state, "scheduled");
+  assert.strictEqual((await next.jobs.get("before"))?.state, "scheduled");
   await next.shutdown();
 });
 

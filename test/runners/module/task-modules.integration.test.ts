@@ -69,9 +69,9 @@ for (const [isolate, crash] of [
     const neighbor = await task.enqueue(marker);
     await untilStarted(marker);
 
-    assert.equal((await (await task.enqueue(crash)).finished()).error?.code, "KRON_RUNNER_LOST");
+    assert.strictEqual((await (await task.enqueue(crash)).finished()).error?.code, "KRON_RUNNER_LOST");
     rmSync(marker);
-    assert.equal((await neighbor.finished()).state, "completed");
+    assert.strictEqual((await neighbor.finished()).state, "completed");
     await kron.shutdown();
   });
 }
@@ -85,12 +85,12 @@ test("a hung job leaves its backlog waiting, doesn't block other tasks, and can 
   const [hung, next] = [await spin.enqueue(marker), await spin.enqueue()];
   await untilStarted(marker);
 
-  assert.equal(await (await echo.enqueue(1)).result(), 1);
-  assert.equal((await kron.jobs.get(next.id))?.state, "waiting");
+  assert.strictEqual(await (await echo.enqueue(1)).result(), 1);
+  assert.strictEqual((await kron.jobs.get(next.id))?.state, "waiting");
 
   await kron.jobs.cancel(next.id);
   await kron.jobs.cancel(hung.id, { abort: true });
-  assert.equal((await hung.finished()).state, "cancelled");
+  assert.strictEqual((await hung.finished()).state, "cancelled");
   await kron.shutdown();
 });
 
@@ -117,7 +117,7 @@ test("Kron's isolate option keeps a task's module out of the app's process", asy
   const kron = createKron({ isolate: "process" });
   const task = kron.task("parent", { module: writeModule("export default () => process.ppid;") });
   await kron.start();
-  assert.equal(await (await task.enqueue()).result(), process.pid);
+  assert.strictEqual(await (await task.enqueue()).result(), process.pid);
   await kron.shutdown();
 });
 
@@ -125,7 +125,7 @@ test("a result that can't be stored is explained", async () => {
   const kron = createKron();
   await kron.start();
   const job = await kron.task("large", { module, export: "unstorable" }).enqueue();
-  assert.equal(typeof (await job.finished()).resultOmittedReason, "string");
+  assert.strictEqual(typeof (await job.finished()).resultOmittedReason, "string");
   await kron.shutdown();
 });
 
@@ -146,7 +146,7 @@ test("start() rejects until a broken module is fixed", async () => {
 
   writeFileSync(path, working);
   await kron.start();
-  assert.equal(await (await task.enqueue()).result(), 1);
+  assert.strictEqual(await (await task.enqueue()).result(), 1);
   await kron.shutdown();
 });
 
@@ -159,13 +159,13 @@ test("after the start, jobs wait for a broken module without using attempts", as
   const job = await task.enqueue();
   assert.deepEqual([errors, (await kron.jobs.get(job.id))?.state], [[unusable.code], "waiting"]);
   writeFileSync(path, working);
-  assert.equal(await job.result(), 1);
+  assert.strictEqual(await job.result(), 1);
 
   rmSync(path);
   const later = await task.enqueue();
   await until(async () => (await kron.jobs.get(later.id))?.state === "scheduled", "the job has snoozed");
   writeFileSync(path, working);
-  assert.equal(await later.result(), 1);
+  assert.strictEqual(await later.result(), 1);
   await kron.shutdown();
 });
 
@@ -175,8 +175,8 @@ test("the testing helpers run the module", async () => {
   const job = await task.enqueue(1, { after: "1d" });
   await kron.runJobs({ delayed: true });
 
-  assert.equal((await kron.jobs.get(job.id))?.state, "completed");
-  assert.equal(await runTask(task, 2), 2);
+  assert.strictEqual((await kron.jobs.get(job.id))?.state, "completed");
+  assert.strictEqual(await runTask(task, 2), 2);
   await kron.shutdown();
 });
 
@@ -198,9 +198,9 @@ test("a worker checks its modules, survives a crash, and terminates a hung job",
     .task("crash", { module, export: "exitOnce" })
     .task("spin", { module, export: "spin", concurrency: 1 });
   const running = worker.run();
-  assert.equal(await (await kron.enqueue("crash", null, { retry: { maxAttempts: 2, base: 1 } })).result(), 2);
+  assert.strictEqual(await (await kron.enqueue("crash", null, { retry: { maxAttempts: 2, base: 1 } })).result(), 2);
   const hung = await kron.enqueue("spin", null, { timeout: "1s", grace: 10, retry: false });
-  assert.equal((await hung.finished()).error?.code, "KRON_RUN_TIMEOUT");
+  assert.strictEqual((await hung.finished()).error?.code, "KRON_RUN_TIMEOUT");
 
   const marker = createMarkerPath();
   await kron.enqueue("spin", marker);
@@ -236,7 +236,7 @@ test("each process adds its own threads, and its concurrency caps them across qu
   const jobs = await kron.enqueueMany(inputs);
   const started = () => inputs.map(({ payload }) => payload).filter((marker) => existsSync(marker));
   await until(() => started().length >= 3, "every thread is busy");
-  assert.equal(await kron.jobs.count({ state: "running" }), 3);
+  assert.strictEqual(await kron.jobs.count({ state: "running" }), 3);
 
   await until(async () => {
     for (const marker of started()) rmSync(marker);
@@ -257,7 +257,7 @@ for (const isolate of ["thread", "process"] as const) {
     await before.shutdown({ drain: 0 });
 
     await after.start();
-    assert.equal((await after.jobs.finished(id)).result, "whole");
+    assert.strictEqual((await after.jobs.finished(id)).result, "whole");
     await after.shutdown();
   });
 }
@@ -284,7 +284,7 @@ for (const moment of ["before", "during", "after"] as const) {
 
     await (await kron.task("probe", noop).enqueue()).finished();
     kron.task("mail", () => "new");
-    assert.equal(await job.result(), "new");
+    assert.strictEqual(await job.result(), "new");
     await kron.shutdown();
   });
 }
@@ -302,7 +302,7 @@ test("kron worker start runs a module, and jobs that return early at its shutdow
     const flags = ["--server", rig.address, "--token-file", tokenFile, "--drain", "0s"];
     const worker = new KronProcess(["worker", "start", tasks, ...flags]);
     const result = await wait().finally(() => worker.child.kill("SIGTERM"));
-    assert.equal((await worker.exited()).exitCode, 0, worker.stderr);
+    assert.strictEqual((await worker.exited()).exitCode, 0, worker.stderr);
     return result;
   };
 

@@ -4,7 +4,7 @@
  * are the rest without `--all`.
  */
 
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
@@ -105,13 +105,13 @@ async function checkRecovered(disk: SimDisk, count: number, label: string): Prom
   const outcome = isComplete ? "nothing to do" : "repaired";
   deepEqual([repair.outcome, repair.lastIndex, repair.knownIndex], [outcome, count, entries.length], label);
   const machine = await open(disk);
-  equal(machine.digest, digests[count], label);
+  strictEqual(machine.digest, digests[count], label);
   const notices = machine.notices.map(({ kind }) => kind);
   if (isComplete && notices.every((kind) => kind === "snapshot-quarantined")) return notices;
   const killedImmediately = disk.copy();
   await machine.commit(later);
-  equal((await open(killedImmediately)).digest, digests[count], `${label}, second start`);
-  equal((await open(disk.copy())).digest, machine.digest, `${label}, start after a write`);
+  strictEqual((await open(killedImmediately)).digest, digests[count], `${label}, second start`);
+  strictEqual((await open(disk.copy())).digest, machine.digest, `${label}, start after a write`);
   return notices;
 }
 

@@ -1,6 +1,6 @@
 /** Tests the file backend against a failure in each disk call, power loss at each point, and damage to each byte. */
 
-import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { deepEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import type { SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -84,7 +84,7 @@ test("a failure in any disk call leaves the write atomic, and the next write suc
       }
       // On the simulated disk, a failed close leaves the file open.
       const failed = disk.trace[before + call - 1];
-      if (failed !== "close") equal(disk.openCount, openFiles, `call ${call}: a file was left open by ${failed}`);
+      if (failed !== "close") strictEqual(disk.openCount, openFiles, `call ${call}: a file was left open by ${failed}`);
       await store.close();
       deepEqual(contentOf(await open(disk)), newer);
       if (isPastLastCall) break;
@@ -127,7 +127,7 @@ test("power loss at any point leaves either the old file or the new one", async 
     }
     if (disk.calls - start < call) break;
   }
-  equal(seen.size, 2);
+  strictEqual(seen.size, 2);
   const disk = initial.copy();
   const store = await open(disk);
   await change(store);
@@ -153,7 +153,7 @@ test("detects a flipped, missing, or extra byte on open", async () => {
     initial.put(path, malformed);
     await rejects(open(initial), hasCode("KRON_SNAPSHOT_CORRUPT"));
   }
-  equal(initial.openCount, 0);
+  strictEqual(initial.openCount, 0);
 });
 
 /** Concatenates `parts` and appends a valid SHA-256. */
@@ -186,13 +186,13 @@ test("rejects a newer version, and treats a malformed file with a valid hash as 
   deepEqual(contentOf(await open(disk)), {});
   const unpack = (...entries: Uint8Array[]): unknown =>
     PagesIndex.parse(Buffer.concat(entries), entries.length, { from: 16, to: 24 });
-  equal(unpack(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
-  equal(unpack(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
-  equal(unpack(entry, entry), "keys out of order");
-  equal(unpack(packEntry("a", { position: 15, bytes: 8 })), "value out of bounds");
-  equal(unpack(packEntry("a", { position: 16, bytes: 7 })), "value out of bounds");
-  equal(unpack(packEntry("a", { position: 17, bytes: 8 })), "value out of bounds");
-  equal(unpack(packEntry("a", { position: 2 ** 53, bytes: 8 })), "value out of bounds");
+  strictEqual(unpack(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
+  strictEqual(unpack(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
+  strictEqual(unpack(entry, entry), "keys out of order");
+  strictEqual(unpack(packEntry("a", { position: 15, bytes: 8 })), "value out of bounds");
+  strictEqual(unpack(packEntry("a", { position: 16, bytes: 7 })), "value out of bounds");
+  strictEqual(unpack(packEntry("a", { position: 17, bytes: 8 })), "value out of bounds");
+  strictEqual(unpack(packEntry("a", { position: 2 ** 53, bytes: 8 })), "value out of bounds");
 });
 
 test("isolates a value that's corrupted after opening, and refuses to copy it", async () => {
@@ -205,7 +205,7 @@ test("isolates a value that's corrupted after opening, and refuses to copy it", 
   disk.close(handle);
   throws(() => store.get(bytesOf("b")), hasCode("KRON_SNAPSHOT_CORRUPT"));
   throws(() => contentOf(store), hasCode("KRON_SNAPSHOT_CORRUPT"));
-  equal(Buffer.from(store.get(bytesOf("a")) ?? []).toString(), "old");
+  strictEqual(Buffer.from(store.get(bytesOf("a")) ?? []).toString(), "old");
   await rejects(store.copyTo("/data/copy"), hasCode("KRON_SNAPSHOT_CORRUPT"));
   deepEqual(disk.paths(), [path]);
   await put(store, { a: "new" });
@@ -231,7 +231,7 @@ test("closes the file to replace it if the OS requires that, and reopens it if t
     deepEqual(contentOf(store), newer);
   }
   await store.close();
-  equal(disk.openCount, 0);
+  strictEqual(disk.openCount, 0);
 });
 
 test("stays usable if the directory sync fails after the old file was closed and replaced", async () => {
@@ -244,7 +244,7 @@ test("stays usable if the directory sync fails after the old file was closed and
   await change(store);
   deepEqual(contentOf(store), newer);
   await store.close();
-  equal(disk.openCount, 0);
+  strictEqual(disk.openCount, 0);
 });
 
 test("rejects a write even if its callback swallows a disk error", async () => {
@@ -275,7 +275,7 @@ test("copyTo() leaves no temporary file when any disk call fails", async () => {
     if (error !== undefined) ok(isKronError(error), `call ${call}`);
     disk.failAt = undefined;
     ok(!disk.paths().includes("/data/copy.next"), `call ${call}`);
-    equal(disk.openCount, 1, `call ${call}`);
+    strictEqual(disk.openCount, 1, `call ${call}`);
     await store.close();
     if (disk.calls - before < call) break;
   }
@@ -287,8 +287,8 @@ test("preserves the cause of an unrecognized disk error", async () => {
   const store = await open(disk);
   const error: unknown = await put(store, { a: "1" }).catch((thrown: unknown) => thrown);
   ok(isKronError(error, "KRON_SNAPSHOT_FAILED"));
-  equal((error.cause as NodeJS.ErrnoException).code, diskError("EROFS").code);
-  equal(footerBytes - hashBytes, 16);
+  strictEqual((error.cause as NodeJS.ErrnoException).code, diskError("EROFS").code);
+  strictEqual(footerBytes - hashBytes, 16);
 });
 
 test.run();

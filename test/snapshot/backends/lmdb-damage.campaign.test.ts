@@ -1,6 +1,6 @@
 /** A longer version of lmdb-damage.integration.test.ts. Set `KRON_SEED` to start from a different seed. */
 
-import { equal } from "node:assert/strict";
+import { strictEqual } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
 import { runDamageTrial } from "../damage-trial.ts";
 
@@ -13,7 +13,7 @@ test("files that pass verification never crash LMDB or return wrong values", asy
     const { rejected, accepted, failure } = await runDamageTrial(seed, 1000, 25);
     totals.rejected += rejected;
     totals.accepted += accepted;
-    equal(failure, undefined, `seed ${seed}`);
+    strictEqual(failure, undefined, `seed ${seed}`);
   }
   process.stdout.write(`${totals.rejected} rejected, ${totals.accepted} accepted, starting at seed ${firstSeed}\n`);
 });

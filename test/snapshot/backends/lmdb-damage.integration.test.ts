@@ -3,7 +3,7 @@
  * lmdb-damage.campaign.test.ts tries many more files.
  */
 
-import { equal, ok } from "node:assert/strict";
+import { ok, strictEqual } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
 import { runDamageTrial } from "../damage-trial.ts";
 
@@ -11,7 +11,7 @@ const test = suite("lmdb damage");
 
 test("files that pass verification never crash LMDB or return wrong values", async () => {
   const { rejected, accepted, failure } = await runDamageTrial(1, 300, 6);
-  equal(failure, undefined);
+  strictEqual(failure, undefined);
   ok(rejected > 0 && accepted > 0, `${rejected} rejected, ${accepted} accepted`);
 });
 

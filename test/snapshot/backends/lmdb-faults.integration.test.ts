@@ -1,6 +1,6 @@
 /** Tests the LMDB backend with full or failing disks, damaged values, and concurrent readers. */
 
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
@@ -30,8 +30,8 @@ test("creates private files and leaves no temporary ones", async () => {
   await put(store, { b: "2" });
   await store.copyTo(`${path}.1`);
   deepEqual(readdirSync(directory).sort(), ["kron.snapshot", "kron.snapshot.1"]);
-  equal(statSync(path).mode & 0o777, 0o600);
-  equal(statSync(`${path}.1`).mode & 0o777, 0o600);
+  strictEqual(statSync(path).mode & 0o777, 0o600);
+  strictEqual(statSync(`${path}.1`).mode & 0o777, 0o600);
   await store.close();
   dispose();
 });
@@ -111,7 +111,7 @@ test("a read-only backend sees a stable state and writes nothing to the director
   const original = pairsOf(writer);
   const { mtimeMs } = statSync(directory);
   const reader = await openLmdbBackend(path, { disk: nodeDisk, readOnly: true });
-  equal(statSync(directory).mtimeMs, mtimeMs);
+  strictEqual(statSync(directory).mtimeMs, mtimeMs);
   for (let round = 0; round < 4; round += 1) {
     await put(writer, { a: `${round}`.repeat(6000), c: `${round}` });
     deepEqual(pairsOf(reader), original);
@@ -210,10 +210,10 @@ test("maps LMDB errors to KRON_DISK_FULL or KRON_SNAPSHOT_FAILED", () => {
   deepEqual([ENOSPC, EDQUOT, -30792].map(codeOf), Array(3).fill("KRON_DISK_FULL"));
   deepEqual([EIO, EINVAL, -30781, undefined].map(codeOf), Array(4).fill("KRON_SNAPSHOT_FAILED"));
   const missing = { kind: "unavailable", reason: "no binary" } as const;
-  equal(lmdbWriteError(path, missing).code, "KRON_SNAPSHOT_FAILED");
+  strictEqual(lmdbWriteError(path, missing).code, "KRON_SNAPSHOT_FAILED");
   const isDiskErrorCode = (code: number): boolean => isDiskError({ kind: "failed", message: "m", code });
   deepEqual([ENOSPC, EDQUOT, EIO, EINVAL].map(isDiskErrorCode), [true, true, true, false]);
-  equal(isDiskError(missing), false);
+  strictEqual(isDiskError(missing), false);
 });
 
 const temporary = dirname(process.execPath);
@@ -247,9 +247,9 @@ test("rejects writes on a full disk, keeps serving reads, and recovers when spac
   await put(store, { d: "4" });
   await store.close();
   const recovered = await open(path);
-  equal(pairsOf(recovered).length, 4);
+  strictEqual(pairsOf(recovered).length, 4);
   await recovered.close();
-  equal(readFileSync(`${path}.1`).subarray(24, 28).toString("hex"), "dec0efbe");
+  strictEqual(readFileSync(`${path}.1`).subarray(24, 28).toString("hex"), "dec0efbe");
 });
 
 // Before 3.5.9, lmdb described the failed write in a 100-byte buffer, which large offsets and sizes overflow.
@@ -270,7 +270,7 @@ test("survives large writes that fail at the end of a large file", async () => {
     await put(store, { round: `${round}` });
   }
 
-  equal(pairsOf(store).length, 13);
+  strictEqual(pairsOf(store).length, 13);
   await store.close();
 });
 

@@ -1,6 +1,6 @@
 /** Tests processes that die in the middle of a write, from SIGKILL, `process.exit()`, or an uncaught error. */
 
-import { equal, ok } from "node:assert/strict";
+import { ok, strictEqual } from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -46,8 +46,8 @@ async function roundOf(path: string): Promise<number> {
   });
   await store.close();
   if (count === 0) return 0;
-  equal(count, 300);
-  equal(rounds.size, 1, "a write was only partly applied");
+  strictEqual(count, 300);
+  strictEqual(rounds.size, 1, "a write was only partly applied");
   return Number([...rounds][0]?.slice(0, 8));
 }
 
@@ -59,7 +59,7 @@ test("kill -9 leaves exactly the last acknowledged write or the next one", async
     const before = await roundOf(path);
     const minLines = 1 + roll(3);
     const { signal, rounds } = await runChild(path, "kill", roll(90), (text) => text.split("\n").length > minLines);
-    equal(signal, "SIGKILL");
+    strictEqual(signal, "SIGKILL");
     const acknowledged = rounds.at(-1) ?? before;
     const found = await roundOf(path);
     ok(found === acknowledged || found === acknowledged + 1, `found ${found}, acknowledged ${acknowledged}`);
@@ -74,7 +74,7 @@ test("process.exit() or an uncaught error during a write exits without losing ac
     const exitMode = afterMs % 3 === 0 ? "throw" : "exit";
     const before = await roundOf(path);
     const { code, rounds } = await runChild(path, exitMode, afterMs, () => false);
-    equal(code, exitMode === "exit" ? 7 : 1);
+    strictEqual(code, exitMode === "exit" ? 7 : 1);
     const acknowledged = rounds.at(-1) ?? before;
     const found = await roundOf(path);
     ok(found === acknowledged || found === acknowledged + 1, `found ${found}, acknowledged ${acknowledged}`);

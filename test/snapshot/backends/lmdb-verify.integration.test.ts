@@ -1,6 +1,6 @@
 /** Targeted damage to a real LMDB file. lmdb-damage.integration.test.ts does the same at random. */
 
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, rejects, strictEqual } from "node:assert/strict";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { type BackendRig, pairsOf, put } from "../backend-contract.ts";
@@ -99,7 +99,7 @@ const latent: Readonly<Record<string, Damage>> = {
 for (const [name, damage] of Object.entries(latent)) {
   test(`loses nothing when writing to a file with ${name}`, async () => {
     const content = await withFile(damage, contentAfterWrites);
-    equal(content.length, 300);
+    strictEqual(content.length, 300);
     deepEqual(content, await withFile(() => undefined, contentAfterWrites));
   });
 }

@@ -1,6 +1,6 @@
 /** Tests how a directory's snapshot backend is chosen, and migration between backends. */
 
-import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { deepEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -57,10 +57,10 @@ test("auto uses a plain file for a small snapshot and switches to LMDB as it gro
     await put(store, { a: "1" });
     deepEqual([store.kind, readdirSync(directory)], ["file", ["kron.snapshot.pages"]]);
     await put(store, { b: "x".repeat(60_000) });
-    equal(store.kind, "file");
+    strictEqual(store.kind, "file");
     await put(store, { c: "3" });
     deepEqual([store.kind, readdirSync(directory)], ["lmdb", ["kron.snapshot"]]);
-    equal(pairsOf(store).length, 3);
+    strictEqual(pairsOf(store).length, 3);
     await store.close();
   }));
 
@@ -93,7 +93,7 @@ test("with maxPlainBytes: 0, auto picks LMDB but creates nothing until the first
     await store.close();
     throws(() => store.get(bytesOf("a")), hasCode("KRON_STOPPED"));
     const reopened = await open(directory);
-    equal(pairsOf(reopened).length, 2);
+    strictEqual(pairsOf(reopened).length, 2);
     await reopened.close();
   }));
 
@@ -113,11 +113,11 @@ test("never falls back from an explicitly requested backend", () =>
   inDirectory(async (directory) => {
     await rejects(open(directory, { preference: "lmdb", probe: failingProbe }), hasCode("KRON_SNAPSHOT_FAILED"));
     const file = await open(directory, { preference: "file", probe: failingProbe });
-    equal(file.kind, "file");
+    strictEqual(file.kind, "file");
     await put(file, { a: "1" });
     await file.close();
     const lmdb = await open(directory, { preference: "lmdb" });
-    equal(lmdb.kind, "file");
+    strictEqual(lmdb.kind, "file");
     await lmdb.close();
   }));
 
@@ -131,20 +131,20 @@ for (const [from, to] of [
       await put(first, Object.fromEntries(Array.from({ length: 900 }, (_, index) => [`k${index}`, "v".repeat(3000)])));
       await first.close();
       const second = await open(directory, { preference: to });
-      equal(second.kind, from);
-      equal(pairsOf(second).length, 900);
+      strictEqual(second.kind, from);
+      strictEqual(pairsOf(second).length, 900);
       await rejects(
         second.write(() => Promise.reject(new Error("callback failed"))),
         /callback failed/,
       );
-      equal(second.kind, from);
+      strictEqual(second.kind, from);
       await put(second, { k1: "changed", k2: undefined });
-      equal(second.kind, to);
-      equal(pairsOf(second).length, 899);
+      strictEqual(second.kind, to);
+      strictEqual(pairsOf(second).length, 899);
       deepEqual(readdirSync(directory), [to === "lmdb" ? "kron.snapshot" : "kron.snapshot.pages"]);
       await second.close();
       const third = await open(directory, { preference: to });
-      equal(Buffer.from(third.get(bytesOf("k1")) ?? []).toString(), "changed");
+      strictEqual(Buffer.from(third.get(bytesOf("k1")) ?? []).toString(), "changed");
       await third.close();
     }));
 }
@@ -165,8 +165,8 @@ test("uses the newer snapshot when both backends have one, and leaves a single f
       await file.close();
       const store = await open(directory, { preference, probe: workingProbe });
       const newest = fileAge > lmdbAge ? "file" : "lmdb";
-      equal(age(store), 2);
-      equal(store.kind, newest);
+      strictEqual(age(store), 2);
+      strictEqual(store.kind, newest);
       await put(store, { more: "1" });
       const keys = pairsOf(store).map(([key]) => key);
       deepEqual(keys, newest === "file" ? ["age", "file", "more"] : ["age", "lmdb", "more", "stale"]);
@@ -188,15 +188,15 @@ test("reports a damaged file's path, and opens once the file is quarantined", ()
       writeFileSync(bad, "garbage");
       const error: unknown = await open(directory).catch((thrown: unknown) => thrown);
       ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"));
-      equal(error.details?.path, bad);
-      equal(quarantine(nodeDisk, bad, 5), `${bad}.damaged-5`);
-      equal(readFileSync(`${bad}.damaged-5`, "utf8"), "garbage");
+      strictEqual(error.details?.path, bad);
+      strictEqual(quarantine(nodeDisk, bad, 5), `${bad}.damaged-5`);
+      strictEqual(readFileSync(`${bad}.damaged-5`, "utf8"), "garbage");
       const store = await open(directory);
-      equal(pairsOf(store).length, 1);
+      strictEqual(pairsOf(store).length, 1);
       await store.close();
     }
     writeFileSync(path, "again");
-    equal(quarantine(nodeDisk, path, 5), `${path}.damaged-5-2`);
+    strictEqual(quarantine(nodeDisk, path, 5), `${path}.damaged-5-2`);
   }));
 
 test("removes leftovers from interrupted writes", () =>
@@ -226,8 +226,8 @@ test("doesn't fall back when the LMDB probe fails on a full disk", () =>
     await rejects(put(store, { a: "1" }), hasCode("KRON_DISK_FULL"));
     isFull = false;
     await put(store, { a: "1" });
-    equal(store.kind, "lmdb");
-    equal(await probeLmdb(directory, nodeDisk), undefined, "the probe also works next to an existing file");
+    strictEqual(store.kind, "lmdb");
+    strictEqual(await probeLmdb(directory, nodeDisk), undefined, "the probe also works next to an existing file");
     await store.close();
   }));
 
@@ -236,9 +236,9 @@ test("reports why the LMDB probe process failed", () =>
     const { execPath } = process;
     try {
       process.execPath = "/bin/false";
-      equal(await probeLmdb(directory, nodeDisk), "the probe process exited with 1");
+      strictEqual(await probeLmdb(directory, nodeDisk), "the probe process exited with 1");
       process.execPath = "/bin/true";
-      equal(await probeLmdb(directory, nodeDisk), "the probe process exited with no result");
+      strictEqual(await probeLmdb(directory, nodeDisk), "the probe process exited with no result");
     } finally {
       process.execPath = execPath;
     }
@@ -267,12 +267,12 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
     writeFileSync(join(isolatedDirectory, "main.js"), script);
     const run = (): string =>
       spawnSync(process.execPath, [join(isolatedDirectory, "main.js"), directory], { encoding: "utf8" }).stdout;
-    equal(run(), "file");
+    strictEqual(run(), "file");
     const store = await open(directory);
     await put(store, { a: "1" });
     await store.close();
     const before = readFileSync(join(directory, "kron.snapshot"));
-    equal(run(), "KRON_SNAPSHOT_FAILED");
+    strictEqual(run(), "KRON_SNAPSHOT_FAILED");
     deepEqual(readFileSync(join(directory, "kron.snapshot")), before);
   }));
 

@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, strictEqual } from "node:assert/strict";
 import { hasSubscribers } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer, type Server, type ServerResponse } from "node:http";
@@ -45,7 +45,7 @@ test("a request counts as open until its response ends, even on a keep-alive con
       await once(response.end(), "close");
       deepEqual(openRequests(), []);
     }
-    equal(listenerCounts.size, 1);
+    strictEqual(listenerCounts.size, 1);
   });
 });
 
@@ -66,7 +66,7 @@ test("upgrades and event streams don't count, but a download does", async () => 
     ] as const) {
       const response = await send(server, client);
       response.setHeader("content-type", type).flushHeaders();
-      equal(openRequests().length, count);
+      strictEqual(openRequests().length, count);
       await once(response.end(), "close");
     }
     client.write(formatRequest("Connection: Upgrade\r\nUpgrade: websocket\r\n"));
@@ -102,14 +102,14 @@ test("tracking lasts from the first start until the last shutdown, and a failed 
   const isTracking = (): boolean => hasSubscribers("http.server.request.start");
   const dataDir = freshDirectory();
   const [first, second] = [createKron({ dataDir }), createKron()];
-  equal(isTracking(), false);
+  strictEqual(isTracking(), false);
   await first.start();
   await second.start();
-  equal(await codeOf(() => createKron({ dataDir }).start()), "KRON_DIR_LOCKED");
+  strictEqual(await codeOf(() => createKron({ dataDir }).start()), "KRON_DIR_LOCKED");
   await first.shutdown();
-  equal(isTracking(), true);
+  strictEqual(isTracking(), true);
   await second.shutdown();
-  equal(isTracking(), false);
+  strictEqual(isTracking(), false);
 });
 
 test.run();
