@@ -3,14 +3,17 @@
  * open. Each copy is taken while Kron is running, so it's what a crash would leave behind.
  */
 
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { copyDirectory } from "../support/copy-directory.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
+import { libraryPath } from "../support/library-path.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
+import { freezeBacklog } from "./freeze-backlog.ts";
 import { frozenOptions, releasesPath, runCli, writeFrozenData } from "./frozen-data.ts";
+import { saveDirectory, saveSchema } from "./frozen-files.ts";
 
 const version = process.argv[2] ?? "";
 if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version))
@@ -27,11 +30,7 @@ for (const snapshot of ["file", "lmdb"] as const) {
   const kron = new Kron({ ...frozenOptions, dataDir, snapshot });
   await kron.start();
   await writeFrozenData(kron, dataDir);
-  const copy = join(target, `directory-${snapshot}`);
-  copyDirectory(dataDir, copy);
-  // None of these holds data, and `.gitignore` would hide the rest from Git.
-  for (const name of ["kron.origin", "kron.lock", "kron.token", "kron.aof.next", ".gitignore"])
-    rmSync(join(copy, name), { force: true });
+  saveDirectory(dataDir, join(target, `directory-${snapshot}`));
   if (snapshot === "file") await runCli("backup", join(target, "backup.kron"), "--data-dir", dataDir);
   await kron.shutdown({ drain: 0 });
 }
@@ -41,10 +40,11 @@ try {
   const kron = new Kron({ ...frozenOptions, store: server.url, allow: ["command", "http"] });
   await kron.start();
   await writeFrozenData(kron);
-  // Older versions of psql don't have `\restrict`.
-  writeFileSync(join(target, "postgres.sql"), (await server.dump("kron")).replace(/^\\(un)?restrict .*\n/gm, ""));
+  await saveSchema(server, join(target, "postgres.sql"));
   await kron.shutdown({ drain: 0 });
 } finally {
   await server.remove();
 }
+
+await freezeBacklog(join(target, "backlog"), libraryPath, maxFormat);
 console.log(`Wrote ${target}`);

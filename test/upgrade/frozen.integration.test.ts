@@ -1,14 +1,15 @@
 /** Opens the data that each release wrote. If this fails after a release, fix the code: users have data like this. */
 
 import assert from "node:assert/strict";
-import { chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import { copyDirectory, filesUnder } from "../support/copy-directory.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { codeOf, freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { checkFrozenData, frozenOptions, releasesPath, runCli } from "./frozen-data.ts";
+import { loadDirectory } from "./frozen-files.ts";
 
 const test = suite("data from earlier releases");
 const versions = readdirSync(releasesPath);
@@ -29,10 +30,7 @@ for (const version of versions) {
   for (const name of ["directory-file", "directory-lmdb"]) {
     test(`opens ${name} from ${version}`, async () => {
       const dataDir = freshDirectory();
-      copyDirectory(join(releasesPath, version, name), dataDir);
-      // Git doesn't store permissions, and `kron doctor` checks them.
-      for (const file of filesUnder(dataDir)) chmodSync(join(dataDir, file), 0o600);
-      chmodSync(join(dataDir, "history"), 0o700);
+      loadDirectory(join(releasesPath, version, name), dataDir);
       await check("--data-dir", dataDir);
     });
   }

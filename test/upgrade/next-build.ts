@@ -3,13 +3,9 @@
  * option, and format.
  */
 
-import assert from "node:assert/strict";
-import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { maxFormat, minFormat } from "../../src/core/model/format.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
-import { freshDirectory } from "../support/runtimes.ts";
+import { createPatchedBuild, type Patch } from "./patched-build.ts";
 
 /** The next build's leader writes this record once a second, as soon as the format allows it. */
 export const newRecord = "RUNTIME_NOTED";
@@ -27,7 +23,7 @@ const writeRecord = `
     logWriter.propose([Kind.${newRecord}]);
   }`;
 const optionRow = `{ type: integer(1, 9), help: "", field: "${newOption}", logIndex: ${optionalPolicies.length + 3}, sinceFormat: ${nextFormat} }`;
-const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
+const patches: readonly Patch[] = [
   [/var maxFormat = \d+;/, `var maxFormat = ${nextFormat};`],
   [/var policyOptions = \{/, `$& ${newOption}: ${optionRow},`],
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
@@ -45,15 +41,5 @@ const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
  * Installs the next build in a temporary directory, and returns the directory that has its `index.js` and `kron.js`.
  */
 export function createNextBuild(): string {
-  const root = freshDirectory();
-  for (const path of ["dist/lib", "package.json"]) cpSync(repositoryPath(path), join(root, path), { recursive: true });
-  symlinkSync(repositoryPath("node_modules"), join(root, "node_modules"));
-  const directory = join(root, "dist/lib");
-  const paths = readdirSync(directory).flatMap((name) => (name.endsWith(".js") ? join(directory, name) : []));
-  for (const [find, replacement] of patches) {
-    const [path, ...others] = paths.filter((path) => find.test(readFileSync(path, "utf8")));
-    assert.ok(path !== undefined && others.length === 0, `${find} must match exactly one file in the bundle`);
-    writeFileSync(path, readFileSync(path, "utf8").replace(find, replacement));
-  }
-  return directory;
+  return createPatchedBuild(patches);
 }

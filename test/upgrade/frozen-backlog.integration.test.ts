@@ -1,0 +1,99 @@
+/** Runs each release's backlog: a third in its own format, a third after the upgrade, and a third after a restart. */
+
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
+import type { Kron, KronOptions } from "../../src/index.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { instancesIn, type Library, runStage } from "./frozen-backlog.ts";
+import { frozenOptions, releasesPath, runCli } from "./frozen-data.ts";
+import { loadDirectory } from "./frozen-files.ts";
+import { createPatchedBuild } from "./patched-build.ts";
+
+const test = suite("backlogs from earlier releases");
+const versions = readdirSync(releasesPath);
+
+// This build upgrades the format once a file exists, instead of after a minute. A file reaches the engine's thread too.
+const upgradeSwitch = `${freshDirectory()}.upgrade`;
+const isSwitchOff = `!process.getBuiltinModule("fs").existsSync(${JSON.stringify(upgradeSwitch)})`;
+const build = createPatchedBuild([
+  [/if \(state\.format === maxFormat/, `$& || ${isSwitchOff}`],
+  [/var formatUpgradeDelayMs = .*;/, "var formatUpgradeDelayMs = 1000;"],
+]);
+const library: Library = await import(pathToFileURL(join(build, "index.js")).href);
+
+async function runBacklog(source: string, deployment: readonly KronOptions[]): Promise<void> {
+  const hasOutbox = deployment.some(({ store }) => store !== undefined);
+  let format = Number(readFileSync(join(source, "format.txt"), "utf8"));
+  const info = (fields: { format?: number }): void => {
+    format = fields.format ?? format;
+  };
+
+  const whileRunning = async (use: (instances: readonly Kron[]) => Promise<void>): Promise<void> => {
+    const instances = deployment.map(
+      (own) => new library.Kron({ ...frozenOptions, ...own, logger: { ...quiet, info } }),
+    );
+    try {
+      await Promise.all(instances.map((kron) => kron.start()));
+      await use(instances);
+    } finally {
+      await Promise.all(instances.map((kron) => kron.shutdown({ drain: 0 })));
+    }
+  };
+
+  rmSync(upgradeSwitch, { force: true });
+  await whileRunning(async (instances) => {
+    await runStage(library, instances, "opened", hasOutbox);
+
+    writeFileSync(upgradeSwitch, "");
+    await until(() => format === maxFormat, "the format is upgraded");
+    await runStage(library, instances, "upgraded", hasOutbox);
+
+    await instances[0]?.checkpoint();
+  });
+  await whileRunning((instances) => runStage(library, instances, "restarted", hasOutbox));
+}
+
+for (const version of versions) {
+  for (const mode of ["directory", "cluster"] as const) {
+    test(`runs every job in a ${mode} from ${version}`, async () => {
+      const source = join(releasesPath, version, "backlog");
+      const root = freshDirectory();
+      loadDirectory(source, root);
+      const deployment = instancesIn(root, mode);
+
+      await runBacklog(source, deployment);
+
+      for (const { dataDir } of deployment) await runCli("doctor", "--data-dir", dataDir);
+    });
+  }
+}
+
+test.skipRest(postgresMissing);
+
+for (const version of versions) {
+  test(`runs every job in a PostgreSQL schema and its outbox from ${version}`, async () => {
+    const source = join(releasesPath, version, "backlog");
+    const server = await PostgresServer.start("fsync=off");
+    const isOutboxEmpty = async (): Promise<boolean> => (await server.sql("select count(*) from kron.outbox")) === "0";
+    try {
+      await server.restore("kron", readFileSync(join(source, "postgres.sql"), "utf8"));
+      assert.equal(await isOutboxEmpty(), false);
+
+      await runBacklog(source, [{ store: server.url }]);
+
+      assert.equal(await isOutboxEmpty(), true);
+      await runCli("doctor", "--store", server.url);
+    } finally {
+      await server.remove();
+    }
+  });
+}
+
+test.run();
