@@ -7,7 +7,6 @@ import { peers } from "../peers/peers.ts";
 import { formatTable } from "../stats.ts";
 import type { Workload } from "../workload.ts";
 import { drawChart } from "./chart.ts";
-import { renderGoals } from "./goals.ts";
 import { formatValue, type Results, summarize } from "./results.ts";
 
 /** A workload's name, one of its columns, and a title that makes sense outside its table. */
@@ -59,8 +58,6 @@ export function writeReport(root: string, workloads: readonly Workload[], result
       workload.description,
       renderWorkload(workload, results),
     ]),
-    "## Design goals",
-    renderGoals(results),
     "## Setup",
     renderSetup(workloads, results),
     "## Reproducing",
