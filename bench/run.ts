@@ -19,7 +19,7 @@ import { parseArgs } from "node:util";
 import { killOnExit } from "../scripts/harness/processes.ts";
 import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { canSlowSyncs, withSlowSyncs } from "./disk/slow-syncs.ts";
-import { preparePeer } from "./peers/peers.ts";
+import { preparePeer, runtimeOf } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
 import { writeReport } from "./report/report.ts";
 import { describeMachine, loadResults, type RowResult, saveResults, type WorkloadResult } from "./report/results.ts";
@@ -150,7 +150,7 @@ async function runRounds(
 async function measure({ name }: Workload, row: string, services: Services): Promise<readonly Sample[]> {
   const context = { ...(await services.reset()), scale: flags.quick ? 0.1 : 1 };
   const script = fileURLToPath(new URL("./measure.js", import.meta.url));
-  const child = spawn(process.execPath, ["--expose-gc", script, name, row, JSON.stringify(context)], {
+  const child = spawn(runtimeOf(row), ["--expose-gc", script, name, row, JSON.stringify(context)], {
     // Loading extra certificates would count toward startup time and memory.
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
     stdio: ["ignore", "pipe", "pipe"],

@@ -7,6 +7,7 @@ import { type Column, timeMs, type Workload } from "./workload.ts";
 
 /** Some queues are so slow to take single jobs that they'd need minutes for a whole backlog. */
 const maxSinglesMs = 1_000;
+const oneCallerMs = 500;
 
 export const rateColumns = {
   enqueue: { title: "Enqueue", unit: "/s" },
@@ -19,6 +20,7 @@ export const rateColumns = {
 export function warmAndCold(kilobytes: number, jobCount: number): Pick<Workload, "columns" | "measure"> {
   return {
     columns: {
+      one: { title: "One caller's enqueues", unit: "/s", table: "Warm" },
       ...Object.fromEntries(Object.entries(rateColumns).map(([id, column]) => [id, { ...column, table: "Warm" }])),
       delay: { title: "Event loop delay, p99", unit: "ms", table: "Warm" },
       memory: { title: "Peak memory", unit: "MB", table: "Warm" },
@@ -34,7 +36,8 @@ export function warmAndCold(kilobytes: number, jobCount: number): Pick<Workload,
       const warm = await measureBacklog(peer, kilobytes, count);
 
       const memory = process.resourceUsage().maxRSS / 1_024;
-      return { ...warm, memory, coldEnqueue: cold.enqueue, coldDrain: cold.drain, coldLife: cold.life };
+      const one = await measureOneCaller(peer, kilobytes);
+      return { one, ...warm, memory, coldEnqueue: cold.enqueue, coldDrain: cold.drain, coldLife: cold.life };
     },
   };
 }
@@ -53,6 +56,14 @@ export async function measureBacklog(peer: Peer, kilobytes: number, count: numbe
   const enqueue = (singles * 1_000) / singlesMs;
   const bulk = ((count - singles) * 1_000) / bulkMs;
   return { enqueue, bulk, drain, life: 1 / (1 / Math.max(enqueue, bulk) + 1 / drain), delay: delayMs };
+}
+
+/** Resolves to enqueues per second. The jobs are left waiting. */
+async function measureOneCaller(peer: Peer, kilobytes: number): Promise<number> {
+  const startMs = performance.now();
+  let count = 0;
+  while (performance.now() - startMs < oneCallerMs) await peer.add(createPayload(count++, kilobytes));
+  return (count * 1_000) / (performance.now() - startMs);
 }
 
 async function measureDrain(peer: Peer, count: number): Promise<DrainResult> {

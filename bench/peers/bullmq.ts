@@ -1,4 +1,4 @@
-import { concurrency, type OpenPeer, type Payload } from "./peer.ts";
+import { concurrency, type OpenPeer, type Payload, type Peer } from "./peer.ts";
 
 /** The subset of BullMQ's API that we use. */
 interface BullMq {
@@ -17,9 +17,11 @@ interface BullMq {
   ) => { close(): Promise<void> };
 }
 
-export const openBullMq: OpenPeer = async ({ redisPort }, load) => {
-  const { Queue, Worker } = load<BullMq>("bullmq");
-  const options = { connection: { host: "127.0.0.1", port: redisPort, maxRetriesPerRequest: null } };
+export const openBullMq: OpenPeer = ({ redisPort }, load) =>
+  openWithBullMqApi(load("bullmq"), { connection: { host: "127.0.0.1", port: redisPort, maxRetriesPerRequest: null } });
+
+/** Opens any library that has BullMQ's API. `options` go to both its queue and its worker. */
+export async function openWithBullMqApi({ Queue, Worker }: BullMq, options: object): Promise<Peer> {
   const queue = new Queue("jobs", options);
   await queue.waitUntilReady();
   return {
@@ -33,4 +35,4 @@ export const openBullMq: OpenPeer = async ({ redisPort }, load) => {
       return () => worker.close();
     },
   };
-};
+}

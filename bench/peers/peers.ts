@@ -15,6 +15,8 @@ export interface PeerSpec {
   readonly title: string;
   /** How the setup differs from the defaults, apart from concurrency. */
   readonly settings: string;
+  /** Set if a power failure can lose a job that the queue has acknowledged, with these settings. */
+  readonly skipsSync?: true;
   /** The queue's own package comes first. */
   readonly packages: readonly string[];
   /** Adapters load on demand, so that none counts toward another's memory. */
@@ -22,6 +24,7 @@ export interface PeerSpec {
 }
 
 const minNodeVersion = 24;
+const bunPackage = `@oven/bun-${process.platform}-${process.arch.replace("arm64", "aarch64")}`;
 
 export const peers: Readonly<Record<string, PeerSpec>> = {
   kron: {
@@ -55,6 +58,21 @@ export const peers: Readonly<Record<string, PeerSpec>> = {
     packages: ["pg-boss@12.40.0"],
     load: async () => (await import("./pg-boss.ts")).openPgBoss,
   },
+  plainjob: {
+    title: "plainjob",
+    settings:
+      "`synchronous = FULL`, on better-sqlite3's prebuilt binary. Its default skips the sync, so a power failure can lose jobs",
+    packages: ["plainjob@0.0.14", "better-sqlite3@13.2.0"],
+    load: async () => (await import("./plainjob.ts")).openPlainjob,
+  },
+  bunqueue: {
+    title: "bunqueue (no sync)",
+    settings:
+      "Embedded, on Bun, with `batchSize` equal to the concurrency. `durable: true` bypasses its write buffer, so jobs survive a crash. It has no option to sync them",
+    skipsSync: true,
+    packages: ["bunqueue@2.9.5", `${bunPackage}@1.5.0`],
+    load: async () => (await import("./bunqueue.ts")).openBunqueue,
+  },
 };
 
 /** Returns a workload's rows for all peers except `omitted`. */
@@ -87,7 +105,14 @@ export function preparePeer(id: string): Error | undefined {
   return undefined;
 }
 
-/** Opens an empty queue. */
+/** Returns the program that runs a row: Bun if its peer requires it, and otherwise this Node.js. */
+export function runtimeOf(id: string): string {
+  const packages = peers[id]?.packages ?? [];
+  const needsBun = packages.some((name) => name.startsWith(bunPackage));
+  return needsBun ? join(directoryOf(packages), "node_modules", bunPackage, "bin/bun") : process.execPath;
+}
+
+/** Opens a queue, creating its storage if necessary. */
 export async function openPeer(id: string, context: Context): Promise<Peer> {
   const { load } = peers[id] as PeerSpec;
   return (await load())(context, loaderOf(id));

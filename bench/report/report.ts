@@ -19,6 +19,7 @@ const throughputMetrics: readonly Metric[] = [
   ["payloads-2kb", "life", "Whole life"],
 ];
 const headlineMetrics: readonly Metric[] = [
+  ["payloads-2kb", "one", "Enqueue, one caller"],
   ...throughputMetrics,
   ["payloads-2kb", "coldLife", "Whole life, cold"],
   ["payloads-2kb", "delay", "Event loop delay, p99"],
@@ -49,8 +50,10 @@ export function writeReport(root: string, workloads: readonly Workload[], result
       "differences and measure on your own hardware. Each cell is a median of at least three samples, with their range in parentheses.",
     `![${chartTitle}. The tables below have the same data.](../${chartPath})`,
     "## Where Kron loses",
-    "On local disk, compared with the best of the other queues:",
-    renderLosses(workloads, results, "kron", ["bullmq", "graphile-worker", "pg-boss"]),
+    "On local disk, compared with the best of the other queues that sync each job:",
+    renderLosses(workloads, results, "kron", ["bullmq", "graphile-worker", "pg-boss", "plainjob"]),
+    "On local disk, compared with bunqueue, which can lose jobs in a power failure:",
+    renderLosses(workloads, results, "kron", ["bunqueue"]),
     "On PostgreSQL, compared with the best of the other PostgreSQL queues:",
     renderLosses(workloads, results, "kron-postgres", ["graphile-worker", "pg-boss"]),
     ...workloads.flatMap((workload) => [
@@ -61,7 +64,7 @@ export function writeReport(root: string, workloads: readonly Workload[], result
     "## Setup",
     renderSetup(workloads, results),
     "## Reproducing",
-    `In a clone, install Node.js 24, Redis, PostgreSQL, and a C compiler, and run \`npm run bench\` on an idle Linux machine. It takes about 15 minutes, after installing the other
+    `In a clone, install Node.js 24, Redis, PostgreSQL, and a C compiler, and run \`npm run bench\` on an idle Linux machine. It installs the other
 queues in a temporary directory. To rerun only some workloads, name them: ${workloads.map(({ name }) => `\`${name}\``).join(", ")}.
 The raw samples are in \`bench/results.json\`.`,
     "Two slower benchmarks run separately: `node dist/bench/ui.js` for the dashboard, and `node dist/bench/board.js` for SD card wear.",
@@ -91,8 +94,8 @@ function renderHeadline(results: Results | undefined): string {
   const table = formatTable(["Queue", "Version", ...headlineMetrics.map(([, , title]) => title)], rows, 2);
 
   return `Medians for 2 KB jobs, 64 at a time, in a warm process with Kron's default settings, on ${machine.description}.
-Every queue syncs a job to disk before acknowledging it, which takes ${formatValue(machine.syncMs, "ms")} here. A job's whole life is its enqueue, by the faster
-method, and then its processing.\n\n${table}`;
+Every queue but bunqueue is set to sync a job to disk before acknowledging it, which takes ${formatValue(machine.syncMs, "ms")} here. A job's whole life is its
+enqueue, by the faster method, and then its processing.\n\n${table}`;
 }
 
 function versionOf(packages: readonly string[]): string {
@@ -100,12 +103,21 @@ function versionOf(packages: readonly string[]): string {
 }
 
 function renderSetup(workloads: readonly Workload[], results: Results | undefined): string {
-  const rows = Object.values(peers).map(({ title, packages, settings }) => [title, versionOf(packages), settings]);
-  const method = `Every queue syncs a job before acknowledging it. Each row starts in a fresh process on empty storage. For throughput, so does each
+  const rows = Object.values(peers).map(({ title, packages, settings, skipsSync }) => [
+    title,
+    versionOf(packages),
+    skipsSync ? "No" : "Yes",
+    settings,
+  ]);
+  const method = `Each row starts in a fresh process on empty storage. For throughput, so does each
 sample, and the queues take turns. Graphile Worker deletes finished
 jobs, while Kron records them in its history. PostgreSQL has its default settings, apart from allowing more connections.
 Each queue has its default connection pool, which limits how many enqueues can share a sync in pg-boss and Graphile Worker.`;
-  const table = formatTable(["Queue", "Version", "Changes from the defaults, besides concurrency"], rows, 3);
+  const table = formatTable(
+    ["Queue", "Version", "Jobs survive power loss", "Changes from the defaults, besides concurrency"],
+    rows,
+    4,
+  );
   if (results === undefined) return `${method}\n\n${table}`;
   return [...renderRuns(workloads, results), method, table].join("\n\n");
 }
@@ -160,12 +172,16 @@ function renderLosses(
       const kron = summarize(results, name, kronId, id)?.median;
       if (kron === undefined) return [];
 
-      const rivals = rivalIds.flatMap((rival) => summarize(results, name, rival, id)?.median ?? []);
-      const best = column.unit === "/s" ? Math.max(kron, ...rivals) : Math.min(kron, ...rivals);
+      const medians = rivalIds.map((rival) => summarize(results, name, rival, id)?.median ?? kron);
+      const isHigherBetter = column.unit === "/s";
+      const best = isHigherBetter ? Math.max(kron, ...medians) : Math.min(kron, ...medians);
+      if (best === kron) return [];
+
+      const winner = rivalIds.length === 1 ? "" : `${peers[rivalIds[medians.indexOf(best)] ?? ""]?.title}'s `;
       const label = `${column.table ?? ""} ${column.title}`
         .trim()
         .replace(/\b[A-Z](?![A-Z])/g, (letter) => letter.toLowerCase());
-      return best === kron ? [] : `${label} (${formatValue(kron)} against ${formatValue(best, column.unit)})`;
+      return `${label} (${formatValue(kron)} against ${winner}${formatValue(best, column.unit)})`;
     });
     return losses.length === 0 ? [] : `- **${title}:** ${losses.join("; ")}.`;
   });

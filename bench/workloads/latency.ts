@@ -8,7 +8,7 @@ export const workload: Workload = {
   name: "latency",
   title: "Latency",
   description: `**Idle** is the time from calling enqueue until the handler starts. **Burst** is how late the handlers start when 2,000 delayed jobs come due at
-once. Graphile Worker polls for those, every 2 seconds by default.`,
+once. Graphile Worker polls for those, every 2 seconds by default, and plainjob polls for all jobs, every second.`,
   columns: {
     idle: { title: "Idle, p50", unit: "ms" },
     burst: { title: "Burst, p99", unit: "ms" },

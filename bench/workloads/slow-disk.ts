@@ -11,9 +11,9 @@ export const workload: Workload = {
   name: "slow-disk",
   title: "A slow disk",
   description: `A cold backlog of 6,000 jobs with 2 KB payloads, after 50 from a single caller. To emulate a cloud volume, a preloaded library adds ${syncDelayMs} ms to
-every sync in the app, Redis, and PostgreSQL.`,
+every sync in the app, Redis, and PostgreSQL. plainjob's jobs can't share a sync, so it gets 1,500 to save time. bunqueue doesn't sync, so it's left out.`,
   columns: { one: { title: "One caller's enqueue", unit: "ms" }, ...rateColumns },
-  rows: peerRows("pg-boss"),
+  rows: peerRows("pg-boss", "bunqueue"),
   syncDelayMs,
   async measure(row, context) {
     const peer = await openPeer(row, context);
@@ -21,6 +21,7 @@ every sync in the app, Redis, and PostgreSQL.`,
     if (Math.min(...durationsMs) < syncDelayMs)
       throw new Error("A job was acknowledged without waiting for the slow disk");
 
-    return { one: median(durationsMs), ...(await measureBacklog(peer, kilobytes, 6_000 * context.scale)) };
+    const count = (row === "plainjob" ? 1_500 : 6_000) * context.scale;
+    return { one: median(durationsMs), ...(await measureBacklog(peer, kilobytes, count)) };
   },
 };
