@@ -19,6 +19,7 @@ import { parseArgs } from "node:util";
 import { killOnExit } from "../scripts/harness/processes.ts";
 import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { canSlowSyncs, withSlowSyncs } from "./disk/slow-syncs.ts";
+import { type Command, onSmallVolume } from "./disk/small-volume.ts";
 import { preparePeer, runtimeOf } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
 import { writeReport } from "./report/report.ts";
@@ -26,6 +27,7 @@ import { describeMachine, loadResults, type RowResult, saveResults, type Workloa
 import { type Sample, sampleCount, type Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as batches } from "./workloads/batches.ts";
+import { workload as capacity } from "./workloads/capacity.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as health } from "./workloads/health.ts";
 import { workload as importing } from "./workloads/import.ts";
@@ -35,6 +37,7 @@ import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as producer } from "./workloads/producer.ts";
 import { workload as rates } from "./workloads/rates.ts";
+import { workload as restart } from "./workloads/restart.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
@@ -44,6 +47,8 @@ const workloads = [
   payloads10Kb,
   slowDisk,
   latency,
+  capacity,
+  restart,
   importing,
   startup,
   failover,
@@ -147,10 +152,13 @@ async function runRounds(
   return rows;
 }
 
-async function measure({ name }: Workload, row: string, services: Services): Promise<readonly Sample[]> {
+async function measure({ name, volumeMb }: Workload, row: string, services: Services): Promise<readonly Sample[]> {
   const context = { ...(await services.reset()), scale: flags.quick ? 0.1 : 1 };
   const script = fileURLToPath(new URL("./measure.js", import.meta.url));
-  const child = spawn(runtimeOf(row), ["--expose-gc", script, name, row, JSON.stringify(context)], {
+  const command: Command = [runtimeOf(row), "--expose-gc", script, name, row, JSON.stringify(context)];
+  const [program, ...args] = volumeMb === undefined ? command : onSmallVolume(command, context.directory, volumeMb);
+
+  const child = spawn(program, args, {
     // Loading extra certificates would count toward startup time and memory.
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
     stdio: ["ignore", "pipe", "pipe"],

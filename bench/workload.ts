@@ -13,8 +13,8 @@ export type Sample = Readonly<Record<string, number>>;
 
 export interface Column {
   readonly title: string;
-  /** Higher is better for `/s`, and lower for the rest. */
-  readonly unit: "/s" | "ms" | "MB" | "%" | "";
+  /** Higher is better for `/s` and `jobs`, and lower for the rest. */
+  readonly unit: "/s" | "jobs" | "ms" | "MB" | "%" | "";
   /** Splits a workload's columns into several tables, and names this one's. */
   readonly table?: string;
 }
@@ -43,6 +43,8 @@ export interface Workload {
   readonly rows: Readonly<Record<string, string>>;
   /** Added to every disk sync, in the app and in the servers. */
   readonly syncDelayMs?: number;
+  /** Puts the directory on a volume of this size. */
+  readonly volumeMb?: number;
   /**
    * Measures one row. It's repeated, each time in a new process, until the row has `sampleCount` samples. The process
    * exits afterward, so this needn't clean up.

@@ -2,10 +2,10 @@ import { join } from "node:path";
 import { batch, Kron } from "kron-scheduler";
 import type { Handler, OpenPeer, Payload } from "./peer.ts";
 
-export function openKron(storage: "disk" | "postgres"): OpenPeer {
+export function openKron(storage: "disk" | "postgres", profile?: "edge"): OpenPeer {
   return async ({ directory, postgresUrl, role }) => {
     const location = storage === "disk" ? { dataDir: join(directory, "data") } : { store: postgresUrl };
-    const kron = new Kron({ ...location, role: role && "producer" });
+    const kron = new Kron({ ...location, profile, role: role && "producer" });
     if (role !== "cold-producer") await kron.start();
 
     let handle: Handler | undefined;

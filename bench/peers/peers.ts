@@ -82,6 +82,13 @@ export function peerRows(...omitted: readonly string[]): Record<string, string> 
   );
 }
 
+/** The rows for the queues that need no server. */
+export const embeddedRows = {
+  kron: "Kron",
+  "kron-edge": "Kron, edge profile",
+  ...peerRows("kron-postgres", "bullmq", "graphile-worker", "pg-boss"),
+};
+
 /** Installs a peer's packages unless they're cached. Returns the error if it can't. */
 export function preparePeer(id: string): Error | undefined {
   const packages = peers[id]?.packages ?? [];
@@ -114,8 +121,9 @@ export function runtimeOf(id: string): string {
 
 /** Opens a queue, creating its storage if necessary. */
 export async function openPeer(id: string, context: Context): Promise<Peer> {
-  const { load } = peers[id] as PeerSpec;
-  return (await load())(context, loaderOf(id));
+  const open =
+    id === "kron-edge" ? (await import("./kron.ts")).openKron("disk", "edge") : await (peers[id] as PeerSpec).load();
+  return open(context, loaderOf(id));
 }
 
 /** Returns a `require` for a peer's packages. */

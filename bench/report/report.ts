@@ -173,7 +173,7 @@ function renderLosses(
       if (kron === undefined) return [];
 
       const medians = rivalIds.map((rival) => summarize(results, name, rival, id)?.median ?? kron);
-      const isHigherBetter = column.unit === "/s";
+      const isHigherBetter = column.unit === "/s" || column.unit === "jobs";
       const best = isHigherBetter ? Math.max(kron, ...medians) : Math.min(kron, ...medians);
       if (best === kron) return [];
 
