@@ -24,7 +24,7 @@ import { preparePeer, runtimeOf } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
 import { writeReport } from "./report/report.ts";
 import { describeMachine, loadResults, type RowResult, saveResults, type WorkloadResult } from "./report/results.ts";
-import { type Sample, sampleCount, type Workload } from "./workload.ts";
+import { type Context, type Sample, sampleCount, type Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as batches } from "./workloads/batches.ts";
 import { workload as capacity } from "./workloads/capacity.ts";
@@ -60,7 +60,7 @@ const workloads = [
   webAndWorkers,
   producer,
 ];
-const timeoutSeconds = 300;
+const timeoutSeconds = 360;
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -152,8 +152,18 @@ async function runRounds(
   return rows;
 }
 
-async function measure({ name, volumeMb }: Workload, row: string, services: Services): Promise<readonly Sample[]> {
+async function measure(workload: Workload, row: string, services: Services): Promise<readonly Sample[]> {
   const context = { ...(await services.reset()), scale: flags.quick ? 0.1 : 1 };
+  if (!workload.isMostlyIdle) return measureInChild(workload, row, context);
+
+  const directories = Array.from({ length: sampleCount }, () => mkdtempSync(join(context.directory, "sample-")));
+  const samples = await Promise.all(
+    directories.map((directory) => measureInChild(workload, row, { ...context, directory })),
+  );
+  return samples.flat();
+}
+
+async function measureInChild({ name, volumeMb }: Workload, row: string, context: Context): Promise<readonly Sample[]> {
   const script = fileURLToPath(new URL("./measure.js", import.meta.url));
   const command: Command = [runtimeOf(row), "--expose-gc", script, name, row, JSON.stringify(context)];
   const [program, ...args] = volumeMb === undefined ? command : onSmallVolume(command, context.directory, volumeMb);

@@ -43,6 +43,8 @@ export interface Workload {
   readonly rows: Readonly<Record<string, string>>;
   /** Added to every disk sync, in the app and in the servers. */
   readonly syncDelayMs?: number;
+  /** Takes all samples at once, each in its own process and directory. For long workloads that barely use the CPU. */
+  readonly isMostlyIdle?: boolean;
   /** Puts the directory on a volume of this size. */
   readonly volumeMb?: number;
   /**

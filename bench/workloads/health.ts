@@ -3,7 +3,7 @@ import { startWithBacklog } from "../start-with-backlog.ts";
 import type { Workload } from "../workload.ts";
 
 /** Long enough for the backlog's checkpoint, garbage collection, and first round of checks to finish. */
-const settleMs = 40_000;
+const settleMs = 50_000;
 /** One round of checks, at full scale. */
 const measureMs = 120_000;
 
@@ -11,9 +11,10 @@ export const workload: Workload = {
   name: "health",
   title: "Continuous health checks",
   description: `A rate limit lets one job start every 10 seconds, which keeps the health checks at their shortest interval. The CPU time is the
-whole process's, over one interval.`,
+whole process's, over one interval. The samples come from processes that run side by side.`,
   columns: { cpu: { title: "Share of one core", unit: "%" } },
   rows: { million: "1,000,000 waiting jobs" },
+  isMostlyIdle: true,
   async measure(_, context) {
     const kron = await startWithBacklog(context, 1_000_000 * context.scale, () => ({}));
     kron.task("work", { rate: "1/10s" }, () => undefined);
