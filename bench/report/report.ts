@@ -65,7 +65,7 @@ export function writeReport(root: string, workloads: readonly Workload[], result
     renderSetup(workloads, results),
     "## Reproducing",
     `In a clone, install Node.js 24, Redis, PostgreSQL, and a C compiler, and run \`npm run bench\` on an idle Linux machine. It installs the other
-queues in a temporary directory. To rerun only some workloads, name them: ${workloads.map(({ name }) => `\`${name}\``).join(", ")}.
+queues, and Bun, in a temporary directory. To rerun only some workloads, name them: ${workloads.map(({ name }) => `\`${name}\``).join(", ")}.
 The raw samples are in \`bench/results.json\`.`,
     "Two slower benchmarks run separately: `node dist/bench/ui.js` for the dashboard, and `node dist/bench/board.js` for SD card wear.",
   ];
@@ -95,7 +95,7 @@ function renderHeadline(results: Results | undefined): string {
 
   return `Medians for 2 KB jobs, 64 at a time, in a warm process with Kron's default settings, on ${machine.description}.
 Every queue but bunqueue is set to sync a job to disk before acknowledging it, which takes ${formatValue(machine.syncMs, "ms")} here. A job's whole life is its
-enqueue, by the faster method, and then its processing.\n\n${table}`;
+enqueue, by the faster method, and then its processing. bunqueue runs on Bun.\n\n${table}`;
 }
 
 function versionOf(packages: readonly string[]): string {
