@@ -1,7 +1,7 @@
 /** Creates a data directory from a backup. */
 
 import { randomBytes } from "node:crypto";
-import { rmSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { hasAlerts } from "../core/apply/apply-alerts.ts";
 import { unlimitedRetention } from "../core/model/runs/history.ts";
@@ -14,10 +14,13 @@ import { markAsCopy } from "../host/storage/origin-file.ts";
 import { hex } from "../journal/format/base.ts";
 import { uuidBytes } from "../journal/format/codec.ts";
 import { toOpenError } from "../journal/format/errors.ts";
+import { prepareDirectory } from "../journal/fs/directory.ts";
+import { createFile } from "../journal/fs/files.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { currentUid } from "../journal/fs/ownership.ts";
 import { createJournal } from "../journal/opening.ts";
 import type { Progress, SnapshotBackend } from "../ports.ts";
-import { KronError } from "../primitives/errors.ts";
+import { ignoreErrors, KronError } from "../primitives/errors.ts";
 import { openSnapshotBackend } from "../snapshot/backends/open-backend.ts";
 import { allKeys, isHistoryKey, keyRangeOf, metaKey, pruneRecordKey } from "../snapshot/codec/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../snapshot/codec/meta.ts";
@@ -37,6 +40,9 @@ const minClockSequence = 2 ** 50;
  */
 const clockSequenceJump = 2 ** 32;
 
+/** Marks a temporary directory, so that a restore can tell if it was removed and then created again by a later write. */
+const markerName = "unfinished";
+
 export interface RestoredLog {
   /** The new journal's ID, in hex. */
   readonly uuid: string;
@@ -44,7 +50,8 @@ export interface RestoredLog {
 }
 
 /**
- * Creates a data directory from a backup. It's built under a temporary name and renamed when complete.
+ * Creates a data directory from a backup. It's built under a temporary name and renamed when complete. This
+ * supersedes any unfinished restore into the same directory, and removes its files.
  *
  * It gets a new journal ID, so files from the original directory are rejected. Run IDs and fencing tokens jump far
  * ahead, because the original may have issued more since the backup.
@@ -54,14 +61,20 @@ export async function restoreDirectory(
   directory: string,
   progress: Progress,
 ): Promise<RestoredLog> {
-  const tempDir = join(dirname(directory), `${basename(directory)}.restoring-${randomBytes(4).toString("hex")}`);
+  ignoreErrors(() => removeUnfinishedRestores(directory));
+
+  const tempDir = createTempPath(directory);
   const uuid = systemRandom().bytes(uuidBytes);
   try {
+    prepareDirectory(tempDir, nodeDisk);
+    createFile(nodeDisk, join(tempDir, markerName), new Uint8Array());
+
     const kind = await restoreState(backup, tempDir, uuid, progress);
     const files = new SegmentFiles({ directory: tempDir, disk: nodeDisk, count: 0, retention: unlimitedRetention });
     await restoreHistory(backup, files, progress);
 
     if (hasAlerts(backup.state)) markAsCopy(tempDir);
+    removeMarker(tempDir);
     nodeDisk.syncDirectory(tempDir);
     moveIntoPlace(tempDir, directory);
     return { uuid: hex(uuid), kind };
@@ -175,6 +188,36 @@ async function verifyRestored({ state: expected }: OpenedBackup, dataDir: string
       ? "the restored state doesn't match the backup"
       : `opening the restored directory reported ${notices.join(", ")}`;
   throw new KronError("KRON_BACKUP_FAILED", `Restore verification failed: ${problem}`);
+}
+
+function createTempPath(directory: string): string {
+  return join(dirname(directory), `${basename(directory)}.restoring-${randomBytes(4).toString("hex")}`);
+}
+
+/** Removes this user's temporary directories for `directory`, each of which may be as large as the backup. */
+function removeUnfinishedRestores(directory: string): void {
+  const uid = currentUid();
+  for (const name of nodeDisk.list(dirname(directory))) {
+    const path = join(dirname(directory), name);
+    if (/^(.*)\.restoring-[0-9a-f]{8}$/.exec(name)?.[1] !== basename(directory)) continue;
+    if (uid !== undefined && nodeDisk.stat(path)?.uid !== uid) continue;
+
+    // Rename it first, so that a restore that's still running can't move a half-deleted directory into place.
+    const discardedPath = createTempPath(directory);
+    nodeDisk.rename(path, discardedPath);
+    rmSync(discardedPath, { recursive: true, force: true });
+  }
+}
+
+/** Throws `KRON_BACKUP_FAILED` if the marker is already gone, since other files went with it. */
+function removeMarker(tempDir: string): void {
+  const path = join(tempDir, markerName);
+  if (!existsSync(path)) {
+    const hint = "Run one restore at a time";
+    throw new KronError("KRON_BACKUP_FAILED", `${tempDir} was removed during the restore`, { hint });
+  }
+
+  nodeDisk.remove(path);
 }
 
 /** Renames the finished directory into place, replacing an empty one if it exists. */

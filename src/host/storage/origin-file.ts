@@ -6,6 +6,7 @@
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DataOrigin } from "../../engine/alerts/inherited-hooks.ts";
+import { isUnwritten } from "../../journal/fs/files.ts";
 import { codeOf, ignoreErrors, KronError, messageOf } from "../../primitives/errors.ts";
 
 const originName = "kron.origin";
@@ -25,9 +26,9 @@ export function directoryOrigin(directory: string, isReplica: () => boolean): Da
 
   let state: "unmarked" | "copy" | "original" = "unmarked";
   try {
-    const content = readFileSync(path, "utf8");
-    // A crash while claiming leaves the file empty.
-    if (content !== "") state = content === inode() ? "original" : "copy";
+    const content = readFileSync(path);
+    // A crash while claiming leaves the file unwritten.
+    if (!isUnwritten(content)) state = content.toString() === inode() ? "original" : "copy";
   } catch (cause) {
     // Guessing would either call the original's hooks from a copy, or remove them from the original.
     if (codeOf(cause) !== "ENOENT") {

@@ -1,9 +1,10 @@
 /** The files that a service leaves in its data directory: its address, its token and its reservation. */
 
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { lockName } from "../../journal/fs/files.ts";
+import { lockName, replaceFile } from "../../journal/fs/files.ts";
 import { isAlive, lockedError, readHolder } from "../../journal/fs/lock.ts";
+import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 
 /** The file that holds the node's HTTP address, such as `127.0.0.1:7379`. */
@@ -24,7 +25,7 @@ const reservationName = "kron.service";
 export function reserveDirectory(directory: string, command: string | undefined): void {
   const path = join(directory, reservationName);
   // The service must start even if the disk is full.
-  ignoreErrors(() => (command === undefined ? rmSync(path) : writeFileSync(path, `${command}\n`, { mode: 0o600 })));
+  ignoreErrors(() => (command === undefined ? rmSync(path) : replaceFile(nodeDisk, path, Buffer.from(`${command}\n`))));
 }
 
 /**

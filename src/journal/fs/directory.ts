@@ -8,7 +8,7 @@ import type { Disk } from "../../ports.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 import type { ReportNotice } from "../format/errors.ts";
 import { rejectBuildOutput } from "./build-output.ts";
-import { createFile } from "./files.ts";
+import { createFile, isUnwritten, readSmallFile, removeIfExists } from "./files.ts";
 import { canRestrictAccess, checkPrivate, currentUid, restrictAccess, supportsModes } from "./ownership.ts";
 
 /**
@@ -35,10 +35,14 @@ export function prepareDirectory(
   ignoreErrors(() => writeGitignore(directory, disk));
 }
 
-/** Adds a `.gitignore`, unless there already is one, so tokens and payloads don't get committed. */
+/** Adds a `.gitignore`, unless there's one with content, so tokens and payloads don't get committed. */
 function writeGitignore(directory: string, disk: Disk): void {
   const path = join(directory, ".gitignore");
-  if (!disk.exists(path)) createFile(disk, path, Buffer.from("*\n"));
+  const content = readSmallFile(disk, path);
+  if (content !== undefined && !isUnwritten(content)) return;
+
+  removeIfExists(disk, path);
+  createFile(disk, path, Buffer.from("*\n"));
 }
 
 /** Returns false if the file system doesn't support permissions. */

@@ -99,6 +99,11 @@ export function createFile(disk: Disk, path: string, content: Uint8Array): void 
   }
 }
 
+/** Whether a file is empty or all zeros, as it can be if the power failed before its first sync. */
+export function isUnwritten(content: Uint8Array): boolean {
+  return content.every((byte) => byte === 0);
+}
+
 /** Syncs `file`, and resolves once its data would survive a power loss. */
 export function syncFile(disk: Disk, file: FileHandle): Promise<void> {
   return new Promise((resolve, reject) => {
