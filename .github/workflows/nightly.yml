@@ -23,6 +23,7 @@ jobs:
           - { script: "test:integration", node: 24 }
           - { script: "test:integration", node: 24, postgres: 18 }
           - { script: coverage, node: 20 }
+          - { script: power, node: 24 }
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:
