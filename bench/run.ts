@@ -54,11 +54,11 @@ const workloads = [
   failover,
   ordered,
   batches,
-  rates,
   backlog,
-  health,
   webAndWorkers,
   producer,
+  rates,
+  health,
 ];
 const timeoutSeconds = 360;
 
