@@ -1,6 +1,5 @@
 /**
- * `kron-scheduler/ui`: mount the dashboard in your own app. See docs/operations/dashboard.md for an example with each
- * framework.
+ * `kron-scheduler/ui`: mount the dashboard in your own app. See docs/operations/dashboard.md.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
