@@ -20,7 +20,6 @@ export const excluded: readonly Exclusion[] = [
   })),
   ...[
     { page: "docs/operations/troubleshooting.md", what: "kron " },
-    { page: "docs/operations/production.md", what: "kron " },
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
   ].map((exclusion) => ({ ...exclusion, reason: "run in the block's scenario by scenarios.integration.test.ts" })),
   {
@@ -37,11 +36,6 @@ export const excluded: readonly Exclusion[] = [
     page: "docs/migrate/crontab.md",
     what: "crontab -l >",
     reason: "would delete the current user's crontab",
-  },
-  {
-    page: "docs/guide/cli.md",
-    what: "source <(kron completion",
-    reason: "requires bash or zsh; covered by the completion tests",
   },
   {
     page: "docs/reference/json-output.md",

@@ -10,11 +10,7 @@ import { scenarios } from "./scenarios.ts";
 import { ShellSession, type Step, stepsOf } from "./shell-session.ts";
 
 const test = suite("operations docs", 60_000);
-const pages = [
-  "docs/operations/troubleshooting.md",
-  "docs/operations/production.md",
-  "docs/operations/cluster-runbooks.md",
-];
+const pages = ["docs/operations/troubleshooting.md", "docs/operations/cluster-runbooks.md"];
 
 interface ScenarioBlock {
   readonly scenario: string | undefined;

@@ -1,6 +1,6 @@
 /** The scenarios described in the operations docs. Each command block gets a fresh one. */
 
-import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import type { InternalOptions } from "../../src/config/kron-options.ts";
@@ -33,7 +33,6 @@ export const scenarios: Readonly<Record<string, () => Promise<RunningScenario>>>
   "damaged-snapshot": damagedSnapshot,
   full,
   orphaned,
-  "broken-module": brokenModule,
   clock,
   cluster,
   "cluster-lost": clusterLost,
@@ -162,18 +161,6 @@ async function orphaned(): Promise<RunningScenario> {
   const kron = new Kron({ dataDir, logger: quiet, orphanAfter: 0 });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
-  return { directory, dataDir, end: () => kron.shutdown() };
-}
-
-async function brokenModule(): Promise<RunningScenario> {
-  const { directory, dataDir } = createPaths();
-  mkdirSync(join(directory, "jobs"));
-  writeFileSync(join(directory, "jobs", "broken.mjs"), "export default () => { retrun 1; };\n");
-  const kron = new Kron({ dataDir, logger: quiet, baseDir: directory });
-  await kron.schedule("clean", { after: 0, module: "./jobs/broken.mjs", retry: false });
-  const runDead = nextRun(kron, "RUN_DEAD");
-  await kron.start();
-  await runDead;
   return { directory, dataDir, end: () => kron.shutdown() };
 }
 

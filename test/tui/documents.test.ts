@@ -14,7 +14,7 @@ const screens = readdirSync(repositoryPath("test/golden/tui")).map((name) =>
 test("docs/operations/tui.md matches the golden screens", () => {
   const text = readFileSync(repositoryPath("docs/operations/tui.md"), "utf8");
   const shown = [...text.matchAll(/^```text\n( kron [\s\S]*?\n)```$/gm)].map(([, picture = ""]) => picture);
-  equal(shown.length, 4);
+  equal(shown.length, 1);
   for (const picture of shown) ok(screens.includes(picture), `no golden screen matches:\n${picture}`);
 });
 
