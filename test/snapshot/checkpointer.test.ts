@@ -351,16 +351,16 @@ test("reclaimSpace() backs off and reports once if there's room for the checkpoi
 });
 
 /** Returns a fixture whose snapshot is too large to rewrite lightly. */
-async function createLargeFixture(): Promise<Fixture> {
+async function createLargeFixture(bytes = 16 << 20): Promise<Fixture> {
   const fixture = new Fixture({ records: 1_000, bytes: 1_000, everyMs: 3_600_000 });
-  fixture.store.values.set("ff", new Uint8Array(16 << 20));
+  fixture.store.values.set("ff", new Uint8Array(bytes));
   fixture.change();
   await fixture.checkpointer.checkpoint();
   return fixture;
 }
 
-test("a small change only rewrites a large snapshot after a day, and not at shutdown", async () => {
-  const fixture = await createLargeFixture();
+test("a small change only rewrites even a modest snapshot after a day, and not at shutdown", async () => {
+  const fixture = await createLargeFixture(100_000);
   fixture.change();
 
   for (const [hours, written] of [
