@@ -153,7 +153,7 @@ export class EngineHost {
   /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */
   static async open(directory: string, given: EngineHostDeps): Promise<EngineHost> {
     const hasOwnFiles = given.isTemporary !== true && given.settings.disk === undefined;
-    const budget = new DiskBudget(directory, given.settings);
+    const budget = new DiskBudget(directory, given.settings, { isLogShared: given.lockJournal !== undefined });
     const settings = hasOwnFiles ? budget.fitSettings() : given.settings;
     const deps = { ...given, settings, budget };
 

@@ -43,7 +43,8 @@ interface SpillFile {
 }
 
 const defaultBudgetBytes = 16 << 20;
-const defaultMinFileBytes = 16 << 20;
+/** Twice this much may be wasted before a compaction, which matters on a small disk. */
+const defaultMinFileBytes = 4 << 20;
 /** Positions are 32-bit. */
 const maxFileBytes = 2 ** 31;
 /** Files grow with the backlog, so that a large one doesn't run out of descriptors. */

@@ -7,7 +7,7 @@ const texts: Readonly<Record<BacklogResource, { readonly limit: string; readonly
   payloads: { limit: "that maxBacklog allows", remedy: "raise maxBacklog" },
   heap: { limit: "of heap that Kron may use", remedy: "raise Node's --max-old-space-size" },
   memory: { limit: "of memory that Kron may use", remedy: "give the process more memory" },
-  disk: { limit: "of disk space that's available", remedy: "free up disk space" },
+  disk: { limit: "that the disk has room for, given Kron's working copies", remedy: "free up disk space" },
 };
 
 /** Says how much of the resource is in use. */

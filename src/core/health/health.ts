@@ -164,7 +164,10 @@ export type IssueCause =
  */
 export type BacklogResource = "payloads" | "heap" | "memory" | "disk";
 
-/** How much of a resource the unfinished jobs and timers need, and how much they may have. */
+/**
+ * How much of a resource the unfinished jobs and timers need, and how much they may have. For the disk, both count each
+ * job once, although Kron keeps several copies.
+ */
 export interface BacklogUsage {
   readonly resource: BacklogResource;
   readonly usedBytes: number;

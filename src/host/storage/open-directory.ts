@@ -179,7 +179,7 @@ export function createCheckpointer(
       clock: diskClock(clock),
       history: new HistoryWriter(history, reportSnapshot),
       triggers: checkpoint,
-      maxJournalBytes: budget && (() => budget.shareOf("journal")),
+      maxJournalBytes: budget && (() => budget.journalBytes),
       olderPath: (kind) => olderSnapshotPath(directory, kind),
       report: reportSnapshot,
       isJournalDamaged,

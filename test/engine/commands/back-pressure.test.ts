@@ -19,7 +19,7 @@ const idsOf = (count: number): string[] => Array.from({ length: count }, (_, n) 
 
 for (const resource of ["memory", "disk"] as const) {
   test(`a burst of jobs without payloads stops at the ${resource} limit, until some finish`, async () => {
-    const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, [resource]: 20_000 } });
+    const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, [resource]: 10_000 } });
 
     const codes = await scheduleAll(rig, idsOf(200));
     assert.equal([...new Set(codes)], ["none", "KRON_BACKLOG_FULL"]);
@@ -85,7 +85,7 @@ test.slow("failing jobs stop growing near the heap's limit, and all run once the
 });
 
 const roomBytes = 300_000;
-const smallDisk = { ...noBacklogLimits, disk: 10 * roomBytes };
+const smallDisk = { ...noBacklogLimits, disk: roomBytes };
 
 function snapshotBytesOf({ engine }: EngineRig): number {
   return [...engine.state.runs.values()].reduce((sum, run) => sum + packRun(run).length, 0);

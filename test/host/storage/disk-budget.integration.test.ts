@@ -8,7 +8,7 @@ import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { parseKronOptions } from "../../../src/config/kron-options.ts";
 import { DiskBudget } from "../../../src/host/storage/disk-budget.ts";
-import type { RunContext } from "../../../src/index.ts";
+import type { KronOptions, RunContext } from "../../../src/index.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { Kron } from "../../support/shipped.ts";
 import { emptyDisk, fillDisk, mountDisk } from "../../support/small-disk.ts";
@@ -68,7 +68,7 @@ test("keeps to a budget that shrinks after the start", async () => {
   try {
     resize("48m");
     const limitBytes = async () => Number(/limit_bytes\{resource="disk"\} (.*)/.exec(await kron.metrics())?.[1]);
-    await until(async () => (await limitBytes()) < 48 * mebibyte, "the disk is measured again");
+    await until(async () => (await limitBytes()) < 4.8 * mebibyte, "the disk is measured again");
 
     for (let batch = 0; batch < 50; batch++) {
       for (const job of await kron.enqueueMany(jobs)) await job.finished();
@@ -154,6 +154,65 @@ test("a full disk doesn't lift the backlog's limit", () => {
   resize("16m");
   fillDisk(disk);
   assert.strictEqual(new DiskBudget(disk, parseKronOptions({})).backlogBytes, 0);
+});
+
+test("twice the backlog fits only on a small disk with plain snapshots", () => {
+  const gainOf = (options: KronOptions, isLogShared = false): number =>
+    Math.round(
+      new DiskBudget(disk, parseKronOptions(options), { isLogShared }).backlogBytes /
+        new DiskBudget(disk, parseKronOptions({ snapshot: "lmdb" })).backlogBytes,
+    );
+  const edge = { profile: "edge" } as const;
+  assert.deepEqual([gainOf({}), gainOf(edge), gainOf(edge, true)], [2, 2, 1]);
+
+  resize("64m");
+  assert.deepEqual([gainOf({}), gainOf(edge)], [1, 1]);
+
+  resize("1g");
+  assert.deepEqual([gainOf({}), gainOf(edge)], [1, 1]);
+
+  resize("256m");
+  for (const name of ["kron.snapshot", "kron.snapshot.1"]) {
+    writeFileSync(join(disk, name), "");
+    assert.strictEqual(gainOf(edge), 1);
+    rmSync(join(disk, name));
+  }
+});
+
+test("the edge profile moves an LMDB snapshot to a plain file, with its jobs", async () => {
+  const dataDir = join(disk, "data");
+  for (const [earlierCount, options] of (
+    [{ snapshot: "lmdb" }, { profile: "edge" }, { profile: "edge" }] as const
+  ).entries()) {
+    resize("2g");
+    const kron = new Kron({ ...options, dataDir, logger: quiet });
+    await kron.start();
+    try {
+      assert.strictEqual((await kron.jobs.list()).items.length, earlierCount);
+      await kron.enqueue("upload", randomBytes(2_000));
+      await kron.checkpoint();
+    } finally {
+      await kron.shutdown();
+    }
+    assert.strictEqual(readdirSync(dataDir).includes("kron.snapshot"), "snapshot" in options);
+  }
+});
+
+test("a refusal counts the backlog and its limit in the jobs' own bytes", async () => {
+  resize("48m");
+  const kron = new Kron({ dataDir: join(disk, "data"), logger: quiet });
+  await kron.start();
+  try {
+    const enqueue = () => kron.enqueue("upload", randomBytes(2 * mebibyte));
+    await enqueue();
+    const { usedBytes, requestedBytes, limitBytes } = await enqueue().catch((error) => error.details);
+    assert.deepEqual(
+      [usedBytes, requestedBytes, limitBytes].map((bytes) => Math.round(bytes / mebibyte)),
+      [2, 2, 3],
+    );
+  } finally {
+    await kron.shutdown();
+  }
 });
 
 const errorPage = "<p>The service is down for maintenance.</p>".repeat(90);
