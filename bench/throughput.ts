@@ -8,6 +8,8 @@ import { type Column, timeMs, type Workload } from "./workload.ts";
 /** Some queues are so slow to take single jobs that they'd need minutes for a whole backlog. */
 const maxSinglesMs = 1_000;
 const oneCallerMs = 500;
+/** These queues would add minutes to a run, so they get a quarter of the jobs. */
+const shortRows = ["plainjob", "bunqueue"];
 
 export const rateColumns = {
   enqueue: { title: "Enqueue", unit: "/s" },
@@ -30,14 +32,15 @@ export function warmAndCold(kilobytes: number, jobCount: number): Pick<Workload,
     },
     async measure(row, context) {
       const peer = await openPeer(row, context);
-      const count = jobCount * context.scale;
+      const isShort = shortRows.includes(row);
+      const count = (isShort ? jobCount / 4 : jobCount) * context.scale;
       const cold = await measureBacklog(peer, kilobytes, count / 2);
       await measureBacklog(peer, kilobytes, count / 4);
       const warm = await measureBacklog(peer, kilobytes, count);
 
-      const memory = process.resourceUsage().maxRSS / 1_024;
+      const memory = isShort ? {} : { memory: process.resourceUsage().maxRSS / 1_024 };
       const one = await measureOneCaller(peer, kilobytes);
-      return { one, ...warm, memory, coldEnqueue: cold.enqueue, coldDrain: cold.drain, coldLife: cold.life };
+      return { one, ...warm, ...memory, coldEnqueue: cold.enqueue, coldDrain: cold.drain, coldLife: cold.life };
     },
   };
 }

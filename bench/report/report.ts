@@ -95,7 +95,7 @@ function renderHeadline(results: Results | undefined): string {
 
   return `Medians for 2 KB jobs, 64 at a time, in a warm process with Kron's default settings, on ${machine.description}.
 Every queue but bunqueue is set to sync a job to disk before acknowledging it, which takes ${formatValue(machine.syncMs, "ms")} here. A job's whole life is its
-enqueue, by the faster method, and then its processing. bunqueue runs on Bun.\n\n${table}`;
+enqueue, by the faster method, and then its processing. plainjob and bunqueue get a smaller backlog, and bunqueue runs on Bun.\n\n${table}`;
 }
 
 function versionOf(packages: readonly string[]): string {

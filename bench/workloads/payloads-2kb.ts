@@ -12,7 +12,9 @@ drains it, 64 at a time, with a handler that only reads the payload.
 - **One caller** waits for each enqueue before the next, so its jobs can't share a sync. It's measured last.
 - **Whole life** is the rate of enqueuing and then draining, with the faster of a queue's two ways to enqueue.
 - **Event loop delay** is the app's, during the drain. A queue that only yields when its handler does I/O blocks it for the whole drain.
-- **Memory** is the app's RSS, without Redis or PostgreSQL.`,
+- **Memory** is the app's RSS, without Redis or PostgreSQL.
+
+To save time, plainjob and bunqueue get a quarter as many jobs, so their memory isn't compared.`,
   rows: peerRows(),
   ...warmAndCold(2, 20_000),
 };
