@@ -45,7 +45,7 @@ export interface WrittenBackup {
   readonly source: string;
   readonly asOfEntry: number;
   readonly asOfMs: number;
-  readonly timers: number;
+  readonly jobsAndTimers: number;
   readonly unfinishedRuns: number;
   readonly bytes: number;
   /** Why the newest snapshot was unusable, if it was. */
@@ -247,7 +247,7 @@ async function verifyBackup(path: string, source: Source, progress: Progress): P
       source: hex(meta.uuid),
       asOfEntry: meta.appliedIndex,
       asOfMs: meta.atMs,
-      timers: meta.timerCount,
+      jobsAndTimers: meta.timerCount,
       unfinishedRuns: meta.runCount,
       bytes: store.bytes,
       snapshotCause: source.snapshotCause,

@@ -72,6 +72,11 @@ export function pluralize(count: number, singular: string, plural = `${singular}
   return `${formatCount(count)} ${count === 1 ? singular : plural}`;
 }
 
+/** Formats a total that covers both jobs and timers. */
+export function formatWorkCount(count: number): string {
+  return pluralize(count, "job or timer", "jobs and timers");
+}
+
 const maxIndentedChars = 256 * 1024;
 
 /**

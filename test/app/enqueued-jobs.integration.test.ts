@@ -114,6 +114,7 @@ test("kron job never mentions timers", async () => {
     "logs missing",
     "update later --payload 2",
     "pause done",
+    "cancel missing",
   ]) {
     const outputs = await Promise.all(
       [[], ["--json"]].map((format) => kronAsync(["job", ...command.split(" "), ...format, ...cliFlags])),
@@ -121,6 +122,18 @@ test("kron job never mentions timers", async () => {
     for (const { stdout, stderr } of outputs) assert.doesNotMatch(stdout + stderr, /timer/i);
   }
   assert.strictEqual((await kron.jobs.get("later"))?.payload, 2);
+});
+
+test("totals that include jobs aren't called timers", async () => {
+  const { kron, cliFlags, close } = await deploy("embedded");
+  await using _ = { [Symbol.asyncDispose]: close };
+  await addJobs(kron);
+
+  for (const command of ["doctor", "doctor --json", "pause --dry-run"]) {
+    const { stdout } = await kronAsync([...command.split(" "), ...cliFlags]);
+    assert.match(stdout, /job/);
+    assert.doesNotMatch(stdout, /[1-9] timer|"timers": ?[1-9]/);
+  }
 });
 
 test.run();

@@ -46,13 +46,16 @@ export async function backup(
   if (isHistoryDamaged)
     output.message("warning: some history is damaged or missing and isn't in the backup; run `kron doctor`");
 
-  const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
+  const { asOfEntry, asOfMs, jobsAndTimers, unfinishedRuns, bytes } = written;
   const history = isHistoryDamaged ? "all readable history" : "all history";
   printResult(context, { file: path, ...written, sha256, isHistoryDamaged }, () =>
     printLabeled(output, [
       ["written:", printable(path)],
       ["as of:", `entry ${asOfEntry}, ${formatFullTime(asOfMs, zone, nowMs())}`],
-      ["contents:", `${timers} jobs and timers, with ${pluralize(unfinishedRuns, "unfinished run")} and ${history}`],
+      [
+        "contents:",
+        `${jobsAndTimers} jobs and timers, with ${pluralize(unfinishedRuns, "unfinished run")} and ${history}`,
+      ],
       ["bytes:", String(bytes)],
       ["sha-256:", sha256],
     ]),

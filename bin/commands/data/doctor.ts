@@ -29,7 +29,7 @@ import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import type { InspectedSnapshot } from "../../../src/snapshot/inspect-snapshots.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { formatBytes, formatElapsed, pluralize } from "../../../src/text/format.ts";
+import { formatBytes, formatElapsed, formatWorkCount, pluralize } from "../../../src/text/format.ts";
 import { describeSource, type RuntimeConnection, withStorage } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -148,7 +148,7 @@ function printPending(output: Output, pending: Pending, pendingContext: PendingC
   const { table, omittedCount } = pendingTable(pending, pendingContext, nowMs);
   if (table.rows.length === 0) return;
 
-  const counts = `${pluralize(pending.runCount, "run")}, ${pluralize(pending.dueTimerCount, "timer")} due`;
+  const counts = `${pluralize(pending.runCount, "run")}, ${formatWorkCount(pending.dueTimerCount)} due`;
   printSection(output, output.colored("strong", `unfinished (${counts})`), undefined);
   printTable(output, table, indent);
   if (omittedCount > 0) output.line(`${indent}… and ${omittedCount} more`);
@@ -217,7 +217,7 @@ function formatReplay({ verifier, state, baseIndex, snapshotMatches }: Diagnosis
   const from = baseIndex === 0 ? "" : ` after the snapshot at entry ${baseIndex}`;
   const snapshotNote =
     snapshotMatches === true && baseIndex !== state.appliedIndex ? "; the result matches the latest snapshot" : "";
-  return `${pluralize(records, "record")}${from} into ${pluralize(state.timers.size, "timer")}; ${sum(verifier.rejected)} had no effect${snapshotNote}`;
+  return `${pluralize(records, "record")}${from} into ${formatWorkCount(state.timers.size)}; ${sum(verifier.rejected)} had no effect${snapshotNote}`;
 }
 
 function findingLines(findings: readonly ReportLine[], count: number): string[] {
@@ -287,7 +287,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     files,
     disk,
     replay: {
-      timers: state.timers.size,
+      jobsAndTimers: state.timers.size,
       records: state.recordCount,
       afterEntry: baseIndex,
       snapshotMatches: snapshotMatches ?? null,
@@ -390,7 +390,7 @@ function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
   if (!probe.isReachable) return `not responding: ${printable(probe.reason)}`;
 
   const { state, running, concurrency, waiting, due } = probe.status;
-  const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${pluralize(due, "timer")} due`;
+  const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${due} due`;
   return `${state} (responded in ${formatElapsed(probe.responseTimeMs)}): ${runs}`;
 }
 

@@ -32,15 +32,15 @@ export async function restore(context: CommandContext, file: string): Promise<vo
         : await restoreStore(backup, store, progress);
 
     const source = hex(meta.uuid);
-    const { appliedIndex: asOfEntry, atMs: asOfMs, timerCount: timers } = meta;
+    const { appliedIndex: asOfEntry, atMs: asOfMs, timerCount: jobsAndTimers } = meta;
     const unfinishedRuns = state.runs.size;
-    const fields = { file: path, source, uuid, snapshot: kind, asOfEntry, asOfMs, timers, unfinishedRuns };
+    const fields = { file: path, source, uuid, snapshot: kind, asOfEntry, asOfMs, jobsAndTimers, unfinishedRuns };
     printResult(context, fields, () => {
       const unfinishedNote = `${pluralize(unfinishedRuns, "run")}; by default, any that were running will rerun on the next start`;
       printLabeled(output, [
         ["restored:", store === undefined ? printable(dataDir) : "PostgreSQL"],
         ["as of:", `entry ${asOfEntry}, ${formatFullTime(asOfMs, displayZone(context), nowMs())}`],
-        ["contents:", `${timers} jobs and timers`],
+        ["contents:", `${jobsAndTimers} jobs and timers`],
         ...(unfinishedRuns > 0 ? [["unfinished: ", unfinishedNote] as const] : []),
         ["journal:", `${uuid} (the original was ${source})`],
       ]);

@@ -19,7 +19,7 @@ import { isPlainObject } from "../../../src/primitives/guards.ts";
 import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { randomId, systemClock, systemRandom } from "../../../src/system/system.ts";
-import { formatBytes, pluralize } from "../../../src/text/format.ts";
+import { formatBytes, formatWorkCount, pluralize } from "../../../src/text/format.ts";
 import { capitalize } from "../../../src/text/prose.ts";
 import type {
   Action,
@@ -311,7 +311,7 @@ function pauseOutcome(
   const period = isPause && (input.for ?? input.until) === undefined ? " in the next hour" : "";
   const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due${period}: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
-  const prompt = `${isPause ? "Pause" : "Resume"} ${formatTimerCount(timerCount)}? ${due}.`;
+  const prompt = `${isPause ? "Pause" : "Resume"} ${formatWorkCount(timerCount)}? ${due}.`;
   return { prompt, action: { kind, input: { ...input, dryRun: false } } };
 }
 

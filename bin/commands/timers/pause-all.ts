@@ -9,7 +9,7 @@ import { lookupId } from "../../../src/core/model/ids.ts";
 import { formatPause } from "../../../src/core/state/queues/pauses.ts";
 import { parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
-import { pluralize } from "../../../src/text/format.ts";
+import { formatWorkCount, pluralize } from "../../../src/text/format.ts";
 import { type QueryResult, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -45,7 +45,7 @@ export async function pauseAll(
       pause === undefined ? "" : printable(formatPause(pause, timeFormatter(context), dryRun ? "would be" : "is"));
     context.output.line(dryRun ? `${text} (dry run)` : text);
     printEffect(context, result, [
-      ["paused:", `${pluralize(timerCount, "timer")}, plus any new jobs`],
+      ["paused:", `${formatWorkCount(timerCount)}, plus any new ones`],
       ["running:", `${pluralize(runningCount, "run")} will continue`],
       [
         "coming due:",
@@ -81,7 +81,7 @@ export async function resumeAll(
     printEffect(context, result, [
       ["came due:", formatDueCounts(result, "during the pause", "now")],
       ["waiting:", `${pluralize(waitingCount, "run")} can start now`],
-      ["paused:", `${pluralize(pausedCount, "timer")} still paused by \`kron timer pause\``],
+      ["paused:", `${formatWorkCount(pausedCount)} still paused individually`],
     ]);
   });
   return provenance.report();

@@ -92,7 +92,7 @@ function sendChange(context: CommandContext, noun: Noun, change: BulkInput): Pro
 }
 
 function printChanges({ output }: CommandContext, noun: Noun, result: BulkResult, isSingle: boolean): void {
-  const { action, items, matchedCount } = result;
+  const { items, matchedCount } = result;
   for (const { id, changed, runId, reason } of items) {
     const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
     output.line(printable(`${id}: ${outcome}`));
@@ -101,7 +101,7 @@ function printChanges({ output }: CommandContext, noun: Noun, result: BulkResult
   if (!isSingle) output.line(formatSelectionResult(result, noun));
 
   if (items.length === 0 || !items.every(({ code }) => code === "KRON_JOB_NOT_FOUND")) return;
-  output.message(`note: for a timer's jobs, use \`kron job ${action} --timer <id>\`; for a tenant's, use --tenant`);
+  output.message("note: for a tenant's jobs, use --tenant");
 }
 
 function exitCodeForIds({ items }: BulkResult): ExitCodeValue {

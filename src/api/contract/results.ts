@@ -212,6 +212,7 @@ export interface RuntimeStats {
   /** Monotonic time, for measuring the interval between samples. */
   readonly monotonicMs: number;
   readonly status: RuntimeStatus;
+  /** Jobs and timers, counted together. */
   readonly states: Readonly<Record<TimerState, number>>;
   readonly isComplete: boolean;
   readonly totals: RunTotals;

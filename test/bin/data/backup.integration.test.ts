@@ -60,8 +60,8 @@ test("backup writes one private file, prints a summary, and leaves the directory
   const path = join(scratchDirectory(), "b");
   const json = kronJson(["backup", path, "--data-dir", example]);
   const sum = spawnSync("sha256sum", [path], { encoding: "utf8" }).stdout.slice(0, 64);
-  const { asOfEntry, timers, unfinishedRuns, bytes, sha256, file } = json;
-  assert.equal([asOfEntry, timers, unfinishedRuns, file], [34, 6, 0, path]);
+  const { asOfEntry, jobsAndTimers, unfinishedRuns, bytes, sha256, file } = json;
+  assert.equal([asOfEntry, jobsAndTimers, unfinishedRuns, file], [34, 6, 0, path]);
   assert.equal([bytes, sha256], [statSync(path).size, sum]);
   assert.is(statSync(path).mode & 0o777, 0o600);
   assert.equal(readdirSync(dirname(path)), ["b"]);

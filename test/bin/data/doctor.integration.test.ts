@@ -48,7 +48,7 @@ test("accounts for every run and occurrence in a healthy directory", async () =>
   assert.match(stdout, /\noccurrences {2}\d+ checked: \d+ ran, 0 missed, 0 skipped\n/);
   assert.match(
     stdout,
-    /\nunfinished \(0 runs, 1 timer due\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
+    /\nunfinished \(0 runs, 1 job or timer due\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
   );
   assert.match(stdout, /\n\nno problems found\n$/);
   const report = kronJson(["doctor", "--data-dir", directory, "--now", exampleNow]);
@@ -153,7 +153,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
   );
   const { exitCode, stdout } = kron(doctorArgs(directory, 2 * minuteMs));
   assert.is(exitCode, 0, stdout);
-  assert.match(stdout, /unfinished \(4 runs, 1 timer due\)/);
+  assert.match(stdout, /unfinished \(4 runs, 1 job or timer due\)/);
   assert.match(
     stdout,
     /\n {2}running .* attempt 1 was running when the process exited; the next start will record it as interrupted\n/,
@@ -223,7 +223,7 @@ test("truncates long lists", async () => {
   );
   const directory = await directoryWithEntries([0, ...timers]);
   const { stdout } = kron(doctorArgs(directory, minuteMs));
-  assert.match(stdout, /0 runs, 150 timers due/);
+  assert.match(stdout, /0 runs, 150 jobs and timers due/);
   assert.match(stdout, /\n {2}… and 130 more\n/);
   assert.is((kronJson(doctorArgs(directory, minuteMs)).pending as { due: unknown[] }).due.length, 100);
 });
