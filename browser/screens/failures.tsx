@@ -69,7 +69,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
       <p class="faint below">
         {groupCount > groups.length &&
           `${pluralize(groupCount - groups.length, "other error isn't", "other errors aren't")} shown. `}
-        Shows runs that failed permanently. <a href={searchHref("is:dead")}>Search all failed runs</a>
+        Shows runs that failed permanently. <a href={searchHref("is:dead")}>Search all dead runs</a>
       </p>
     </>
   );

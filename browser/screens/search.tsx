@@ -101,9 +101,9 @@ function Search({
     ...[...jobs.values()].map(({ state }) => state),
     ...items
       .filter(({ timerId }) => !jobs.has(timerId))
-      .map(({ state, outcome }) => (outcome === "DEAD" ? "failed" : state)),
+      .map(({ state, outcome }) => (outcome === "DEAD" ? "dead" : state)),
   ];
-  const counts = ["dead", "failed", "waiting", "retrying"].flatMap((state) => {
+  const counts = ["dead", "waiting", "retrying"].flatMap((state) => {
     const { length } = states.filter((other) => other === state);
     return length === 0 ? [] : `${formatCount(length)} ${state}`;
   });

@@ -335,7 +335,7 @@ function Target({ target }: { readonly target: TargetSpec }): VNode {
 }
 
 function formatTotals({ succeededCount, deadCount, missedCount, skippedCount }: TimerView): string {
-  const counts = { succeeded: succeededCount, failed: deadCount, missed: missedCount, skipped: skippedCount };
+  const counts = { succeeded: succeededCount, dead: deadCount, missed: missedCount, skipped: skippedCount };
   return Object.entries(counts)
     .flatMap(([label, count]) => (count === 0 ? [] : pluralize(count, label, label)))
     .join(", ");

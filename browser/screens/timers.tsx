@@ -23,7 +23,6 @@ import { LastRuns } from "../small-charts.tsx";
 import { timerGroupName } from "../text.ts";
 
 const stateFilters = ["dead", "running", "paused"] as const;
-const filterLabels = { dead: "failed", running: "running", paused: "paused" };
 const pageSize = 100;
 
 /** Route: `#/timers?show=dead&q=renew&after=…`. */
@@ -60,7 +59,7 @@ function Timers({
   const description = sentences(
     `${pluralize(counts.all, "timer")}.`,
     sentence(
-      counts.dead > 0 && `${formatCount(counts.dead)} failed`,
+      counts.dead > 0 && `${formatCount(counts.dead)} dead`,
       counts.running > 0 && `${formatCount(counts.running)} running`,
       counts.paused > 0 && `${formatCount(counts.paused)} paused`,
     ),
@@ -86,7 +85,7 @@ function Timers({
             label="Show"
             name="show"
             selected={show}
-            choices={[["", "All"], ...stateFilters.map((name) => [name, capitalize(filterLabels[name])] as const)]}
+            choices={[["", "All"], ...stateFilters.map((name) => [name, capitalize(name)] as const)]}
           />
         </div>
       </Title>
@@ -147,7 +146,7 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
   const { times } = usePageState();
   const [icon, state] =
     isDead && timer.state !== "running"
-      ? (["failed", "failed"] as const)
+      ? (["failed", "dead"] as const)
       : (stateIcons[timer.state] ?? (["none", ""] as const));
   const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
 
@@ -182,7 +181,7 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
   const scheduleText = isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
   const states = stateFilters
-    .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${filterLabels[name]}`)
+    .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${name}`)
     .filter(Boolean)
     .join(", ");
 

@@ -16,7 +16,7 @@ export function Legend(): VNode {
       </g>,
     ],
     ["running", 22, bar("running", 0, 22)],
-    ["failed", 16, failedBlock(0, 16, 1)],
+    ["dead", 16, failedBlock(0, 16, 1)],
     ["missed", 16, bar("missed", 1, 14)],
     ["waiting", 22, bar("waiting", 0, 22)],
     ["due, with typical duration", 22, [bar("length", 0, 22), bar("due", 0, 2)]],

@@ -282,7 +282,7 @@ function drawCounts(drawing: Drawing): void {
 
     const title = sentence(
       pluralize(count, "run"),
-      failedCount > 0 && `${formatCount(failedCount)} failed`,
+      failedCount > 0 && `${formatCount(failedCount)} dead`,
       missedCount > 0 && `${formatCount(missedCount)} missed`,
     ).slice(0, -1);
     const missedTone = missedCount > 0 ? "warn" : undefined;

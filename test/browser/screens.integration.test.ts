@@ -66,7 +66,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
     "Mon 16:05 →",
     "renew:*",
   ],
-  ["timers", "1,000 timers. 1 failed, 1 running, 1 paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
+  ["timers", "1,000 timers. 1 dead, 1 running, 1 paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
   ["failures", "(3 distinct errors). 3 are unresolved.", "price-sync has since recovered, but stock-import hasn't."],
   [
     "timer/stock-import",
@@ -472,7 +472,7 @@ test("the same flow works a night later with 100,000 timers", async () => {
   await shop.failAgain();
   await shop.grow(100_000);
   await open("timers");
-  await pageRig.waitForText(" timers. 1 failed");
+  await pageRig.waitForText(" timers. 1 dead");
   await diagnoseAndRetryFailure();
 });
 

@@ -24,7 +24,7 @@ const stores = new Stores(test);
 
 const screens = [
   ["timeline?", "1 run failed."],
-  ["timers?", "1 failed."],
+  ["timers?", "1 dead."],
   ["failures?", "The error is unresolved."],
   ["timer/digest?", "Failed, triggered manually: no route"],
   ["run/digest?", "1 of 1 used"],
