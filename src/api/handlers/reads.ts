@@ -41,7 +41,7 @@ import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import type { JobMatcher } from "../jobs/job-filter.ts";
 import type { QueryContext } from "./query-context.ts";
-import { RemovedJobs } from "./removed-jobs.ts";
+import { RemovedJobs, viewRetainedRow } from "./removed-jobs.ts";
 
 /**
  * Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull`
@@ -362,7 +362,7 @@ async function* listHistory(
     for (const row of batch.rows) if (!row.isOneShot || !(await removedJobs.hasRow(row))) rows.push(row);
 
     const wanted = rows.slice(0, visibleRows).filter(includes).slice(0, remaining);
-    yield wanted.map((row) => [viewRow(row), row.seq]);
+    yield wanted.map((row) => [viewRetainedRow(engine.state, row), row.seq]);
 
     const hidden = rows[visibleRows];
     visibleRows -= rows.length;

@@ -1,6 +1,8 @@
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { isJobRow, jobIdOfRow, missedOccurrencesKeyOf } from "../../core/model/runs/timer-job-id.ts";
 import type { State } from "../../core/state/state.ts";
+import type { HistoryEntry } from "../../core/views/views.ts";
+import { viewRow } from "../../engine/views.ts";
 import type { QueryContext } from "./query-context.ts";
 
 type Context = Pick<QueryContext, "engine" | "history">;
@@ -63,4 +65,13 @@ export class RemovedJobs {
 export function isRemovedTimerRow({ tombstones }: State, row: FinishedRun): boolean {
   if (tombstones.removalCount === 0) return false;
   return tombstones.isRemoved(isJobRow(row) ? jobIdOfRow(row) : missedOccurrencesKeyOf(row.timerId), row.seq);
+}
+
+/** Like `viewRow`, but leaves out a removed job's data, since its row stays in its timer's history. */
+export function viewRetainedRow(state: State, row: FinishedRun): HistoryEntry {
+  const entry = viewRow(row);
+  if (row.isOneShot || !isRemovedTimerRow(state, row)) return entry;
+
+  const { result, log, cursor, progress, ...rest } = entry;
+  return { ...rest, failures: [] };
 }

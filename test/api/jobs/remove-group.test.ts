@@ -55,4 +55,22 @@ test.slow("nothing is listed or found, through restarts and until the rows are p
   assert.strictEqual(await countRemovals(), 0);
 });
 
+test.slow("a deleted customer's results don't come back with their timer's ID", async () => {
+  const clock = new VirtualClock();
+  const kron = createKron({ clock, dataDir: freshDirectory() });
+  const digest = kron.task("digest", ({ payload }) => payload);
+  await kron.start();
+
+  await digest.schedule("digest:7", { every: "1h", group: 7, payload: "old" });
+  await clock.advance("90m");
+  await kron.timers.remove({ group: 7 });
+  await kron.jobs.remove({ group: 7 });
+
+  await digest.schedule("digest:7", { every: "1h", group: 7, payload: "new" });
+  await clock.advance("90m");
+  const results = (await kron.timers.history("digest:7")).map(({ result }) => result);
+  await kron.shutdown();
+  assert.deepStrictEqual(results, ["new", undefined]);
+});
+
 test.run();
