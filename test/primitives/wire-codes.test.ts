@@ -24,4 +24,10 @@ for (const { code, oldCode, status } of renamed) {
   });
 }
 
+test("KRON_LIMIT_REACHED reaches rc.1 as the code that it used to be", () => {
+  const body = errorBody(new KronError("KRON_LIMIT_REACHED", "No"));
+  const { code, details } = parseErrorFrame(body);
+  equal([body[0], code, details], ["KRON_QUEUE_FULL", "KRON_LIMIT_REACHED", undefined]);
+});
+
 test.run();
