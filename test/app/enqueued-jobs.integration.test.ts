@@ -129,7 +129,7 @@ test("totals that include jobs aren't called timers", async () => {
   await using _ = { [Symbol.asyncDispose]: close };
   await addJobs(kron);
 
-  for (const command of ["doctor", "doctor --json", "pause --dry-run"]) {
+  for (const command of ["doctor", "doctor --json", "pause --all --dry-run"]) {
     const { stdout } = await kronAsync([...command.split(" "), ...cliFlags]);
     assert.match(stdout, /job/);
     assert.doesNotMatch(stdout, /[1-9] timer|"timers": ?[1-9]/);
