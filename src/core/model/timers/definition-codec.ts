@@ -176,10 +176,11 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
 
 /** Throws `KRON_DATA_VERSION` if the definition has an option that `format` doesn't. */
 export function requireOptionsInFormat(definition: Partial<TimerDefinition>, format: number): void {
-  for (const { name, field, sinceFormat = minFormat } of optionalPolicies) {
-    if (sinceFormat > format && definition[field] !== undefined)
-      throw notUpgradedError(`The ${name} option`, sinceFormat);
-  }
+  for (const option of optionalPolicies) if (definition[option.field] !== undefined) requireInFormat(option, format);
+}
+
+function requireInFormat({ name, sinceFormat = minFormat }: (typeof optionalPolicies)[number], format: number): void {
+  if (sinceFormat > format) throw notUpgradedError(`The ${name} option`, sinceFormat);
 }
 
 function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefinition> {
@@ -189,11 +190,12 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
     throw corruptDefinitionError("optional fields", `at least ${notificationIndex + 1} values`, values.length);
 
   const fields: Record<string, unknown> = {};
-  for (const { field, logIndex, type } of optionalPolicies) {
+  for (const option of optionalPolicies) {
+    const { field, logIndex, type } = option;
     if (logIndex >= values.length || values[logIndex] === null) continue;
+    requireInFormat(option, format);
     fields[field] = type.decode(values[logIndex], field);
   }
-  requireOptionsInFormat(fields, format);
 
   for (const [flag, index] of flagIndexes) if (asOneOf(values[index] ?? 0, [false, true], flag)) fields[flag] = true;
 
