@@ -47,11 +47,10 @@ test("another task can run a completed job's ID again, but can't take over a dea
   await kron.runJobs();
 
   await assert.rejects(kron.enqueue("new", null, { id: "a" }), { code: "KRON_ID_TAKEN" });
-  await assert.rejects(kron.schedule("dead", { task: "new", after: 0 }), { code: "KRON_ID_TAKEN" });
-  await kron.schedule("a", { task: "new", after: 0 });
+  await assert.rejects(kron.enqueue("new", null, { id: "dead", unique: "waiting" }), { code: "KRON_ID_TAKEN" });
   await kron.enqueue("new", null, { id: "b", unique: "waiting" });
   await kron.runJobs();
-  assert.deepEqual(seen, ["a", "b"]);
+  assert.deepEqual(seen, ["b"]);
 });
 
 test("runJobs() runs a repeated ID, and a removed job stays hidden however often that ID runs", async () => {

@@ -28,12 +28,12 @@ test("waiters are answered by the request that they wait for, however many follo
   assert.deepEqual(await Promise.all(results), [0, [0], 1, [1], 2, [2]]);
 });
 
-test("a waiter still gets its own run's result if the job becomes a timer", async () => {
+test("a waiter still gets its own run's result if its one-time timer starts to recur", async () => {
   await using kron = await start();
-  await kron.enqueue("slow", "old", waiting);
+  await kron.schedule("job", { task: "slow", payload: "old", after: 0 });
   await kron.clock.advance("2m");
 
-  const result = (await kron.enqueue("slow", "new", waiting)).result();
+  const result = (await kron.timers.trigger("job", { payload: "new" })).result();
   await kron.clock.advance("1s");
   await kron.schedule("job", { task: "slow", every: "1d" });
   await kron.clock.advance("2m");

@@ -12,7 +12,9 @@ test("selects exactly the job with that ID, in every handle", async () => {
     await using kron = await createTestKron({ logger: false });
     const ship = kron.task("ship", () => undefined);
     const acme = kron.tenant("acme");
-    for (const api of [kron, acme]) for (const id of ids) await api.enqueue("ship", "ship:4", { id, after: "1h" });
+    // A one-time timer shares its ID with its job, so every handle finds it.
+    const once = { task: "ship", payload: "ship:4", after: "1h" };
+    for (const api of [kron, acme]) for (const id of ids) await api.schedule(id, once);
 
     for (const handle of [kron.jobs, kron.timers, ship.jobs, acme.jobs, acme.timers]) {
       assert.deepEqual(await handle.pause(id), { id, changed: true });

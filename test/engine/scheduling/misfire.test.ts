@@ -201,7 +201,7 @@ test("logs at most ten missed jobs per minute, then notes that there are more", 
   const declare = (id: string) => rig.declare(id, { at: "2025-01-01T00:00:00Z" });
   for (let n = 0; n < 30; n++) await declare(`t${n}`);
   assert.is(rig.warnings.length, 11);
-  assert.match(rig.warnings[10] ?? "", /^More timers miss/);
+  assert.match(rig.warnings[10] ?? "", /^More runs were missed/);
   await rig.clock.advance("1m");
   await declare("later");
   assert.match(rig.warnings[11] ?? "", /^later: /);
