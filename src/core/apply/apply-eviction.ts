@@ -100,7 +100,7 @@ export function applyRestore(state: State, record: TimerRestored, applied: Appli
   if (tombstone?.lastRow !== lastRow || state.timers.indexOf(id) !== undefined) {
     return rejected("KRON_CONFLICT", "the ID has no tombstone for this history row");
   }
-  if (state.timers.isFull) return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
+  if (state.timers.isFull) return rejected("KRON_LIMIT_REACHED", "Kron is holding as many IDs as it can");
   const definition = state.definitions.read(definitionField);
   if (definition === undefined || !isOneShot(definition))
     return rejected("KRON_TIMER_STATE", "it isn't a one-time timer");

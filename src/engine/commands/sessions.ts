@@ -221,7 +221,6 @@ const stateErrorCodes: readonly KronErrorCode[] = [
   "KRON_TASKS_FULL",
   "KRON_TIMER_NOT_FOUND",
   "KRON_TIMER_STATE",
-  "KRON_TIMERS_FULL",
   "KRON_WORKERS_FULL",
 ];
 

@@ -149,7 +149,7 @@ test("rejects new timers beyond the limit", () => {
   const lab = new StateLab({ maxEvictable: 10, maxTimers: 2 });
   lab.create("a", definitionOf(), 11_000);
   const second = lab.create("b", definitionOf({ overlap: "allow" }), 11_000);
-  lab.rejected(createRecord("c", cronOf("* * * * *"), 11_000), "KRON_TIMERS_FULL");
+  lab.rejected(createRecord("c", cronOf("* * * * *"), 11_000), "KRON_LIMIT_REACHED");
   assert.is(lab.state.definitions.size, 2);
   lab.do([Kind.TIMER_CANCELLED, second]);
   lab.create("b", definitionOf(), 11_000);

@@ -63,7 +63,7 @@ test("rejects a timer over the limit, and accepts it after another is evicted", 
     () => undefined,
     (thrown: unknown) => thrown as { code: string },
   );
-  assert.is(error?.code, "KRON_TIMERS_FULL");
+  assert.is(error?.code, "KRON_LIMIT_REACHED");
   assert.is(rig.store.entries().length, length + 1, "proposed once");
   await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("a", false));

@@ -184,7 +184,7 @@ test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, a
   is(codeOf(restoreRecord(1, 99)), "KRON_TIMER_STATE");
   is(codeOf(restoreRecord(1)), "none");
   lab.entry([Kind.TIMER_CREATED, "other", encodeDefinition(definitionOf()), 5, 5, null]);
-  is(codeOf(restoreRecord(1)), "KRON_TIMERS_FULL");
+  is(codeOf(restoreRecord(1)), "KRON_LIMIT_REACHED");
   lab.entry([Kind.IDS_DROPPED, 1, 0]);
   is(codeOf(restoreRecord(1)), "KRON_CONFLICT");
 });
