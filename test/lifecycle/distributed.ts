@@ -11,7 +11,7 @@ import { Client, Worker } from "../../src/client.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { type NodeFlags, parseNodeFlags } from "../../src/host/nodes/node-options.ts";
 import { ServerNode } from "../../src/host/nodes/server-node.ts";
-import { type StoreOptions } from "../../src/index.ts";
+import type { StoreOptions } from "../../src/index.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { freshDirectory } from "../support/runtimes.ts";

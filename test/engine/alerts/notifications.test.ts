@@ -833,9 +833,7 @@ test("onDead passes a dead job and its error to another task once, even across a
   const runId = rig.history("acme\u241fm")[0]?.runId;
   const error = { name: "Error", message: "down" };
   const scheduledAtMs = Date.parse(rigStart);
-  assert.equal(deadJobs, [
-    { jobId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" },
-  ]);
+  assert.equal(deadJobs, [{ jobId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
   assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.state.timers.size], ["dead", 3]);
   rig.assertConsistent();
 });
