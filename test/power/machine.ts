@@ -81,7 +81,7 @@ export class Machine {
     const expected = { mayBeEmpty: false, mayHaveFailedSync: false, isSettled: false };
     assert.deepEqual(await checkWithDoctor(["--data-dir", this.dataDir], expected, false), []);
 
-    assert.equal(readFileSync(join(this.dataDir, ".gitignore"), "utf8"), "*\n");
+    assert.strictEqual(readFileSync(join(this.dataDir, ".gitignore"), "utf8"), "*\n");
     assert.deepEqual(readdirSync(dirname(this.dataDir)), ["data"]);
   }
 

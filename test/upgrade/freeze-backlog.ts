@@ -38,5 +38,5 @@ export async function freezeBacklog(target: string, libraryPath: string, format:
 async function runWriter(libraryPath: string, instances: readonly KronOptions[]): Promise<void> {
   const writer = fork(new URL("./backlog-writer.js", import.meta.url), [libraryPath, JSON.stringify(instances)]);
   const [, signal] = await once(writer, "exit");
-  assert.equal(signal, "SIGKILL", "The writer failed");
+  assert.strictEqual(signal, "SIGKILL", "The writer failed");
 }

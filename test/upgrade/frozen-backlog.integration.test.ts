@@ -84,11 +84,11 @@ for (const version of versions) {
     const isOutboxEmpty = async (): Promise<boolean> => (await server.sql("select count(*) from kron.outbox")) === "0";
     try {
       await server.restore("kron", readFileSync(join(source, "postgres.sql"), "utf8"));
-      assert.equal(await isOutboxEmpty(), false);
+      assert.strictEqual(await isOutboxEmpty(), false);
 
       await runBacklog(source, [{ store: server.url }]);
 
-      assert.equal(await isOutboxEmpty(), true);
+      assert.strictEqual(await isOutboxEmpty(), true);
       await runCli("doctor", "--store", server.url);
     } finally {
       await server.remove();

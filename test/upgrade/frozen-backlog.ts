@@ -99,9 +99,9 @@ export async function runStage({ batch }: Library, instances: readonly Kron[], s
     for (const id of [...batched, retried, delayed]) {
       const { state, result } = await kron.jobs.finished(id);
       assert.deepEqual({ state, result }, { state: "completed", result: orderOf(id) });
-      assert.equal(callsOf(id).length, 1, `${id} runs once`);
+      assert.strictEqual(callsOf(id).length, 1, `${id} runs once`);
     }
-    if (source !== "outbox") assert.notEqual(callsOf(retried)[0]?.attempt, 1, `${retried} keeps its attempts`);
+    if (source !== "outbox") assert.notStrictEqual(callsOf(retried)[0]?.attempt, 1, `${retried} keeps its attempts`);
   }
 
   for (const { timerId, payload } of calls) assert.deepEqual(payload, orderOf(timerId));
