@@ -56,9 +56,7 @@ export async function runLogs(
       ? await findTimerForRun(context, timerOrRunId)
       : undefined;
   const id = runTimerId ?? timerOrRunId;
-  // This rejects an enqueued job's ID. A run's output outlives its timer.
-  if (nounOf(context) === "timer" && (runTimerId ?? options.run) === undefined)
-    await query(context, (client) => fetchTimer(client, id));
+  if (nounOf(context) === "timer" && (runTimerId ?? options.run) === undefined) await rejectEnqueuedJob(context, id);
 
   const run = runTimerId === undefined ? options.run : timerOrRunId;
   const runId = run === undefined ? await findLatestRun(context, id, follow) : await parseRunOption(context, id, run);
@@ -113,6 +111,14 @@ async function findRuns(
   if (filter.runId !== undefined && parseRunId(filter.runId) === undefined) return [];
   const input = { ...filter, limit: filter.runId === undefined ? maxRunsSearched : 1 };
   return (await query(context, (client) => fillPage((part) => callOperation(client, "search", part), input))).items;
+}
+
+/** An unknown ID is fine, because a run's output outlives its timer. */
+async function rejectEnqueuedJob(context: CommandContext, id: string): Promise<void> {
+  await query(context, async (client) => {
+    const row = await readTimerOrJob((input) => callOperation(client, "timer.get", input), { id, orNull: true });
+    return { timer: row && (await fetchTimer(client, id)) };
+  });
 }
 
 /** Returns the ID of the run's timer, or undefined if `runId` is itself a timer ID. */
