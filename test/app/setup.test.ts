@@ -17,7 +17,7 @@ test("changes in setup come before any run, even unawaited, and behind a call th
   for (const id of ["cancelled", "kept"]) await mail.schedule(id, { after: 0 });
 
   const setup = async () => {
-    await kron.timers.pause("paused");
+    await kron.jobs.pause("paused");
     void kron.jobs.cancel({ ids: ["cancelled"] });
   };
   await Promise.all([kron.start({ setup }), mail.enqueue(null, { id: "paused" })]);

@@ -63,7 +63,7 @@ test("timer add doesn't schedule a job again after it has run", async () => {
 
 test("enqueue --unique waiting doesn't bring back a job that has since been cancelled", async () => {
   const { location, crashDuring } = await startRuntime("isDuplicate");
-  const cancel = () => kronJson(["timer", "cancel", "job", ...location]);
+  const cancel = () => kronJson(["job", "cancel", "job", ...location]);
   assert.is(await crashDuring(["enqueue", "mail", "--id", "job", "--unique", "waiting"], cancel), 0);
   assert.is((kronJson(["job", "status", "job", ...location]).job as { state: string }).state, "cancelled");
 });

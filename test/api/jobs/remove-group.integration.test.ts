@@ -8,7 +8,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("removing a group");
 test.after(removeDirectories);
 
-test.slow("nothing is listed or found, through restarts and until the rows are pruned", async () => {
+test("nothing is listed or found, through restarts and until the rows are pruned", async () => {
   const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
   const start = async () => {
     const kron = createKron({ clock, dataDir });
@@ -55,7 +55,7 @@ test.slow("nothing is listed or found, through restarts and until the rows are p
   assert.strictEqual(await countRemovals(), 0);
 });
 
-test.slow("a deleted customer's results don't come back with their timer's ID", async () => {
+test("a deleted customer's results don't come back with their timer's ID", async () => {
   const clock = new VirtualClock();
   const kron = createKron({ clock, dataDir: freshDirectory() });
   const digest = kron.task("digest", ({ payload }) => payload);
