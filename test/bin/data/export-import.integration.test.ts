@@ -399,7 +399,9 @@ test("import doesn't rerun an occurrence that has already run", async () => {
   await ran;
   await source.shutdown();
   assert.is(importText(dataDir, text, "--on-conflict", "replace").exitCode, 0);
-  const after = [header(), timer("once", { after: 1, task: "count" }, { anchorMs: at - 1 })].join("\n");
+  const after = [header(), timer("once", { after: 1, task: "count" }, { anchorMs: at - 1, isScheduled: true })].join(
+    "\n",
+  );
   // The due time is the same, so this only edits the job.
   assert.match(importText(dataDir, after, "--on-conflict", "replace").stdout, /1 replaced/);
   const target = new Kron({ dataDir, logger: quiet });
@@ -418,7 +420,8 @@ test("imports into a live runtime without running paused timers that are due", a
   const runtime = new Kron({ dataDir, logger: quiet });
   runtime.task("mail", noop);
   await runtime.start();
-  const due = (id: string, status: string): string => timer(id, { after: "1m", task: "mail" }, { anchorMs: 1, status });
+  const due = (id: string, status: string): string =>
+    timer(id, { after: "1m", task: "mail" }, { anchorMs: 1, status, isScheduled: true });
   const importLive = (...lines: string[]) =>
     kronAsync(["import", fileOf([header(), ...lines].join("\n")), "--data-dir", dataDir, "--on-conflict", "replace"]);
   const { exitCode, stderr } = await importLive(due("a", "paused"), due("b", "active"));

@@ -22,7 +22,8 @@ async function connectAgent(dataDir: string, ...flags: string[]) {
     const text = content[0]?.type === "text" ? content[0].text : "";
     ok(text.length <= maxResultChars, name);
     const response = JSON.parse(text);
-    is(isError, response?.error !== undefined, name);
+    // A dead job has an `error` too, among its other fields.
+    is(isError, Object.keys(response ?? {}).join() === "error", name);
     return response;
   };
   return { call, tools: (await client.listTools()).tools, [Symbol.asyncDispose]: () => client.close() };

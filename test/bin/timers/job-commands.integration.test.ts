@@ -56,10 +56,11 @@ test("list pages through jobs, and starts with the timers unless it's filtered",
   await createJobs();
   const first = json("job list -n 1");
   const second = json(`job list --cursor ${first.cursor}`);
-  equal([first.jobs, second.jobs, second.timers].map(idsOf), [["b"], ["a"], []]);
+  equal([first.jobs, second.jobs].map(idsOf), [["b"], ["a"]]);
+  is(second.timers, undefined);
   equal(idsOf(first.timers), ["weekly"]);
   equal(idsOf(json("timer list").timers), ["weekly"]);
-  equal(json("job list --task digest").timers, []);
+  is(json("job list --task digest").timers, undefined);
 });
 
 test("history and logs take a tenant, and report a missing job", async () => {
