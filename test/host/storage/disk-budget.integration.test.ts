@@ -179,6 +179,21 @@ test("twice the backlog fits only on a small disk with plain snapshots", () => {
   }
 });
 
+test("the journal gets no more room when the budget becomes too small for a dense backlog", () => {
+  const measureWith = (freeMebibytes: number) => {
+    rmSync(join(disk, "other"), { force: true });
+    leaveFree(freeMebibytes * mebibyte);
+    const { backlogBytes, journalBytes } = new DiskBudget(disk, parseKronOptions({}));
+    return { backlogBytes, journalBytes };
+  };
+
+  const before = measureWith(130);
+  const after = measureWith(126);
+
+  assert.ok(after.backlogBytes < before.backlogBytes / 2);
+  assert.ok(after.journalBytes <= before.journalBytes);
+});
+
 test("the edge profile moves an LMDB snapshot to a plain file, with its jobs", async () => {
   const dataDir = join(disk, "data");
   for (const [earlierCount, options] of (
