@@ -40,9 +40,9 @@ export class HistoryWriter implements CheckpointedHistory {
   #writing: Promise<void> | undefined;
   /** False while `History.pruneRecord` has changes that aren't in the archive yet. */
   #isPruneRecordSaved = true;
-  /** The size of the prunable segments after the last `prune`, plus the blocks appended since. */
   /** Every row through this one has reached the archive. */
   #flushedCount = 0;
+  /** The size of the prunable segments after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
   /**
