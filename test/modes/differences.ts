@@ -23,8 +23,12 @@ export const differences: readonly Difference[] = [
     },
   },
   {
-    row: ["`action`, from `schedule`", "What changed", '`"queued"`'],
-    explains: (embedded, actual) => isDeepStrictEqual({ ...embedded, action: "queued" }, actual),
+    row: ["`action`, from `schedule`", "What changed, or `KRON_ID_TAKEN`", '`"queued"`'],
+    explains(embedded, actual) {
+      // The leader rejects the row instead, so the later notes still have to match.
+      if (embedded.rejected === "KRON_ID_TAKEN") return actual.action === "queued";
+      return isDeepStrictEqual({ ...embedded, action: "queued" }, actual);
+    },
   },
   {
     row: ["Another task's ID, or an invalid dependency", "`enqueue` rejects", "It resolves, and its jobs are dead"],
