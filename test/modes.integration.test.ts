@@ -241,7 +241,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   async "a failing job uses its task's retries, then triggers onDead"({ kron }) {
     const attempts: number[] = [];
     const dead: string[] = [];
-    kron.task<{ timerId: string }>("clean-up", ({ payload }) => void dead.push(payload.timerId));
+    kron.task<{ jobId: string }>("clean-up", ({ payload }) => void dead.push(payload.jobId));
     kron.task("pump", { retry: { maxAttempts: 2, base: 1 }, onDead: "clean-up" }, ({ attempt }) => {
       attempts.push(attempt);
       throw new Error("stuck");

@@ -173,7 +173,7 @@ test("keeps jobs out of Timers, and elides the middle of a long ID", async () =>
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
   await open("timers?tenant=jobs&q=order");
   await pageRig.waitForText("No timers match this filter.");
-  await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
+  await open(`timer/${encodeURIComponent(id)}?tenant=jobs`);
   await waitForHeading("order/01234567890123456789012345…90123456789/last");
   await shop.kron.tenant("jobs").jobs.cancel(id);
 });
@@ -364,7 +364,9 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
 });
 
 test("search counts reruns as runs, not jobs", async () => {
-  await confirm("Edit payload and run…", "Run");
+  const [job] = (await shop.kron.jobs.list({ state: "completed", query: "ada@mail.example" })).items;
+  assert.ok(job?.task);
+  await shop.kron.enqueue(job.task, job.payload, { id: job.id, unique: "waiting" });
   await shop.clock.advance("1s");
   await open("search?q=ada@mail.example");
   await waitForHeading("2 runs mention");

@@ -154,7 +154,7 @@ scenario("a follow-up whose dependency has failed dies once the active run is ov
 });
 
 scenario("a dependency that becomes a recurring timer counts as cancelled", async ({ kron }) => {
-  await kron.enqueue("work", null, { id: "head", after: "1h" });
+  await kron.schedule("head", { task: "work", after: "1h" });
   await kron.enqueue("work", null, { id: "tail", dependsOn: ["head"] });
   await kron.schedule("head", { task: "work", every: "1h" });
   is((await kron.jobs.finished("tail")).state, "dead");

@@ -12,7 +12,7 @@ test("reaches its lanes over several event loop iterations, and still starts by 
   let queuedCount = 0;
   let queuedAtOnce: Promise<number> | undefined;
   const debug = (fields: object): void => {
-    if (!("reason" in fields && "timerId" in fields && String(fields.timerId).startsWith("mail"))) return;
+    if (!("reason" in fields && "jobId" in fields && String(fields.jobId).startsWith("mail"))) return;
     queuedCount += 1;
     queuedAtOnce ??= nextTurn().then(() => queuedCount);
   };

@@ -29,7 +29,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   await kron.checkpoint();
   await kron.shutdown();
   const { problemCount, replay } = kronJson(["doctor", "--data-dir", dataDir, "--now", "2026-01-01T01:00:00Z"]);
-  equal([problemCount, (replay as { timers: number }).timers < 11_500], [0, true]);
+  equal([problemCount, (replay as { jobsAndTimers: number }).jobsAndTimers < 11_500], [0, true]);
   // An offline import sees the conflict too.
   const file = join(dataDir, "export.jsonl");
   const line = { kind: "timer", id: "mail:7", options: { after: "1h", task: "mail" } };
