@@ -43,7 +43,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   terminal.press("4");
   match(await terminal.shows(/1 of 3/), /› acme.digest[^\n]*\n +globex.digest[^\n]*\n +own/);
   command(":pause many task:fail");
-  await terminal.shows(/Pause 3 jobs and timers/);
+  await terminal.shows(/Pause 3 timers/);
   terminal.press("y");
   await terminal.shows(/(paused[^\n]*\n[^\n]*){3}/);
   terminal.press("p");
