@@ -173,9 +173,9 @@ test("every duration and size flag uses the shared parser and is named in its er
     "token create": ["t", "--role", "admin"],
   };
   for (const { path, flag, value } of flags) {
-    // `timer update` shares `timer add`'s flags, but the runtime validates them after merging in the timer's current
-    // options.
-    if ((value !== "duration" && value !== "size") || path === "timer update") continue;
+    // An update shares the flags of `timer add` or `enqueue`, but the runtime validates them after merging in the
+    // current options.
+    if ((value !== "duration" && value !== "size") || path === "timer update" || path === "job update") continue;
     const schedule = path === "timer add" && flag !== "--every" && flag !== "--after" ? ["--every", "1h"] : [];
     const words = [
       ...path.split(" "),

@@ -63,7 +63,7 @@ test("a job can enqueue follow-up work while the supervisor is draining", async 
   await supervised.line(/for 1 running attempt to finish/);
   process.kill(supervised.appPid, "SIGUSR2");
   assert.equal(await supervised.exited, { code: 0, signal: null });
-  assert.is((await readStored(supervised.dataDir, (kron) => kron.status("next")))?.succeededCount, 0);
+  assert.is((await readStored(supervised.dataDir, (kron) => kron.jobs.get("next")))?.attempts, 0);
 });
 
 test("a second SIGINT kills everything, interrupts running attempts, and exits with code 130", async () => {
