@@ -60,7 +60,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   );
   terminal.press("4");
   command(":pause all ");
-  await terminal.shows(/Pause \d timers?\?/);
+  await terminal.shows(/Pause \d jobs and timers\?/);
   terminal.press("y");
   await terminal.shows(/Paused all timers and jobs/);
   terminal.press("q");
