@@ -19,7 +19,10 @@ const ids = Array.from({ length: Number(process.env.KRON_ROUNDS ?? 24) }, (_, n)
 
 async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   const queue = kron.queue("large");
-  kron.task("large", (run) => (run.attempt === 1 && run.payload === payload ? result : "wrong"));
+  kron.task("large", (run) => {
+    if (run.attempt > 1) return `attempt ${run.attempt}`;
+    return run.payload === payload ? result : "another payload";
+  });
   await queue.pause();
 
   const enqueue = (id: string) => kron.enqueue("large", payload, { id });
@@ -38,7 +41,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
 
   const finished = Promise.all(ids.map((id) => kron.jobs.finished(id)));
   await queue.resume();
-  for (const run of await finished) assert.ok(run.result === result);
+  for (const run of await finished) assert.ok(run.result === result, JSON.stringify(run).slice(0, 500));
   assert.ok((await search(kron, "task:large")).items.length > 0);
   assert.strictEqual((await kron.jobs.history("job-0")).length, 2);
 }
