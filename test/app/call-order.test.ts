@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
 import { ResendQueue } from "../../src/app/runtimes/resend-queue.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -33,6 +34,54 @@ test("calls keep their order through validation, the start, and the shutdown", a
 
   const [, cleared] = await Promise.all([mail.enqueue(1, { after: "1h" }), mail.queue.clear(), kron.shutdown()]);
   assert.strictEqual(cleared.changedCount, 2);
+});
+
+test("a job that merges within a batch keeps its place, even if the clock ticks during the call", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock });
+  const ran: unknown[] = [];
+  const { queue } = kron.task("sync", { ordered: true }, ({ payload }) => void ran.push(payload));
+  await kron.start();
+  await queue.pause();
+
+  const nowMs = clock.nowMs.bind(clock);
+  let tickCount = 0;
+  clock.nowMs = () => nowMs() + Math.min(tickCount++, 100);
+  await kron.enqueueMany(
+    ["a", "b", "a"].map((id, payload) => ({ task: "sync", id, payload, group: "acme", unique: "waiting" as const })),
+  );
+
+  await queue.resume();
+  await clock.advance("1s");
+  assert.deepEqual(ran, [2, 1]);
+});
+
+test("a merge is due at the same time within a batch as it is across calls", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock });
+  const { queue } = kron.task("sync", noop);
+  await kron.start();
+  await queue.pause();
+
+  const timings = [
+    { unique: "waiting" },
+    { unique: "waiting", after: "1h" },
+    { unique: "waiting", at: new Date(clock.nowMs() + 60_000) },
+    { throttle: "2h" },
+    { debounce: "3h" },
+    { debounce: "4h" },
+  ] as const;
+  const pairs = timings.flatMap((first) => timings.map((second) => [first, second]));
+
+  for (const [index, pair] of pairs.entries()) {
+    const [batchedId, separateId] = [`batched-${index}`, `separate-${index}`];
+    await kron.enqueueMany(pair.map((timing) => ({ task: "sync", id: batchedId, ...timing })));
+    for (const timing of pair) await kron.enqueue("sync", undefined, { id: separateId, ...timing });
+
+    const [batched, separate] = [await kron.jobs.get(batchedId), await kron.jobs.get(separateId)];
+    assert.ok(separate?.dueAtMs);
+    assert.strictEqual(batched?.dueAtMs, separate.dueAtMs, JSON.stringify(pair));
+  }
 });
 
 test("a stalled call doesn't hold up other queues or tenants", async () => {

@@ -451,12 +451,13 @@ export class Enqueuer {
       const filled = this.#engine.taskDefaults.fill({ definition, key: definitionKey(definition) }, tenantOf(job.id));
       return filled.definition.priority ?? 0;
     };
-    const merged = mergeJobOptions(pending, job);
+    const request = earlierInBatch === undefined ? job : mergeDueTimes(job, earlierInBatch);
+    const merged = mergeJobOptions(pending, request);
     const priority = priorityOf(pending);
     const definition = priority < priorityOf(merged) ? withOwnPriority(merged.definition, priority) : merged.definition;
 
     const dependsOn = uniteDependsOn(job, earlierInBatch?.dependsOn);
-    return { ...job, ...merged, definition, dependsOn, key: definitionKey(definition) };
+    return { ...request, ...merged, definition, dependsOn, key: definitionKey(definition) };
   }
 
   /** Returns undefined unless the job has a pending run. */
@@ -538,6 +539,18 @@ export function validateBatchSize(jobs: readonly Registration[]): void {
 
 function idsOf(jobs: readonly Registration[]): string[] {
   return jobs.map(({ id }) => id);
+}
+
+/**
+ * The earlier of two requests in a batch sets the due time, and only a debounce moves one that's still ahead. `apply`
+ * does the same across batches.
+ */
+function mergeDueTimes(job: Registration, { definition, atMs, requestedAtMs, pacing }: Registration): Registration {
+  const { schedule } = definition;
+  const isAhead = schedule.kind === "after" ? schedule.afterMs > 0 : (atMs ?? 0) > requestedAtMs;
+  if (isAhead && isDebounced(job)) return job;
+
+  return { ...job, definition: { ...job.definition, schedule }, atMs, requestedAtMs, pacing };
 }
 
 /** Combines the dependencies of two requests in a batch. `apply` does the same across batches. */
