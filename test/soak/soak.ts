@@ -5,7 +5,8 @@
  *
  * A restart would hide a leak, so after the first sixth, the leader and one follower are spared until the end. Growth
  * is measured over the second half. A new leader starts with a tightly packed snapshot, which takes about ten minutes
- * to reach its working size, and the journal and the older generation follow it. The last line is the verdict.
+ * to reach its working size, and the journal and the older generation follow it. The journal then fills and empties
+ * every eight minutes or so, which can trip the disk check in a short run. The last line is the verdict.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
