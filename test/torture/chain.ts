@@ -29,6 +29,7 @@ export interface ChainResult {
 }
 
 const tearChance = 0.6;
+const deepSurveyRows = 1_000;
 
 /** Runs `rounds` processes in a new directory under `root`, checking after each, and then one more to drain it. */
 export async function runChain(root: string, seed: number, rounds: number, keepFiles: boolean): Promise<ChainResult> {
@@ -57,6 +58,8 @@ class Chain {
   #mayHaveUnsyncedAcks = false;
   /** Whether a sync has failed since a process last opened the directory. */
   #mayHaveFailedSync = false;
+  /** Whether the last process died before its survey. Its runs may have pushed unreported rows out of a short history. */
+  #hasMissedSurvey = false;
   readonly #ledger: HistoryLedger;
   /** Every fact, plan, and injected fault, for debugging. */
   readonly #trace: (
@@ -78,9 +81,10 @@ class Chain {
   /** Runs one process and checks the result. */
   async round(isFinal: boolean): Promise<string[]> {
     const random = this.#random;
+    const directoryPlan = this.#hasMissedSurvey ? { ...this.#plan, historyRows: deepSurveyRows } : this.#plan;
     const plan = isFinal
-      ? finalProcessPlan(random, this.#directory, this.#plan)
-      : randomProcessPlan(random, this.#directory, this.#plan);
+      ? finalProcessPlan(random, this.#directory, directoryPlan)
+      : randomProcessPlan(random, this.#directory, directoryPlan);
     this.#trace.push({ kind: "process", plan });
     const result = await runProcess(plan);
     for (const fact of result.facts) {
@@ -89,6 +93,7 @@ class Chain {
       this.#ledger.record(fact);
     }
     this.#recorder.onProcessExit();
+    this.#hasMissedSurvey = !result.facts.some(({ kind }) => kind === "survey");
     this.#updateStats(result, isFinal);
     this.#tear(result);
     // The recorder needs each timer's latest rows, so a pruned directory is left to the ledger and the doctor.

@@ -2,7 +2,7 @@
 
 import type { SurveyedRow } from "./facts.ts";
 
-/** Marks a process exit, where runs may have finished without being reported. */
+/** Marks where there may be runs that we know nothing about: at a process exit, or before a full survey. */
 const gap = Symbol("gap");
 
 /** One timer's reported runs, in order. */
@@ -27,7 +27,9 @@ export class HistoryOrder {
     const keys = rows.map(rowKey);
     const problem = this.#compare(keys, maxRows);
     if (problem !== undefined) yield problem;
-    this.#items = keys;
+
+    // A later survey may reach further back.
+    this.#items = keys.length < maxRows ? keys : [gap, ...keys];
   }
 
   #compare(keys: readonly string[], maxRows: number): string | undefined {
