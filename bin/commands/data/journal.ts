@@ -15,6 +15,7 @@ import {
   repairDirectory,
 } from "../../../src/admin/journal-maintenance.ts";
 import { checkDirectory } from "../../../src/admin/presence.ts";
+import { compactTimeoutMs } from "../../../src/api/contract/call-operation.ts";
 import type { DirectorySizes } from "../../../src/api/contract/results.ts";
 import type { Entry } from "../../../src/core/model/record.ts";
 import { formatInstant } from "../../../src/core/time/instant.ts";
@@ -169,9 +170,6 @@ function printRepair({ output }: CommandContext, report: RepairReport, lost: Los
   for (const path of quarantined) output.line(`saved as:  ${printable(path)}`);
   output.line(outcome === "repaired" ? `repaired; ${lossSummary} lost` : "nothing was changed");
 }
-
-/** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */
-const compactTimeoutMs = 3_600_000;
 
 /**
  * Writes both snapshot generations, deletes the segments that they replace, and prints the sizes before and after.

@@ -18,6 +18,9 @@ import {
 import { readTimerOrJob } from "./read-timer-or-job.ts";
 import type { Page } from "./results.ts";
 
+/** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */
+export const compactTimeoutMs = 3_600_000;
+
 const pageTimeoutMs = 30_000;
 const prefetchedPages = 8;
 
