@@ -161,9 +161,12 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
     `thread …"result":2…`,
     `process …"result":3…`,
     "command …from a command command…its input…",
-    "endless …DEAD…",
+    `endless …"state":"dead"…`,
+    "shell …from a shell…",
+    `request …"status":200…`,
+    `busy …"state":"dead"…`,
   ];
-  assert.ok(hasLines([...results, "shell …from a shell…", `request …"status":200…`, "busy …DEAD…"], text), text);
+  assert.ok(hasLines(results, text), text);
   assert.match(await kron("timer", "logs", "thread"), "from a module");
   assert.match(await kron("timer", "history", "busy"), "TIMED_OUT");
   await kron("journal", "compact");
