@@ -5,6 +5,7 @@
  */
 
 import { once } from "node:events";
+import { setImmediate } from "node:timers/promises";
 import { run } from "uvu/run";
 
 // This tells uvu not to start by itself, so it has to come before anything else that loads uvu.
@@ -13,6 +14,8 @@ const { finishFile } = await import("./suite.ts");
 
 for (const [index, file] of process.argv.splice(2).entries()) {
   if (index > 0) {
+    // `beforeExit` only fires again if the loop has had work. Node.js 24 can load and run a file without giving it any.
+    await setImmediate();
     await once(process, "beforeExit");
     finishFile();
   }
