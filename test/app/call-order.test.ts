@@ -84,6 +84,26 @@ test("a merge is due at the same time within a batch as it is across calls", asy
   }
 });
 
+test("a merge within a batch restarts a backdated job's expiry, and keeps its place", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock });
+  const ran: unknown[] = [];
+  kron.task("sync", { concurrency: 1, expireAfter: "5m" }, ({ payload }) => void ran.push(payload));
+  await kron.start();
+
+  const request = { task: "sync", unique: "waiting" } as const;
+  const minutesAgo = (count: number) => new Date(clock.nowMs() - count * 60_000);
+  await kron.enqueueMany([
+    { ...request, id: "a", payload: "replaced", at: minutesAgo(60) },
+    { ...request, id: "b", payload: "expired", at: minutesAgo(30) },
+    { ...request, id: "c", payload: "recent", at: minutesAgo(1) },
+    { ...request, id: "a", payload: "merged" },
+  ]);
+
+  await clock.advance("1s");
+  assert.deepEqual(ran, ["merged", "recent"]);
+});
+
 test("a stalled call doesn't hold up other queues or tenants", async () => {
   const kron = createKron();
   let validate: (isValid: boolean) => void = noop;

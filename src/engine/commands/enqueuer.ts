@@ -50,6 +50,7 @@ import {
 } from "./registration.ts";
 import type { ScheduleResult } from "./schedules.ts";
 import type { Call } from "./sessions.ts";
+import { ignoreOutcome } from "./timer-locks.ts";
 
 /**
  * The limit on a batch's payloads, IDs, tags, and groups. It's half of a log entry, which leaves room for the rest of
@@ -141,6 +142,8 @@ interface PlannedJob {
   readonly estimatedBytes: number;
   /** Set if its row's time decides its place in an ordered group. */
   readonly groupKey: string | undefined;
+  /** Set if the job is created overdue and then merged within the batch. In any other merge, `apply` does this. */
+  readonly restartsExpiry: boolean;
 }
 
 /** Creates jobs. */
@@ -324,10 +327,11 @@ export class Enqueuer {
       const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
       if (exists && job.intent !== "coalesce") return { id, action: "unchanged" };
 
-      const request = exists ? this.#coalesce(job, planned.get(id)?.request) : job;
+      const earlier = planned.get(id)?.request;
+      const request = exists ? this.#coalesce(job, earlier) : job;
       // A job has to come after its dependencies.
       if (hasDependencies(job)) planned.delete(id);
-      planned.set(id, this.#plan(request));
+      planned.set(id, this.#plan(request, earlier !== undefined));
       return { id, action: exists ? "updated" : "created" };
     });
 
@@ -420,7 +424,7 @@ export class Enqueuer {
     return getsRun && job.atMs !== undefined ? "always" : undefined;
   }
 
-  #plan(job: Registration): PlannedJob {
+  #plan(job: Registration, isMergedInBatch: boolean): PlannedJob {
     const { state, recurrences, clock, taskDefaults, outboxOrder, queues } = this.#engine;
     if (job.rejection === undefined) rejectZeroCostIfShared(job, queues);
 
@@ -437,7 +441,9 @@ export class Enqueuer {
 
     const record = planSchedule({ state, recurrences, nowMs }, request, definitionField)?.change;
     assert(record !== undefined, "a request for a run always has a record");
-    return { request, record, definition, nowMs, groupKey, estimatedBytes: estimateRecordBytes(job) };
+
+    const restartsExpiry = isMergedInBatch && record[0] === Kind.TIMER_CREATED && (job.atMs ?? nowMs) < nowMs;
+    return { request, record, definition, nowMs, groupKey, restartsExpiry, estimatedBytes: estimateRecordBytes(job) };
   }
 
   /**
@@ -490,8 +496,10 @@ export class Enqueuer {
     const batchId = jobs.length + blocks.length > 1 ? atomicBatch : undefined;
 
     logWriter.inSameEntry(receipt ?? batchId, () => {
-      for (const [index, { request, record, definition, nowMs, estimatedBytes }] of jobs.entries()) {
+      for (const [index, { request, record, definition, nowMs, restartsExpiry, estimatedBytes }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, estimatedBytes);
+        if (restartsExpiry) logWriter.propose([Kind.TIMER_RUNS_IMPORTED, previousTimer, 0, nowMs], ignoreOutcome);
+
         if (request.rejection !== undefined) {
           const { name, message, code } = request.rejection;
           logWriter.propose([Kind.RUN_REJECTED, previousTimer, [name, message.toWellFormed(), null, code]]);
