@@ -118,9 +118,12 @@ export async function shutdown(
 }
 
 /** Writes a snapshot and deletes the journal segments that are no longer needed. */
-export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Promise<OutputOf<"journal.compact">> {
+export async function compact(
+  { dataDir, disk, snapshots }: ServedRuntime,
+  { acceptMissingRows = true }: InputOf<"journal.compact">,
+): Promise<OutputOf<"journal.compact">> {
   const before = directorySizes(dataDir, disk);
-  await snapshots.compact({ acceptMissingRows: true });
+  await snapshots.compact({ acceptMissingRows });
   return { asOfEntry: snapshots.snapshotIndex, before, after: directorySizes(dataDir, disk) };
 }
 
