@@ -16,7 +16,7 @@ import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } 
 import type { PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Query, throwStoreError } from "../database.ts";
-import type { LogTable } from "./log-table.ts";
+import { type LogTable, notLeaderError } from "./log-table.ts";
 
 /** A search starts with a small page, since it may need only one block. */
 const firstPageBlocks = 2;
@@ -63,6 +63,7 @@ export class HistoryTable implements Archive {
     }
   }
 
+  /** Rejects with `KRON_NOT_LEADER` if the block is refused, so that the caller keeps its rows readable in memory. */
   async append({ header, bytes }: Block): Promise<void> {
     const { schema, confirmedSeq } = this.#table;
     const { series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
@@ -76,7 +77,12 @@ export class HistoryTable implements Archive {
 
     const terms = bloomFilterOf(termsOf(bytes, header));
     const summary = [series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
-    await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
+    const { rowCount } = await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
+    if (rowCount === 1) return;
+
+    const storedSql = `select last_seq ${this.#fromSql} where series = $1 and last_seq >= $2 limit 1`;
+    const stored = await this.#query(storedSql, [series, lastSeq]);
+    if (stored.rows.length === 0) throw notLeaderError();
   }
 
   /** The next synchronous commit flushes these rows too. */

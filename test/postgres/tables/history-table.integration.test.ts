@@ -7,6 +7,7 @@ import { HistoryWriter } from "../../../src/history/history-writer.ts";
 import { HistoryTable, readLastSeqs } from "../../../src/postgres/tables/history-table.ts";
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
 import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
+import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { faultyLogTable, freshLogTable } from "../log-tables.ts";
 
@@ -53,8 +54,6 @@ test("a search finds each row once when two leaders cut their blocks at differen
   await first.write(10, 10);
   const { lab, history, archive, write } = await createLeader(table, first.epoch);
   await write(20, 7);
-  await first.write(10, 10);
-  is((await readLastSeqs(table)).get("jobs"), 140, "a deposed leader adds nothing");
   const { rows } = lab;
   const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
     [{}, rows],
@@ -70,6 +69,20 @@ test("a search finds each row once when two leaders cut their blocks at differen
     (await inspectHistory(archive, 140)).retained.map((retained) => retained.rows),
     [6, 134],
   );
+  await table.database.close();
+});
+
+test("a deposed leader stores nothing, and still finds the rows that it couldn't store", async () => {
+  const table = await freshLogTable(server);
+  const { epoch, lab, history, write } = await createLeader(table);
+  await write(1, 10);
+  await createLeader(table, epoch);
+
+  const code = await codeOf(() => write(1, 10));
+
+  is((await readLastSeqs(table)).get("jobs"), 10);
+  equal(toExpectedRows(await readAll(history)), lab.rows);
+  is(code, "KRON_NOT_LEADER");
   await table.database.close();
 });
 
