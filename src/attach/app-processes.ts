@@ -15,10 +15,9 @@ import { appIdPrefix, isAppId } from "../core/state/worker-table.ts";
 import type { ProcessCondition, ProcessProbe } from "../engine/apps/app-liveness.ts";
 import type { Message } from "../engine/apps/app-protocol.ts";
 import { pidNamespaceId } from "../ipc/pid-namespace.ts";
-import { identifyProcess, isAlive, readBootId } from "../journal/fs/lock.ts";
+import { identifyProcess, isAlive, readBootId, readProcessStat } from "../journal/fs/lock.ts";
 import { codeOf, ignoreErrors } from "../primitives/errors.ts";
 import { getOrCreate } from "../primitives/maps.ts";
-import { hostPath } from "../system/process/host-path.ts";
 import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { takeDirectoryHeartbeat } from "./directory-heartbeat.ts";
 
@@ -79,15 +78,13 @@ function conditionOf(id: string, { allowsRemoteApps }: { readonly allowsRemoteAp
   }
   if (!isAlive(Number(pid))) return "gone";
 
-  const stat = ignoreErrors(() => readFileSync(hostPath(`/proc/${pid}/stat`), "latin1"));
+  const stat = readProcessStat(Number(pid));
   // Only Linux can tell us about a reused PID, or a process that has exited but hasn't been reaped.
   if (stat === undefined) return "alive";
 
-  // See proc_pid_stat(5). The program name may contain spaces, and ends at the last parenthesis.
-  const { 1: state = "", 20: ticks } = stat.slice(stat.lastIndexOf(")")).split(" ");
   // A start time of 0 means that the app couldn't read it.
-  const isReused = startTicks !== "0" && ticks !== startTicks;
-  return isReused || "ZX".includes(state) ? "gone" : "alive";
+  const isReused = startTicks !== "0" && stat.startTicks !== Number(startTicks);
+  return isReused || "ZX".includes(stat.state) ? "gone" : "alive";
 }
 
 /** Appends an app's messages to the spool file. If that fails, their runs count as interrupted. */

@@ -1,4 +1,4 @@
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import {
   chmodSync,
   existsSync,
@@ -377,6 +377,13 @@ test("releases a killed process's lock immediately, even if its children survive
 
 test("isStillRunning() goes by the PID if the start time is unknown", () => {
   equal(isStillRunning({ pid: process.pid, startTicks: 0 }), true);
+});
+
+test("a process identifies itself as other processes do, even under emulation", () => {
+  const url = new URL("../../../src/journal/fs/lock.js", import.meta.url);
+  const script = `import("${url}").then((lock) => console.log(JSON.stringify(lock.identifyProcess(${process.pid}))))`;
+  const fromOutside = JSON.parse(execFileSync(process.execPath, ["-e", script], { encoding: "utf8" }));
+  equal(identifyProcess(process.pid), fromOutside);
 });
 
 test("identifyProcess() has no start time for a nonexistent process", () => {
