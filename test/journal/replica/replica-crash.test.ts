@@ -69,7 +69,8 @@ function check(node: OpenedNode, possible: readonly Model[], what: string): Mode
   );
   const after = new Model();
   after.entries = (match as Model).entries;
-  after.state = state;
+  // A recovered commit index may lag, but no leader replaces an entry that was committed before the crash.
+  after.state = { ...state, commit: Math.max(state.commit, minLastIndex) };
   return after;
 }
 
