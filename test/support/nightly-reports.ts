@@ -14,9 +14,16 @@ export async function failNightlyReports(kron: Kron): Promise<{ untilRecovered()
   });
 
   // One occurrence comes due in a moment, and the next not for a year.
-  const due = new Date(Date.now() + 3_000);
-  const cron = `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} ${due.getUTCDate()} ${due.getUTCMonth() + 1} *`;
-  const schedule = (payload: number) => report.schedule(`report:${payload}`, { cron, timezone: "UTC", payload });
+  const schedule = async (payload: number, leadMs = 3_000): Promise<void> => {
+    const id = `report:${payload}`;
+    const due = new Date(Date.now() + leadMs);
+    const cron = `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} ${due.getUTCDate()} ${due.getUTCMonth() + 1} *`;
+    await report.schedule(id, { cron, timezone: "UTC", payload });
+
+    // On a busy machine, that moment may pass before the timer exists.
+    const { lastScheduledAtMs, nextRunAtMs = 0 } = (await kron.timers.get(id)) ?? {};
+    if (lastScheduledAtMs === undefined && nextRunAtMs > due.getTime()) await schedule(payload, 2 * leadMs);
+  };
   await Promise.all(Array.from({ length: 500 }, (_, customer) => schedule(customer)));
   await until(async () => sent.length === 300 && (await report.queue.counts()).dead === 200, "every report has run");
   isDown = false;
