@@ -164,6 +164,12 @@ test("a bulk change finds a job that finishes and is evicted after it's selected
   return checkSequence({ seed: 0, hangs: true, evicts: true, steps }, new Embedded());
 });
 
+test("removing by filter covers finished jobs and timers", async () => {
+  const remove = (id: string) => calls({ id, op: "remove", bulk: "filter" });
+  await check(calls(scheduleNow), end("die"), remove(id));
+  await check(calls(scheduleEvery(2)), calls({ id: "timer", op: "cancel" }), remove("timer"));
+});
+
 test("a merged request waits for a snooze, whichever comes first", async () => {
   const snooze = calls({ id, op: "end", ending: "snooze" });
   const merge = calls({ id, op: "enqueue", when: { after: 0 }, settings, unique: "waiting" });

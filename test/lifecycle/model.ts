@@ -152,10 +152,10 @@ export class Model {
           const result = act();
           return isDuplicate && !result.startsWith("KRON_") ? "unchanged" : result;
         }
-        // A filter skips finished jobs, except dead ones for `retry`, and doesn't report the timers that the action
-        // doesn't apply to.
-        const isSkipped =
-          timer.settings === undefined || (timer.isFinished && !(call.op === "retry" && timer.state === "dead"));
+        // A filter skips finished jobs, except for `remove` and dead ones for `retry`. It doesn't report the timers
+        // that the action doesn't apply to.
+        const coversFinished = call.op === "remove" || (call.op === "retry" && timer.state === "dead");
+        const isSkipped = timer.settings === undefined || (timer.isFinished && !coversFinished);
         const result = isSkipped ? "unchanged" : act();
         return result.startsWith("KRON_") ? "unchanged" : result;
       }
