@@ -8,7 +8,7 @@ import { deferred } from "../../src/system/waiting.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { allocatePeers, isLeader, stopAll } from "../support/modes.ts";
-import { freshDirectory } from "../support/runtimes.ts";
+import { codeOf, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("batch failover");
@@ -45,6 +45,8 @@ async function killDuringCall(leader: KronOptions, ...others: KronOptions[]): Pr
     await until(() => output.includes("called") && calls.length === 1, "both processes are in a call");
 
     child.kill("SIGKILL");
+    // Under emulation, a takeover can outlast a call's wait for a leader.
+    await until(async () => (await codeOf(() => task.queue.counts())) !== "KRON_UNREACHABLE", "there's a new leader");
     await until(async () => (await task.queue.counts()).running === 4, "the leader's call is given up");
     assert.strictEqual(calls.length, 1);
 
