@@ -8,7 +8,7 @@ import { deferred } from "../../src/system/waiting.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { allocatePeers, isLeader, stopAll } from "../support/modes.ts";
-import { codeOf, freshDirectory } from "../support/runtimes.ts";
+import { freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("batch failover");
@@ -46,8 +46,9 @@ async function killDuringCall(leader: KronOptions, ...others: KronOptions[]): Pr
 
     child.kill("SIGKILL");
     // Under emulation, a takeover can outlast a call's wait for a leader.
-    await until(async () => (await codeOf(() => task.queue.counts())) !== "KRON_UNREACHABLE", "there's a new leader");
-    await until(async () => (await task.queue.counts()).running === 4, "the leader's call is given up");
+    const readCounts = () =>
+      task.queue.counts().catch((error) => void assert.strictEqual(error.code, "KRON_UNREACHABLE"));
+    await until(async () => (await readCounts())?.running === 4, "the leader's call is given up");
     assert.strictEqual(calls.length, 1);
 
     gate.resolve();
