@@ -84,6 +84,24 @@ test("a merge is due at the same time within a batch as it is across calls", asy
   }
 });
 
+test("a batch is rejected as a whole if it would ignore an existing job's debounce", async () => {
+  await using kron = createKron({ clock: new VirtualClock() });
+  const task = kron.task("sync", noop);
+  await kron.start();
+  await kron.enqueue("sync", "original", { id: "a", after: "10m" });
+
+  const request = { task: "sync", id: "a", payload: "merged" };
+  const debounced = { ...request, debounce: "3h" } as const;
+  for (const timing of [{ unique: "waiting" }, { throttle: "2h" }] as const) {
+    const batch = [{ task: "sync" }, { ...request, ...timing }, debounced];
+    await assert.rejects(kron.enqueueMany(batch), { code: "KRON_OPTION_INVALID" });
+  }
+  assert.deepEqual([await task.jobs.count(), (await kron.jobs.get("a"))?.payload], [1, "original"]);
+
+  await kron.enqueueMany([debounced, debounced]);
+  assert.strictEqual((await kron.jobs.get("a"))?.payload, "merged");
+});
+
 test("a merge within a batch restarts a backdated job's expiry, and keeps its place", async () => {
   const clock = new VirtualClock();
   await using kron = createKron({ clock });

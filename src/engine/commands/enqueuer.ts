@@ -327,8 +327,10 @@ export class Enqueuer {
       const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
       if (exists && job.intent !== "coalesce") return { id, action: "unchanged" };
 
-      const earlier = planned.get(id)?.request;
-      const request = exists ? this.#coalesce(job, earlier) : job;
+      const earlier = planned.get(id);
+      const request = exists ? this.#coalesce(job, earlier?.request) : job;
+      if (earlier !== undefined && isMerge(earlier)) rejectDroppedDebounce(job, request);
+
       // A job has to come after its dependencies.
       if (hasDependencies(job)) planned.delete(id);
       planned.set(id, this.#plan(request, earlier !== undefined));
@@ -559,6 +561,14 @@ function mergeDueTimes(job: Registration, { definition, atMs, requestedAtMs, pac
   if (isAhead && isDebounced(job)) return job;
 
   return { ...job, definition: { ...job.definition, schedule }, atMs, requestedAtMs, pacing };
+}
+
+/** Only `apply` knows whether a debounce moves an existing job, and a batch has just one record for each job. */
+function rejectDroppedDebounce(job: Registration, merged: Registration): void {
+  if (!isDebounced(job) || isDebounced(merged)) return;
+
+  const message = `Cannot debounce "${splitScopedId(job.id).name}": the batch has already requested it without debounce`;
+  throw new KronError("KRON_OPTION_INVALID", message, { hint: "Debounce both requests, or make two calls" });
 }
 
 /** Combines the dependencies of two requests in a batch. `apply` does the same across batches. */
