@@ -4,10 +4,10 @@
  * read them, and whatever is at the path now may belong to another process.
  */
 
-import { type FSWatcher, fstatSync, lstatSync, openSync, type Stats, watch } from "node:fs";
+import { closeSync, type FSWatcher, fstatSync, lstatSync, openSync, type Stats, watch } from "node:fs";
 import { join } from "node:path";
 import { lockName } from "../../journal/fs/files.ts";
-import { acquireLock, type DirectoryLock, openLocked } from "../../journal/fs/lock.ts";
+import { acquireLock, closeLocked, type DirectoryLock, openLocked } from "../../journal/fs/lock.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { overrideDisk } from "../../journal/reader.ts";
 import type { Disk } from "../../ports.ts";
@@ -60,12 +60,14 @@ export class GuardedDirectory {
 
   /** Acquires the lock and starts watching it. Throws like `acquireLock`, or a disk error. */
   acquireLock(): DirectoryLock {
+    const { isTemporary = false } = this.#options;
     let descriptor = 0;
-    const lock = acquireLock(this.#directory, (path) => {
-      const opened = this.#options.isTemporary === true ? openSync(path, "w", 0o600) : openLocked(path);
+    const open = (path: string): number | undefined => {
+      const opened = isTemporary ? openSync(path, "w", 0o600) : openLocked(path);
       descriptor = opened ?? 0;
       return opened;
-    });
+    };
+    const lock = acquireLock(this.#directory, { open, close: isTemporary ? closeSync : closeLocked });
     this.#lockFile = fstatSync(descriptor);
 
     const watcher = this.#watch();

@@ -86,7 +86,7 @@ test("acquireLock() closes the file if it can't write its PID", () => {
     file = openSync(join(root, "read-only"), "r");
     return file;
   };
-  throws(() => acquireLock(root, open), /EINVAL|EBADF|EPERM/);
+  throws(() => acquireLock(root, { open }), /EINVAL|EBADF|EPERM/);
   throws(() => fstatSync(file), /EBADF/);
 });
 
@@ -301,7 +301,7 @@ test("openLocked() uses open() flags on macOS and Windows", () => {
     const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform, open };
     is(openLocked("x", system), 42);
     failure = busyCode;
-    const lock = acquireLock(root, openLocked, "win32");
+    const lock = acquireLock(root, { platform: "win32" });
     is(openLocked(join(root, "kron.lock"), system), undefined);
     lock.release();
     failure = "EROFS";
@@ -317,7 +317,7 @@ test("on Windows, records the holder in a second file and retries a lock that ha
     return 42;
   };
   const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform: "win32", open };
-  const lock = acquireLock(root, openLocked, "win32");
+  const lock = acquireLock(root, { platform: "win32" });
   is(readHolder(path, "win32"), process.pid);
   is(openLocked(path, system), undefined);
   lock.release();
@@ -477,6 +477,26 @@ test("createDirectory() creates parent directories and throws if it can't", () =
   is(statSync(path).mode & 0o777, 0o700);
   // Under /proc, mkdir fails with ENOENT even though the parent exists.
   if (process.platform === "linux") throws(() => nodeDisk.createDirectory("/proc/none/kron"), /ENOENT/);
+});
+
+test.skipRest(process.platform === "linux" ? undefined : "requires the flock command");
+
+test("release() frees the lock while a child process has a copy of its descriptor", () => {
+  let file: number | undefined;
+  const open = (path: string): number | undefined => {
+    file = openLocked(path);
+    return file;
+  };
+  const lock = acquireLock(root, { open });
+
+  // This stands in for a child that another thread has forked, and that hasn't called exec yet.
+  const child = spawn("sleep", ["60"], { stdio: ["ignore", "ignore", "ignore", file] });
+  try {
+    lock.release();
+    is(errorOf(() => acquireLock(root).release())?.code, undefined);
+  } finally {
+    child.kill("SIGKILL");
+  }
 });
 
 test.run();
