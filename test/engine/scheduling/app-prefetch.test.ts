@@ -180,6 +180,18 @@ test("a prefetched job that coalesces runs once, with the new payload", async ()
   equal(payloadsOf(work, "job-3"), ["new"]);
 });
 
+test("a prefetched job that takes a new payload never gets its old cost back", async () => {
+  const { rig, work } = await startPrefetching(30, { job: { cost: 90 } });
+  await rig.settle(enqueue(rig, "job-3", { unique: "waiting", payload: "second" }));
+  while (!idsOf(work).includes("job-3")) await rig.clock.advance(10);
+  await rig.settle(enqueue(rig, "job-3", { unique: "waiting", payload: "third" }));
+
+  const { state } = rig.engine;
+  const superseded = [...state.runs.values()].filter(({ payload }) => payload !== null);
+  const costs = superseded.map((run) => state.costOf(run.timerIndex, run));
+  equal([payloadsOf(work, "job-3"), costs], [["second"], [undefined]]);
+});
+
 for (const [name, stop] of Object.entries<(rig: EngineRig, app: RigApp) => unknown>({
   "a pause": ({ engine }) => engine.logWriter.submit([Kind.ALL_PAUSED, "", 0, ""]),
   "draining the app": ({ engine }, { app }) => engine.apps.drain(app),
