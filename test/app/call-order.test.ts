@@ -63,15 +63,18 @@ test("a merge is due at the same time within a batch as it is across calls", asy
   await kron.start();
   await queue.pause();
 
-  const timings = [
-    { unique: "waiting" },
+  const undelayed = [{ unique: "waiting" }, { throttle: "2h" }] as const;
+  const delayed = [
     { unique: "waiting", after: "1h" },
     { unique: "waiting", at: new Date(clock.nowMs() + 60_000) },
-    { throttle: "2h" },
-    { debounce: "3h" },
-    { debounce: "4h" },
   ] as const;
-  const pairs = timings.flatMap((first) => timings.map((second) => [first, second]));
+  const debounced = [{ debounce: "3h" }, { debounce: "4h" }] as const;
+  const pairsOf = (firsts: readonly object[], seconds: readonly object[]) =>
+    firsts.flatMap((first) => seconds.map((second) => [first, second]));
+  const pairs = [
+    ...pairsOf([{}, ...delayed, ...debounced], [...undelayed, ...delayed, ...debounced]),
+    ...pairsOf(undelayed, [...undelayed, ...delayed]),
+  ];
 
   for (const [index, pair] of pairs.entries()) {
     const [batchedId, separateId] = [`batched-${index}`, `separate-${index}`];
@@ -84,22 +87,28 @@ test("a merge is due at the same time within a batch as it is across calls", asy
   }
 });
 
-test("a batch is rejected as a whole if it would ignore an existing job's debounce", async () => {
-  await using kron = createKron({ clock: new VirtualClock() });
+test("a batch can't debounce after an undelayed merge, whatever the job's state", async () => {
+  const clock = new VirtualClock();
+  await using kron = createKron({ clock });
   const task = kron.task("sync", noop);
   await kron.start();
-  await kron.enqueue("sync", "original", { id: "a", after: "10m" });
+  await kron.enqueue("sync", "original", { id: "scheduled", after: "10m" });
+  await kron.enqueue("sync", "original", { id: "completed" });
+  await clock.advance("1s");
+  const count = await task.jobs.count();
 
-  const request = { task: "sync", id: "a", payload: "merged" };
-  const debounced = { ...request, debounce: "3h" } as const;
-  for (const timing of [{ unique: "waiting" }, { throttle: "2h" }] as const) {
-    const batch = [{ task: "sync" }, { ...request, ...timing }, debounced];
-    await assert.rejects(kron.enqueueMany(batch), { code: "KRON_OPTION_INVALID" });
+  for (const id of ["scheduled", "completed", "new"]) {
+    for (const timing of [{ unique: "waiting" }, { throttle: "2h" }] as const) {
+      const request = { task: "sync", id, payload: "merged" };
+      const batch = [{ task: "sync" }, { ...request, ...timing }, { ...request, debounce: "3h" }] as const;
+      await assert.rejects(kron.enqueueMany(batch), { code: "KRON_OPTION_INVALID" }, id);
+    }
   }
-  assert.deepEqual([await task.jobs.count(), (await kron.jobs.get("a"))?.payload], [1, "original"]);
+  assert.deepEqual([await task.jobs.count(), (await kron.jobs.get("scheduled"))?.payload], [count, "original"]);
 
+  const debounced = { task: "sync", id: "scheduled", payload: "merged", debounce: "3h" } as const;
   await kron.enqueueMany([debounced, debounced]);
-  assert.strictEqual((await kron.jobs.get("a"))?.payload, "merged");
+  assert.strictEqual((await kron.jobs.get("scheduled"))?.payload, "merged");
 });
 
 test("a merge within a batch restarts a backdated job's expiry, and keeps its place", async () => {

@@ -329,7 +329,7 @@ export class Enqueuer {
 
       const earlier = planned.get(id);
       const request = exists ? this.#coalesce(job, earlier?.request) : job;
-      if (earlier !== undefined && isMerge(earlier)) rejectDroppedDebounce(job, request);
+      if (earlier?.request.intent === "coalesce") rejectDroppedDebounce(job, request);
 
       // A job has to come after its dependencies.
       if (hasDependencies(job)) planned.delete(id);
@@ -563,7 +563,10 @@ function mergeDueTimes(job: Registration, { definition, atMs, requestedAtMs, pac
   return { ...job, definition: { ...job.definition, schedule }, atMs, requestedAtMs, pacing };
 }
 
-/** Only `apply` knows whether a debounce moves an existing job, and a batch has just one record for each job. */
+/**
+ * Only `apply` knows whether a debounce moves an existing job, and a batch has just one record for each job. A new job
+ * is rejected too, so that the same call doesn't work once and fail the next time.
+ */
 function rejectDroppedDebounce(job: Registration, merged: Registration): void {
   if (!isDebounced(job) || isDebounced(merged)) return;
 
