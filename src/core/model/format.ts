@@ -9,7 +9,7 @@
 import { KronError } from "../../primitives/errors.ts";
 
 /** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
-export const maxFormat = 4;
+export const maxFormat = 5;
 
 /** The oldest format this version can read. It's the one that 1.0 froze, and the earlier ones were never published. */
 export const minFormat = 3;
