@@ -1,11 +1,12 @@
 /**
  * The test runner. Files run in child processes, with deadlines, and nothing can pass silently.
  *
- *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--idle-timeout-ms N] [pattern …]
+ *     node dist/test/run.js [--tier NAME …] [--grep TEXT] [--all] [--no-skips] [--jobs N] [--root DIR]
+ *                           [--idle-timeout-ms N] [pattern …]
  *
  * Runs the unit tier by default (see `find-test-files.ts`). A pattern matches part of a file's path under the root,
  * `dist/test`, in any tier. `--all` runs every tier, with full campaigns and a fresh seed. `--no-skips` fails the run
- * if any test is skipped.
+ * if any test is skipped. `--grep` only runs the tests whose `suite: title` contains the text.
  *
  * A file passes if its process exits with 0 on its own, leaves no child holding its output open, and reports that every
  * registered test finished and passed. A pattern that matches nothing is a failure. The exit code is 0 only if at least
@@ -17,7 +18,7 @@ import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { assignProcesses, findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
-import { type FileResult, killTestProcesses, runTestFiles } from "./support/run-test-files.ts";
+import { type FileResult, killTestProcesses, listCurrentTests, runTestFiles } from "./support/run-test-files.ts";
 import { freshSeed } from "./support/seeded.ts";
 
 /**
@@ -31,6 +32,7 @@ const defaultJobs = Math.min(8, 4 * availableParallelism());
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.once(signal, () => {
+    printCurrentTests(0);
     killTestProcesses();
     process.exit(1);
   });
@@ -51,6 +53,7 @@ async function main(): Promise<number> {
     options: {
       all: { type: "boolean", default: false },
       tier: { type: "string", multiple: true },
+      grep: { type: "string" },
       "no-skips": { type: "boolean", default: false },
       jobs: { type: "string", default: String(defaultJobs) },
       root: { type: "string", default: dirname(fileURLToPath(import.meta.url)) },
@@ -74,17 +77,22 @@ async function main(): Promise<number> {
   const results: FileResult[] = [];
   const onResult = (result: FileResult): void => {
     results.push(result);
-    print(result);
+    if (hasTests(result) || result.problems.length > 0) print(result);
   };
   const work = async (queue: string[][]): Promise<void> => {
     for (let group = queue.shift(); group !== undefined; group = queue.shift()) {
-      await runTestFiles(group, { root, selectedTiers, stallTimeoutMs: idleTimeoutMs, onResult });
+      await runTestFiles(group, { root, selectedTiers, title: values.grep, stallTimeoutMs: idleTimeoutMs, onResult });
     }
   };
+
+  // A campaign's deadline can be half an hour away, so don't wait for that to say where it is.
+  setInterval(() => printCurrentTests(idleTimeoutMs), idleTimeoutMs).unref();
 
   const { demanding, others } = assignProcesses(root, files, selectedTiers);
   await Promise.all(Array.from({ length: Math.min(jobs, availableParallelism()) }, () => work(demanding)));
   await Promise.all(Array.from({ length: jobs }, () => work(others)));
+
+  if (values.grep !== undefined && !results.some(hasTests)) console.log(`FAIL No test's title contains ${values.grep}`);
   return summarize(results, unmatched, !values["no-skips"]);
 }
 
@@ -98,6 +106,19 @@ function parsePositiveInteger(option: string, text: string): number {
   const value = Number(text);
   if (!Number.isSafeInteger(value) || value < 1) throw new Error(`${option} must be a positive integer, got ${text}`);
   return value;
+}
+
+function hasTests({ report }: FileResult): boolean {
+  return report !== undefined && report.registered + report.skips.length > 0;
+}
+
+function printCurrentTests(minElapsedMs: number): void {
+  for (const { file, name, startedMs } of listCurrentTests()) {
+    const elapsedMs = performance.now() - startedMs;
+    if (elapsedMs < minElapsedMs) continue;
+
+    console.log(`…    ${file.replace(/\.js$/, "")} has spent ${Math.round(elapsedMs / 1000)} s in ${name}`);
+  }
 }
 
 function print({ file, report, problems, output, seconds }: FileResult): void {

@@ -27,3 +27,6 @@ export interface TestReport {
  * Tells a file in the unit tier which tiers are running, separated by commas. Without it, a file runs all of its tests.
  */
 export const TIERS_VARIABLE = "TEST_TIERS";
+
+/** Tells a file to run only the tests whose `suite: title` contains this text. */
+export const TITLE_VARIABLE = "TEST_TITLE";

@@ -9,7 +9,7 @@ import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "../../scripts/harness/deadline.ts";
 import { isForRegistry, type Tier, tierOf } from "./find-test-files.ts";
-import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE } from "./report.ts";
+import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE, TITLE_VARIABLE } from "./report.ts";
 
 /** A test file's result. The file passed if `problems` is empty. */
 export interface FileResult {
@@ -31,6 +31,20 @@ const compiledPath = fileURLToPath(new URL("../../compiled", import.meta.url));
 const sharedProcessPath = fileURLToPath(new URL("./shared-process.js", import.meta.url));
 const maxOutputBytes = 16 * 1024 * 1024;
 const groups = new Set<number>();
+const currentTests = new Map<ChildProcess, CurrentTest>();
+
+/** The test or hook that a file is in. */
+export interface CurrentTest {
+  readonly file: string;
+  readonly name: string;
+  readonly deadlineMs: number;
+  /** On the `performance.now()` clock. */
+  readonly startedMs: number;
+}
+
+export function listCurrentTests(): CurrentTest[] {
+  return [...currentTests.values()];
+}
 
 /** Kills the process group of every running test file. */
 export function killTestProcesses(): void {
@@ -40,6 +54,8 @@ export function killTestProcesses(): void {
 export interface RunOptions {
   readonly root: string;
   readonly selectedTiers: readonly Tier[];
+  /** Only runs the tests whose `suite: title` contains this text. */
+  readonly title?: string | undefined;
   /** How long a test may overrun its own deadline, or any other phase may take, before the process is killed. */
   readonly stallTimeoutMs: number;
   readonly onResult: (result: FileResult) => void;
@@ -58,21 +74,30 @@ export async function runTestFiles(files: readonly string[], options: RunOptions
   const output = collect([child.stdout, child.stderr]);
   const reports = child.stdio[REPORT_FD] as Readable;
 
-  let currentTest = "";
+  const enterTest = (line: string): CurrentTest => {
+    const [, deadlineMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(line) ?? [];
+    const test = { file: remaining[0] ?? "", name, deadlineMs: Number(deadlineMs), startedMs: performance.now() };
+    currentTests.set(child, test);
+    return test;
+  };
+
+  let currentTest = enterTest("");
   let partialLine = "";
   reports.setEncoding("utf8").on("data", (text: string) => {
     const lines = (partialLine + text).split("\n");
     partialLine = lines.pop() ?? "";
     for (const line of lines) {
-      currentTest = line;
       if (line.startsWith("{")) finishFile({ report: JSON.parse(line), problems: [], output: "" });
+      currentTest = enterTest(line);
     }
   });
 
   const exitStatus = await waitForExit(child, reports, options.stallTimeoutMs, () => currentTest);
+  currentTests.delete(child);
+
   // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler
   // thread.
-  if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest.endsWith(END_OF_FILE)) {
+  if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest.name === END_OF_FILE) {
     return runTestFiles(remaining, options, true);
   }
 
@@ -84,7 +109,7 @@ export async function runTestFiles(files: readonly string[], options: RunOptions
   if (remaining.length > 0) await runTestFiles(remaining, options);
 }
 
-function spawnTests(files: readonly string[], { root, selectedTiers }: RunOptions): ChildProcess {
+function spawnTests(files: readonly string[], { root, selectedTiers, title }: RunOptions): ChildProcess {
   const [file = ""] = files;
   const paths = files.map((name) => join(root, name));
 
@@ -100,6 +125,7 @@ function spawnTests(files: readonly string[], { root, selectedTiers }: RunOption
       ...(tierOf(file) === "campaign" ? withoutCoverage : {}),
       ...(isForRegistry(file) || file.startsWith("raft/differential/") ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
       [TIERS_VARIABLE]: tierOf(file) === "unit" ? selectedTiers.join() : undefined,
+      [TITLE_VARIABLE]: title,
       [REPORT_VARIABLE]: String(REPORT_FD),
     },
   });
@@ -127,14 +153,14 @@ function waitForExit(
   child: ChildProcess,
   reports: Readable,
   stallTimeoutMs: number,
-  currentTest: () => string,
+  currentTest: () => CurrentTest,
 ): Promise<ExitStatus> {
   const problems: string[] = [];
   let exit: string | undefined;
   if (child.pid !== undefined) groups.add(child.pid);
   const startDeadline = (): Deadline => {
-    const [, testMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(currentTest()) ?? [];
-    const totalMs = Number(testMs) + stallTimeoutMs;
+    const { name, deadlineMs } = currentTest();
+    const totalMs = deadlineMs + stallTimeoutMs;
     return new Deadline(totalMs, () => {
       problems.push(`no progress for ${totalMs / 1000} s in ${name}; killed`);
       killGroup(child.pid);

@@ -13,7 +13,7 @@ import { suite as uvuSuite } from "uvu";
 import { Deadline } from "../../scripts/harness/deadline.ts";
 import type { Tier } from "./find-test-files.ts";
 import { windowsSkipReason } from "./not-on-windows.ts";
-import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE } from "./report.ts";
+import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE, TITLE_VARIABLE } from "./report.ts";
 
 type TestBody = () => void | Promise<void>;
 
@@ -49,6 +49,9 @@ delete process.env[REPORT_VARIABLE];
 const selectedTiers = process.env[TIERS_VARIABLE]?.split(",");
 delete process.env[TIERS_VARIABLE];
 
+const titleFilter = process.env[TITLE_VARIABLE] ?? "";
+delete process.env[TITLE_VARIABLE];
+
 process.on("exit", (code) => {
   const report = createReport();
   if (code === 0 && hasFailed(report)) process.exitCode = 1;
@@ -64,14 +67,21 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   suitesUnfinished += 1;
 
   let restSkipReason: string | undefined;
+  let hasMatch = titleFilter === "";
+  const isMatch = (title: string): boolean => `${name}: ${title}`.includes(titleFilter);
 
   const skip = (title: string, reason: string): void => {
+    if (!isMatch(title)) return;
+
     const line = `skipped: ${name}: ${title} (${reason})`;
     skips.push(line);
     if (!reportsToRunner) console.log(line);
   };
 
   const add = (title: string, body: TestBody): void => {
+    if (!isMatch(title)) return;
+    hasMatch = true;
+
     const reason = restSkipReason ?? (process.platform === "win32" ? windowsSkipReason(title) : undefined);
     if (reason !== undefined) {
       skip(title, reason);
@@ -93,6 +103,8 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   const guard = (kind: string, hook: TestBody): TestBody => {
     if (restSkipReason !== undefined) return () => undefined;
     return async () => {
+      if (!hasMatch) return;
+
       try {
         await withDeadline(hook, deadlineMs, `${kind} hook of ${name}`);
       } catch (error) {
@@ -142,7 +154,7 @@ function createReport(): TestReport {
   const all = [...problems];
   for (const { name } of suitesNotRun) all.push(`suite "${name}" was never run()`);
   if (suitesUnfinished > suitesNotRun.size) all.push("exited before the last suite finished");
-  if (counts.registered + skips.length === 0) all.push("no tests");
+  if (counts.registered + skips.length === 0 && titleFilter === "") all.push("no tests");
 
   const finished = counts.passed + counts.failed;
   if (finished !== counts.registered) all.push(`only ${finished} of ${counts.registered} tests finished`);

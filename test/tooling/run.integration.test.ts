@@ -142,6 +142,34 @@ test("kills a stalled file and names the test that hung", () => {
   assert.is(run.exitCode, 1);
 });
 
+test("says which test a file is in while it hangs", () => {
+  const hangs = `const test = suite("s", 2000); test("hangs", () => new Promise(() => {})); test.run();`;
+  const run = runFixtures({ "hang.test.js": hangs }, ["--idle-timeout-ms", "500"]);
+  assert.match(run.output, /hang\.test has spent \d+ s in s: hangs$/m);
+});
+
+test("says which test a file was in when the run is stopped", () => {
+  // The runner only drains this much output after it has read the test's name.
+  const hangs = `const test = suite("s");
+    test("hangs", () => new Promise(() => process.stdout.write("x".repeat(8e6), () => process.kill(process.ppid))));
+    test.run();`;
+  const run = runFixtures({ "hang.test.js": hangs });
+  assert.match(run.output, /hang\.test has spent \d+ s in s: hangs$/m);
+  assert.is(run.exitCode, 1);
+});
+
+test("selects tests by title, and fails if none matches", () => {
+  const fail = `() => { throw new Error("must not run"); }`;
+  const files = {
+    "a.test.js": `const test = suite("a"); test("one", () => {}); test("two", ${fail}); test.skip("three", "why"); test.run();`,
+    "b.test.js": `const test = suite("b"); test.before(${fail}); test("one", ${fail}); test.run();`,
+  };
+
+  const run = runFixtures(files, ["--grep", "a: one"]);
+  assert.equal([run.lastLine, run.exitCode], ["1 passed, 0 failed, 0 skipped", 0]);
+  assert.is(runFixtures(files, ["--grep", "four"]).exitCode, 1);
+});
+
 test("reruns a file that hangs on exit, as Node.js 20 occasionally does", () => {
   const marker = join(scratchDirectory(), "marker");
   const hangs = `import { existsSync, writeFileSync } from "node:fs";
