@@ -2,11 +2,12 @@
  * The test runner. Files run in child processes, with deadlines, and nothing can pass silently.
  *
  *     node dist/test/run.js [--tier NAME …] [--grep TEXT] [--all] [--no-skips] [--jobs N] [--root DIR]
- *                           [--idle-timeout-ms N] [pattern …]
+ *                           [--shard 1/N] [--idle-timeout-ms N] [pattern …]
  *
  * Runs the unit tier by default (see `find-test-files.ts`). A pattern matches part of a file's path under the root,
  * `dist/test`, in any tier. `--all` runs every tier, with full campaigns and a fresh seed. `--no-skips` fails the run
- * if any test is skipped. `--grep` only runs the tests whose `suite: title` contains the text.
+ * if any test is skipped. `--grep` only runs the tests whose `suite: title` contains the text, and `--shard`
+ * only runs one part of the files.
  *
  * A file passes if its process exits with 0 on its own, leaves no child holding its output open, and reports that every
  * registered test finished and passed. A pattern that matches nothing is a failure. The exit code is 0 only if at least
@@ -17,7 +18,14 @@ import { availableParallelism } from "node:os";
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { assignProcesses, findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
+import {
+  assignProcesses,
+  findTestFiles,
+  type Shard,
+  selectShard,
+  type Tier,
+  tiers,
+} from "./support/find-test-files.ts";
 import { type FileResult, killTestProcesses, listCurrentTests, runTestFiles } from "./support/run-test-files.ts";
 import { freshSeed } from "./support/seeded.ts";
 
@@ -54,6 +62,7 @@ async function main(): Promise<number> {
       all: { type: "boolean", default: false },
       tier: { type: "string", multiple: true },
       grep: { type: "string" },
+      shard: { type: "string", default: "1/1" },
       "no-skips": { type: "boolean", default: false },
       jobs: { type: "string", default: String(defaultJobs) },
       root: { type: "string", default: dirname(fileURLToPath(import.meta.url)) },
@@ -64,6 +73,7 @@ async function main(): Promise<number> {
   const idleTimeoutMs = parsePositiveInteger("--idle-timeout-ms", values["idle-timeout-ms"]);
   const selectedTiers =
     values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
+  const shard = parseShard(values.shard);
   const root = resolve(values.root);
   const { files, unmatched } = findTestFiles(root, positionals, selectedTiers);
   // In any other zone, Kron warns about cron expressions that have no time zone.
@@ -88,7 +98,7 @@ async function main(): Promise<number> {
   // A campaign's deadline can be half an hour away, so don't wait for that to say where it is.
   setInterval(() => printCurrentTests(idleTimeoutMs), idleTimeoutMs).unref();
 
-  const { demanding, others } = assignProcesses(root, files, selectedTiers);
+  const { demanding, others } = assignProcesses(root, selectShard(files, shard), selectedTiers);
   await Promise.all(Array.from({ length: Math.min(jobs, availableParallelism()) }, () => work(demanding)));
   await Promise.all(Array.from({ length: jobs }, () => work(others)));
 
@@ -100,6 +110,12 @@ function parseTier(name: string): Tier {
   const tier = tiers.find((known) => known === name);
   if (tier === undefined) throw new Error(`--tier must be one of ${tiers.join(", ")}, got ${name}`);
   return tier;
+}
+
+function parseShard(text: string): Shard {
+  const [, index = 0, count = 0] = /^(\d+)\/(\d+)$/.exec(text)?.map(Number) ?? [];
+  if (index < 1 || index > count) throw new Error(`--shard must be a part such as 2/3, got ${text}`);
+  return { index, count };
 }
 
 function parsePositiveInteger(option: string, text: string): number {

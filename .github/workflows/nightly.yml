@@ -9,21 +9,39 @@ permissions:
   contents: read
 
 jobs:
-  all:
-    name: ${{ matrix.script }} on Node.js ${{ matrix.node }}${{ matrix.postgres && format(' and PostgreSQL {0}', matrix.postgres) || '' }}
+  list:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "jobs=$(bash .ci/nightly | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+
+  run:
+    needs: list
+    name: ${{ matrix.job }} on Node.js ${{ matrix.node }}${{ matrix.postgres && format(' and PostgreSQL {0}', matrix.postgres) || '' }}
+    runs-on: ubuntu-latest
+    # Coverage needs both of its tiers in one run.
+    timeout-minutes: ${{ matrix.job == 'coverage' && 180 || 60 }}
     strategy:
       fail-fast: false
       matrix:
-        # test:all includes the integration tier.
+        job: ${{ fromJSON(needs.list.outputs.jobs) }}
+        node: [20]
         include:
-          - { script: "test:all", node: 20 }
-          - { script: "test:integration", node: 22 }
-          - { script: "test:integration", node: 24 }
-          - { script: "test:integration", node: 24, postgres: 18 }
-          - { script: coverage, node: 20 }
-          - { script: power, node: 24 }
+          - { job: integration-1, node: 22 }
+          - { job: integration-2, node: 22 }
+          - { job: integration-3, node: 22 }
+          - { job: integration-1, node: 24 }
+          - { job: integration-2, node: 24 }
+          - { job: integration-3, node: 24 }
+          - { job: integration-1, node: 24, postgres: 18 }
+          - { job: integration-2, node: 24, postgres: 18 }
+          - { job: integration-3, node: 24, postgres: 18 }
+          - { job: power, node: 24 }
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:
@@ -43,4 +61,4 @@ jobs:
           sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
           sudo apt-get install -y -qq postgresql-${{ matrix.postgres }}
           echo /usr/lib/postgresql/${{ matrix.postgres }}/bin >> "$GITHUB_PATH"
-      - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" npm run ${{ matrix.script }}
+      - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" npm run nightly -- ${{ matrix.job }}

@@ -6,21 +6,38 @@ import { dirname, join } from "node:path";
 /**
  * - `unit`: `npm test`. Fast, deterministic and offline, and needs nothing but Node.js.
  * - `integration`: needs many processes, PostgreSQL, tmux or Chromium. Also has the `test.slow` tests of unit files.
- * - `campaign`: long fault injection runs, and tests that install packages from the registry.
+ * - `campaign`: long fault injection runs.
+ * - `registry`: tests that install packages.
  */
-export const tiers = ["unit", "integration", "campaign"] as const;
+export const tiers = ["unit", "integration", "campaign", "registry"] as const;
 
 export type Tier = (typeof tiers)[number];
+
+export interface Shard {
+  readonly index: number;
+  readonly count: number;
+}
 
 /** This doesn't depend on the number of cores, so that a file has the same neighbors on every machine. */
 const maxFilesPerProcess = 60;
 
-/** Tests in `test/registry` install packages. */
-export const isForRegistry = (file: string): boolean => file.startsWith("registry/");
-
 export function tierOf(file: string): Tier {
-  if (file.endsWith(".campaign.test.js") || isForRegistry(file)) return "campaign";
+  if (file.startsWith("registry/")) return "registry";
+  if (file.endsWith(".campaign.test.js")) return "campaign";
   return file.endsWith(".integration.test.js") ? "integration" : "unit";
+}
+
+export function isLongRunning(file: string): boolean {
+  return tierOf(file) === "campaign" || tierOf(file) === "registry";
+}
+
+/**
+ * Returns part `index` of `count`, counting from 1. Files are dealt out in order of their paths, which separates slow
+ * neighbors.
+ */
+export function selectShard(files: readonly string[], { index, count }: Shard): string[] {
+  const sorted = files.toSorted();
+  return files.filter((file) => sorted.indexOf(file) % count === index - 1);
 }
 
 /**
@@ -88,7 +105,7 @@ function needsOwnProcess(root: string, file: string): boolean {
  * grace periods, which, unlike the tests' deadlines, don't stretch on a busy machine.
  */
 function needsOwnCore(root: string, file: string): boolean {
-  return tierOf(file) === "campaign" || /SIGKILL|SIGSTOP|\.kill\(\)/.test(readWithHelpers(join(root, file)));
+  return isLongRunning(file) || /SIGKILL|SIGSTOP|\.kill\(\)/.test(readWithHelpers(join(root, file)));
 }
 
 /** Returns a file's code, along with that of the helpers it imports from its own directory. */

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "../../scripts/harness/deadline.ts";
-import { isForRegistry, type Tier, tierOf } from "./find-test-files.ts";
+import { isLongRunning, type Tier, tierOf } from "./find-test-files.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE, TITLE_VARIABLE } from "./report.ts";
 
 /** A test file's result. The file passed if `problems` is empty. */
@@ -122,8 +122,10 @@ function spawnTests(files: readonly string[], { root, selectedTiers, title }: Ru
       ...environmentWithoutNpm(),
       // Coverage is less precise for functions loaded from the compile cache.
       ...(process.env.NODE_V8_COVERAGE === undefined ? { NODE_COMPILE_CACHE: compiledPath } : {}),
-      ...(tierOf(file) === "campaign" ? withoutCoverage : {}),
-      ...(isForRegistry(file) || file.startsWith("raft/differential/") ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
+      ...(isLongRunning(file) ? withoutCoverage : {}),
+      ...(tierOf(file) === "registry" || file.startsWith("raft/differential/")
+        ? {}
+        : { NODE_EXTRA_CA_CERTS: undefined }),
       [TIERS_VARIABLE]: tierOf(file) === "unit" ? selectedTiers.join() : undefined,
       [TITLE_VARIABLE]: title,
       [REPORT_VARIABLE]: String(REPORT_FD),

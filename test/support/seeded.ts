@@ -46,7 +46,7 @@ export function freshSeed(): number {
   return Math.floor(Math.random() * 2 ** 30);
 }
 
-/** Whether to run every case, as in `npm run coverage` and `npm run test:all`. */
+/** Whether to run every case, as in `npm run coverage` and `npm run nightly`. */
 const isFullRun = process.env.TEST_FULL !== undefined;
 /** Coprime with field and frame sizes, so that a sample hits every byte position within them. */
 const sampleStep = 5;

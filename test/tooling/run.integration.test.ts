@@ -221,6 +221,11 @@ test("runs the unit tier by default, and other tiers on request", () => {
   assert.equal(ran("--tier", "integration"), ["b"]);
   assert.equal(ran("--all"), ["a", "b", "c", "d"]);
   assert.equal(ran("c.campaign"), ["c"]);
+  assert.equal(ran("--tier", "registry"), ["d"]);
+  assert.equal(
+    [1, 2, 3].map((index) => ran("--all", "--shard", `${index}/3`)),
+    [["a", "d"], ["b"], ["c"]],
+  );
 });
 
 test("runs files that kill or suspend processes one per core, before any other", () => {
@@ -277,6 +282,7 @@ const invalidArguments: readonly (readonly [title: string, expectedOutput: RegEx
   ["a non-numeric --jobs", /--jobs must be a positive integer/, ["--jobs", "many"]],
   ["--jobs 0", /--jobs must be a positive integer/, ["--jobs", "0"]],
   ["an unknown tier", /--tier must be one of/, ["--tier", "fast"]],
+  ["a shard that doesn't exist", /--shard must be/, ["--shard", "3/2"]],
   ["an unknown option", /Unknown option '--fast'/, ["--fast"]],
 ];
 
