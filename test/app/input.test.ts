@@ -65,7 +65,10 @@ for (const role of ["leader", "attached"] as const) {
     await enqueue("expected", Object.assign({}, ...calls));
     for (const options of calls) await enqueue("sequential", options);
     await Promise.all(calls.map((options) => enqueue("concurrent", options)));
-    await kron.enqueueMany(calls.map((options) => ({ ...common, ...options, task: "sync", payload: 1, id: "batch" })));
+    for (const options of calls) {
+      const job = { ...common, ...options, task: "sync", payload: 1, id: "batch" };
+      await kron.enqueueMany([job, job]);
+    }
     for (const id of ["sequential", "concurrent", "batch"]) equal(await optionsOf(id), await optionsOf("expected"), id);
 
     const defaults: JobOptions = { tags: [], expireAfter: "1d", timeout: 0 };

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { type RunContext, SnoozeError } from "../../src/index.ts";
+import { type JobOptions, type RunContext, SnoozeError } from "../../src/index.ts";
 import { createTestKron, type TestKron } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
@@ -48,13 +48,14 @@ test("two tasks can't both take a completed job's ID at once", async () => {
   await Promise.all([first, assert.rejects(second, { code: "KRON_ID_TAKEN" })]);
 });
 
-test("merged requests wait for all of their dependencies, within a batch or across calls", async () => {
+test("merged requests wait for all of their dependencies", async () => {
   await using kron = await start();
   const step = (id: string, after: string) => [
     { task: "slow", id, payload: id, after },
     { task: "collect", ...waiting, dependsOn: [id] },
   ];
-  await kron.enqueueMany([...step("big", "10m"), ...step("small", "1m")]);
+  await kron.enqueueMany(step("big", "10m"));
+  await kron.enqueueMany(step("small", "1m"));
   await kron.enqueueMany(step("last", "2m"));
   await kron.enqueue("collect", null, { ...waiting, dependsOn: [] });
 
@@ -93,9 +94,59 @@ test("requests with different conditions can't be merged", async () => {
   const request = (on: "completed" | "finished") => ({ task: "collect", ...waiting, dependsOn: { jobs: ["a"], on } });
   const invalid = { code: "KRON_DEPENDENCY_INVALID" };
 
-  await assert.rejects(kron.enqueueMany([request("completed"), request("finished")]), invalid);
   await kron.enqueueMany([request("completed")]);
   await assert.rejects(kron.enqueueMany([request("finished")]), invalid);
+});
+
+test("a batch can't repeat an ID with different options, whatever the job's state", async () => {
+  await using kron = await start();
+  await kron.enqueue("collect", "original", { id: "scheduled", after: "10m" });
+  await (await kron.enqueue("collect", "original", { id: "completed" })).finished();
+
+  const variants: JobOptions[] = [
+    {},
+    { unique: "waiting" },
+    { unique: "waiting", priority: 1 },
+    { debounce: "1m" },
+    { debounce: { wait: "1m", max: "1h" } },
+    { throttle: "1m" },
+    { after: "1m" },
+    { at: kron.clock.nowMs() + 1 },
+    { at: kron.clock.nowMs() + 2 },
+    { group: "acme" },
+    { tags: ["urgent"] },
+    { dependsOn: ["completed"] },
+  ];
+  const pairs = variants.flatMap((a) => variants.filter((b) => b !== a).map((b) => [a, b]));
+
+  for (const id of ["scheduled", "completed", "new"]) {
+    for (const pair of pairs) {
+      const batch = [{ task: "collect" }, ...pair.map((options) => ({ task: "collect", id, ...options }))];
+      await assert.rejects(kron.enqueueMany(batch), { code: "KRON_OPTION_INVALID" }, JSON.stringify(batch));
+    }
+  }
+  assert.deepEqual([await kron.jobs.count(), (await kron.jobs.get("scheduled"))?.payload], [2, "original"]);
+});
+
+test("a repeated ID gets its last payload and cost if it merges, and otherwise its first", async () => {
+  await using kron = await start();
+  const cases: [JobOptions, number][] = [
+    [{ after: "1h" }, 2],
+    [{ after: "1h", unique: "waiting" }, 3],
+    [{ debounce: "1h" }, 3],
+  ];
+
+  for (const [index, [options, expected]] of cases.entries()) {
+    const id = `job-${index}`;
+    const [first, second] = await kron.enqueueMany(
+      [2, 3].map((cost) => ({ task: "slow", id, payload: cost, cost, ...options })),
+    );
+    const job = await kron.jobs.get(id);
+    assert.deepEqual(
+      [first?.isDuplicate, second?.isDuplicate, job?.payload, job?.cost],
+      [false, true, expected, expected],
+    );
+  }
 });
 
 for (const fate of ["promote", "cancel"] as const) {

@@ -46,6 +46,8 @@ test("a script enqueues into an empty database without start(), and the jobs run
   is((await note.enqueue(sentValue)).isDuplicate, undefined);
   is((await script.tenant("acme").enqueue("note", 0, { id: "later", after: "1h" })).id, "later");
   is(await codeOf(() => note.enqueue(0, { after: "soon" as never })), "KRON_DURATION_INVALID");
+  const repeats = [1, 2].map((priority) => ({ task: "note", id: "repeated", unique: "waiting" as const, priority }));
+  is(await codeOf(() => script.enqueueMany(repeats)), "KRON_OPTION_INVALID");
   is(await codeOf(() => script.queues()), "KRON_NOT_STARTED");
   is(await codeOf(() => script.schedule("once", { command: ["true"], after: "1h" })), "KRON_NOT_STARTED");
   is(await codeOf(() => script.configure({ role: "worker" })), "KRON_OPTION_INVALID");
