@@ -1,3 +1,4 @@
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { JobSettings } from "../../core/options/merge-job-options.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
@@ -26,6 +27,12 @@ export class MergesInFlight {
   /** Returns the settings that the job is about to have, if a request for it is in flight. */
   settingsOf(id: string): JobSettings | undefined {
     return this.#latest.get(id);
+  }
+
+  /** Likewise, for its definition. This is called for every start, so it avoids reading the job's ID if it can. */
+  definitionOf(timerIndex: number): TimerDefinition | undefined {
+    if (this.#latest.size === 0) return undefined;
+    return this.settingsOf(this.#engine.state.timers.ids.read(timerIndex))?.definition;
   }
 
   /** Call when a request for an existing job is proposed. */
