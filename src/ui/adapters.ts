@@ -4,6 +4,8 @@ import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { optionError } from "../core/options/option-parser.ts";
 import { parseUntrustedJson } from "../core/values/untrusted-json.ts";
+import type { KronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import { linkSignals } from "../system/link-signals.ts";
 import { yieldToEventLoop } from "../system/system.ts";
 import type { DashboardRequest, DashboardResponse } from "./handler.ts";
@@ -44,7 +46,7 @@ export async function handleNodeRequest<Native>(
       (request.headers[name] ?? request.headers[`:${name === "host" ? "authority" : name}`])?.toString(),
     json: async (maxBytes) =>
       request.readableEnded
-        ? parseConsumedBody(parsed, maxBytes)
+        ? parseConsumedBody(request, parsed, maxBytes)
         : readJson(request.iterator({ destroyOnReturn: false }), maxBytes),
   });
 
@@ -91,7 +93,10 @@ export async function handleFetchRequest(handler: RequestHandler<Request>, reque
       if (name === "accept-encoding") return undefined;
       return request.headers.get(name) ?? (name === "host" ? url.host : undefined);
     },
-    json: (maxBytes) => readJson(request.body ?? [], maxBytes),
+    async json(maxBytes) {
+      if (request.bodyUsed || request.body === null || request.body.locked) throw missingBodyError();
+      return readJson(request.body, maxBytes);
+    },
   });
   if (typeof body === "string" || body instanceof Uint8Array) {
     return new Response(body.length === 0 || request.method === "HEAD" ? null : body, { status, headers });
@@ -104,9 +109,15 @@ export async function handleFetchRequest(handler: RequestHandler<Request>, reque
   return new Response(first.value ?? null, { status, headers: { ...headers, "content-type": "application/json" } });
 }
 
-function parseConsumedBody(parsed: unknown, maxBytes: number): unknown {
-  const isRaw = typeof parsed === "string" || parsed instanceof Uint8Array;
-  return isRaw ? readJson([Buffer.from(parsed)], maxBytes) : parsed;
+function parseConsumedBody({ headers }: IncomingMessage, parsed: unknown, maxBytes: number): unknown {
+  if (typeof parsed === "string" || parsed instanceof Uint8Array) return readJson([Buffer.from(parsed)], maxBytes);
+  if (!isPlainObject(parsed)) throw missingBodyError();
+
+  // Express 4's parsers leave an empty object on the requests that they skip.
+  const isPlaceholder = Object.keys(parsed).length === 0 && Number(headers["content-length"]) > "{}".length;
+  if (isPlaceholder) throw missingBodyError();
+
+  return parsed;
 }
 
 async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes: number): Promise<unknown> {
@@ -118,6 +129,15 @@ async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, 
     chunks.push(chunk);
   }
 
-  const text = Buffer.concat(chunks).toString("utf8");
-  return text === "" ? undefined : parseUntrustedJson(text);
+  if (bytes === 0) throw missingBodyError();
+  return parseUntrustedJson(Buffer.concat(chunks).toString("utf8"));
+}
+
+/** The page always sends a body. Without it, a preview would lose its `dryRun`, and become the change itself. */
+function missingBodyError(): KronError {
+  return optionError(
+    "body",
+    "The request's body is missing, or was read before it reached the dashboard",
+    "Mount the dashboard before your body parser. With a Node.js request, you can also set its body property to the parsed JSON",
+  );
 }

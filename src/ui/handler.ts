@@ -32,7 +32,7 @@ export interface DashboardRequest<Native> {
   readonly query: URLSearchParams;
   /** `name` must be lowercase. */
   header(name: string): string | undefined;
-  /** Reads the body as JSON. Rejects with `KRON_OPTION_INVALID` if it's too large, or like `parseUntrustedJson`. */
+  /** Rejects with `KRON_OPTION_INVALID` if the body is missing or too large, or like `parseUntrustedJson`. */
   json(maxBytes: number): Promise<unknown>;
   /** Aborted when the browser disconnects and, over `node:http`, once the response has been written. */
   readonly signal: AbortSignal;

@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage } from "node:http";
 import { join } from "node:path";
+import { text as readText } from "node:stream/consumers";
 import { type FastifyRequest, fastify } from "fastify";
 import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
@@ -289,6 +290,34 @@ test("works under Fastify, which consumes the body first", async () => {
   assert.is((await page.call<TimerRow>("timer.get", { id: "report" })).id, "report");
   assert.match((await page.get()).text, "<!doctype html>");
   await app.close();
+});
+
+test("a body that another parser kept for itself is an error, and never an empty call", async () => {
+  // Koa leaves nothing on the request, and Express 4 leaves an empty object.
+  for (const body of [undefined, null, "", {}]) {
+    const parsing = createServer(async (request, response) => {
+      await readText(request);
+      await handler(Object.assign(request, { body }), response);
+    }).unref();
+    const page = new Page(await portOf(parsing), "/", { headers: { cookie: "operator" } });
+
+    const { status, text } = await page.post("call=all.pause", { dryRun: true });
+    parsing.close();
+    assert.equal([status, /body parser/.test(text)], [400, true]);
+  }
+});
+
+test("the fetch handler rejects a body that was already read, or left out", async () => {
+  const { fetch } = dashboard(kron, { authorize: () => "operator" });
+  const pause = (body: string | null) =>
+    new Request("http://localhost/?call=all.pause", { method: "POST", body, headers: { "x-kron": "1" } });
+  const consumed = pause('{"dryRun":true}');
+  await consumed.text();
+
+  for (const request of [consumed, pause(""), pause(null)]) {
+    const response = await fetch(request);
+    assert.equal([response.status, /body parser/.test(await response.text())], [400, true]);
+  }
 });
 
 test("the fetch handler serves the page and calls, and leaves no response open to hold up an exit", async () => {
