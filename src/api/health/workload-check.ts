@@ -55,7 +55,7 @@ export class WorkloadCheck {
   readonly tally: Tally;
   readonly usualMs: number | undefined;
   readonly bad = new Map<IssueCause, BadJobs>();
-  /** Whether any job has started and not finished. */
+  /** Whether any job has started, and is neither finished nor failing. */
   isUnderWay = false;
   /** Whether any job is running an attempt that its `timeout` covers. */
   isRunning = false;

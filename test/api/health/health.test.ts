@@ -7,6 +7,7 @@ import { openOffline } from "../../../src/admin/offline.ts";
 import { createOfflineClient } from "../../../src/admin/offline-client.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { Kron, type KronOptions, SnoozeError } from "../../../src/index.ts";
+import { sleep } from "../../../src/system/waiting.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -395,5 +396,29 @@ test("issues survive a restart, and no job is late while Kron is stopped", async
 
   await withLab(async ({ expect }) => void (await expect(...issues)), open());
 });
+
+test("a new task's first hour excuses running and snoozing, but not failing", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    const { handler: fail } = brokenHandler("The API key is missing");
+    kron.task("charge", { maxAttempts: 20 }, fail);
+    kron.task("import", ({ attempt, signal }) => (attempt === 1 ? fail() : sleep(clock, 50 * 60_000, signal)));
+    kron.task("poll", async ({ attempt, signal }) => {
+      if (attempt === 1) fail();
+      await sleep(clock, 60_000, signal);
+      throw new SnoozeError("1m");
+    });
+    for (const task of ["charge", "import", "poll"]) await kron.enqueue(task);
+
+    await clock.advance("4m");
+    await expect();
+
+    for (const step of ["2m", "1m", "1m", "20m"]) {
+      await clock.advance(step);
+      await expect("critical failing charge");
+    }
+
+    await kron.jobs.cancel({ all: true });
+    await clock.advance("30m");
+  }));
 
 test.run();
