@@ -37,7 +37,7 @@ export async function changeJobs(
   { queue, state, isAnyState, query, ids, asOfMs }: JobSelection,
   options: { readonly timezone: string } & ({ readonly dryRun: true } | { readonly requestId: string }),
 ): Promise<number> {
-  const filter = ids === undefined ? { query, asOf: asOfMs } : { ids: [...ids] };
+  const filter = ids === undefined ? { query: query || undefined, asOf: asOfMs } : { ids: [...ids] };
   const input = { ...jobActions[action].change, queue, state: isAnyState ? undefined : [state], ...filter, ...options };
   return (await callApi("job.change", input)).changedCount;
 }

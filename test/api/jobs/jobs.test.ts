@@ -291,6 +291,7 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
   is((await shop.call("timer.get", { id: "digest" }))?.timer.state, "scheduled");
   is(await codeOf(() => shop.change("cancel", { tags: [] })), "KRON_OPTION_INVALID");
   is(await codeOf(() => shop.change("cancel", { queue: undefined, query: " " })), "KRON_OPTION_INVALID");
+  for (const query of ["", " ", '""']) is(await codeOf(() => shop.change("cancel", { query })), "KRON_OPTION_INVALID");
   assertLogVerifies(shop.rig.store.entries());
 });
 
