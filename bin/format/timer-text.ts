@@ -259,7 +259,7 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
   const attempts = entry?.attempts ?? run?.attempt ?? 0;
 
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
-    ["timer:", printable(scopedIdOf(item))],
+    ["id:", printable(scopedIdOf(item))],
     ["state:", `${item.outcome ?? item.state}${attempts > 1 ? `, ${attempts} attempts` : ""}`],
     ["error:", error && fullError(error, maxValueLength)],
     ["", error?.details && truncateText(formatFields(error.details), maxValueLength)],

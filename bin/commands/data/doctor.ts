@@ -430,7 +430,7 @@ function tasksOf(probe: RuntimeProbe | undefined): readonly TaskView[] | undefin
 const maxPendingRows = 20;
 
 const columns: readonly Column[] = [
-  { heading: "TIMER", minWidth: 24, isId: true },
+  { heading: "ID", minWidth: 24, isId: true },
   { heading: "DUE", priority: 3 },
   { heading: "AGO" },
   { heading: "COUNT", align: "right", priority: 2 },

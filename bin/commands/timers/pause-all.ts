@@ -115,7 +115,7 @@ function formatDueCounts({ dueCount, runCount, missedCount }: PauseResult, perio
 }
 
 const columns: readonly Column[] = [
-  { heading: "TIMER", minWidth: 24, isId: true },
+  { heading: "ID", minWidth: 24, isId: true },
   { heading: "TO RUN", align: "right" },
   { heading: "MISSED", align: "right" },
 ];

@@ -98,7 +98,7 @@ function findAll(context: CommandContext, input: InputOf<"search">): Promise<Que
 
 const columns: readonly Column[] = [
   { heading: "WHEN", priority: 1 },
-  { heading: "TIMER", minWidth: 24, isId: true },
+  { heading: "ID", minWidth: 24, isId: true },
   { heading: "STATE" },
   { heading: "TASK", minWidth: 8, priority: 4 },
   { heading: "DURATION", align: "right", priority: 3 },

@@ -48,7 +48,7 @@ test("accounts for every run and occurrence in a healthy directory", async () =>
   assert.match(stdout, /\noccurrences {2}\d+ checked: \d+ ran, 0 missed, 0 skipped\n/);
   assert.match(
     stdout,
-    /\nunfinished \(0 runs, 1 job or timer due\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
+    /\nunfinished \(0 runs, 1 job or timer due\)\n {2}ID .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
   );
   assert.match(stdout, /\n\nno problems found\n$/);
   const report = kronJson(["doctor", "--data-dir", directory, "--now", exampleNow]);

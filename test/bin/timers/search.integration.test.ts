@@ -39,7 +39,7 @@ test.before(async () => {
 test("shows why a customer's job failed three weeks ago, with secrets redacted", () => {
   const { stdout, exitCode } = kron(searchArgs("search", "4711"));
   is(exitCode, 0);
-  match(stdout, /^timer: +old\nstate: +DEAD\nerror: +Error: 550 no such mailbox\ntask: +mail\ntags: +billing\n/);
+  match(stdout, /^id: +old\nstate: +DEAD\nerror: +Error: 550 no such mailbox\ntask: +mail\ntags: +billing\n/);
   match(stdout, /\nprocess: +.+ on .+ \(pid \d+\)\n[\s\S]*\nlog: +2026-03-01 00:00:00 UTC info rendered .* pages=2\n$/);
   not.match(stdout, "sk-1");
   not.match(stdout, "\u001b");
@@ -48,7 +48,7 @@ test("shows why a customer's job failed three weeks ago, with secrets redacted",
 test("prints multiple results as a table and pages with a cursor", () => {
   match(
     kron(searchArgs("search", "mail")).stdout,
-    /^WHEN .*\n.* later +scheduled .*\n.* new +SUCCEEDED .*\n.* old +DEAD .*mailbox\n$/,
+    /^WHEN +ID .*\n.* later +scheduled .*\n.* new +SUCCEEDED .*\n.* old +DEAD .*mailbox\n$/,
   );
   const { items, next } = kronJson(searchArgs("search", "-n", "2"));
   equal(
