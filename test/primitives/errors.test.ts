@@ -57,6 +57,7 @@ test("isKronError() checks the code and rejects other errors", () => {
 
 test("messageOf() returns a string for any thrown value", () => {
   assert.equal([new Error("boom"), "text", undefined].map(messageOf), ["boom", "text", "undefined"]);
+  assert.is(messageOf({ message: "No funds" }), "No funds");
   assert.is(messageOf(Object.create(null)), "The thrown value could not be read");
 });
 

@@ -1,5 +1,6 @@
 /** Converts thrown values to and from the size-limited form stored in the log. */
 
+import { describe } from "../../../primitives/describe.ts";
 import { isKronErrorCode, KronError } from "../../../primitives/errors.ts";
 import { pluralize } from "../../../text/format.ts";
 import { typeTagOf } from "../../values/built-ins.ts";
@@ -40,7 +41,7 @@ export const retryInstruction = Symbol.for("kron.retryInstruction");
 /** Captures the name, message, stack, code, and `details` of any thrown value. Never throws. */
 export function toLoggedError(thrown: unknown): LoggedError {
   try {
-    if (!isError(thrown)) return ["Error", truncate(describe(thrown), maxMessageChars), null, null];
+    if (!isError(thrown)) return ["Error", truncate(formatThrown(thrown), maxMessageChars), null, null];
 
     const { code, [retryInstruction]: instruction } = thrown as { code?: unknown; [retryInstruction]?: unknown };
     const details = detailsOf(thrown);
@@ -53,7 +54,7 @@ export function toLoggedError(thrown: unknown): LoggedError {
     const logged: LoggedError = details === undefined ? base : [...base, details];
     return isLoggedDetails(instruction) ? withInstruction(logged, instruction) : logged;
   } catch {
-    // A getter or proxy trap threw, or the value can't be converted to JSON.
+    // A getter or proxy trap threw.
     return ["Error", "The thrown value could not be read", null, null];
   }
 }
@@ -153,10 +154,24 @@ function messageOf(error: Error): string {
   return [message, ...inner.map((innerError) => innerError.message)].filter((text) => text !== "").join("; ");
 }
 
-function describe(thrown: unknown): string {
+function formatThrown(thrown: unknown): string {
   if (typeof thrown === "string") return thrown;
   if (thrown === null || typeof thrown !== "object") return String(thrown);
-  return JSON.stringify(thrown) ?? String(thrown);
+
+  // The message goes first, so that it survives truncation.
+  const value =
+    "message" in thrown && !("toJSON" in thrown) ? Object.assign({ message: thrown.message }, thrown) : thrown;
+  try {
+    return JSON.stringify(value) ?? String(value);
+  } catch {
+    // It contains a bigint or a cycle.
+    return JSON.stringify(Object.fromEntries(Object.entries(value).map(([name, field]) => [name, flatten(field)])));
+  }
+}
+
+function flatten(field: unknown): unknown {
+  if (typeof field === "bigint") return String(field);
+  return typeof field === "object" ? describe(field) : field;
 }
 
 /** Truncates at a code point boundary, and says how much was omitted. */

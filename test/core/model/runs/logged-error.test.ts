@@ -71,7 +71,8 @@ test("describes thrown values that aren't errors", () => {
     [Symbol("s"), "Symbol(s)"],
     [{ a: 1 }, '{"a":1}'],
     [{ toJSON: () => undefined }, "[object Object]"],
-    [circular, "The thrown value could not be read"],
+    [circular, '{"self":"an object"}'],
+    [{ message: "No funds", cents: 5n, request: circular }, '{"message":"No funds","cents":"5","request":"an object"}'],
     [
       Object.defineProperty(new Error("x"), "name", {
         get: () => {
@@ -190,6 +191,10 @@ test("withDetailsOf() copies the other error's details, if it has any", () => {
   const error = toLoggedError("mine");
   assert.is(withDetailsOf(error, toLoggedError("other")), error);
   assert.equal(withDetailsOf(error, toLoggedError(withDetails({ a: 1 }))), ["Error", "mine", null, null, { a: 1 }]);
+});
+
+test("keeps a thrown object's message when the rest is too long", () => {
+  assert.match(toLoggedError({ response: "x".repeat(10_000), message: "No funds" })[1], "No funds");
 });
 
 test.run();
