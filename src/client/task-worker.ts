@@ -33,7 +33,6 @@ import {
   skipLines,
   toLogLine,
 } from "../core/model/runs/run-details.ts";
-import { declaredLimitsOf } from "../core/policy/queue.ts";
 import { decodeValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import { type Attempt, abortGraceMs, type StoppableSpec, stopAttempts } from "../engine/execution/attempt.ts";
 import type { ResultReport } from "../engine/execution/result-recorder.ts";
@@ -444,8 +443,6 @@ export class TaskWorker {
       for (const claim of claims) if (this.#stoppedTasks.has(claim.task)) this.#release(claim);
       const wanted = claims.filter(({ task }) => !this.#stoppedTasks.has(task));
       this.startClaims(wanted, sentAtMs);
-      if (this.#hasUnbatchedJob(wanted))
-        this.#sendRegistration().catch((error: unknown) => this.#onRequestFailed(error));
       return wanted.length;
     };
 
@@ -457,14 +454,6 @@ export class TaskWorker {
       await this.#sendRegistration();
       return await poll();
     }
-  }
-
-  /** A server on format 3 can't store a batch's options, so we keep registering them until it can. */
-  #hasUnbatchedJob(claims: readonly Claim[]): boolean {
-    const tasks = new Set(claims.filter(({ call }) => call === undefined).map(({ task }) => task));
-    return (this.#deps.queues ?? []).some(
-      (queue) => tasks.has(queue[0]) && declaredLimitsOf(queue).batch !== undefined,
-    );
   }
 
   /** Gives back a run that hasn't started. */

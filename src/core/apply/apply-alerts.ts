@@ -103,7 +103,7 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   state.alerts.slowRuns.delete(run.id);
   if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, durationUsOf(record));
   else if (outcomeFrom(record, run) === "MISSED") {
-    if (state.format >= 4) createOnDeadJob(context, run, expiredError);
+    createOnDeadJob(context, run, expiredError);
     onMissed(context, run.timerIndex, { firstAtMs: run.scheduledAtMs, count: 1, reason: "late" });
   } else if (run.cancellation === undefined) onRunDead(context, run, run.failures?.latest().error as LoggedError);
 }
@@ -158,7 +158,7 @@ function createOnDeadJob(context: ApplyContext, work: Run | Occurrence, error: D
 
   const run = work.kind === "run" ? work : undefined;
   const { tenant = null, sinceMs, timerId, ...rest } = describeTimer(state, timerIndex, scheduledAtMs);
-  const timer = state.format < 4 || state.isPublicTimer(timerIndex) ? { timerId, ...rest } : rest;
+  const timer = state.isPublicTimer(timerIndex) ? { timerId, ...rest } : rest;
   // A run is numbered after the record that created it, so none has this record's number.
   const runId = formatRunId(run?.id ?? state.recordCount);
   const jobId = splitScopedId(jobIdOf(state, work)).name;
@@ -210,7 +210,7 @@ function onOccurrencesMissed(context: ApplyContext, timerIndex: number, record: 
   // The misfire policy also drops occurrences that are still within their deadline.
   const hasExpired = expireAfterMs !== undefined && missed.lastAtMs + expireAfterMs < atMs;
 
-  if (hasExpired && state.format >= 4)
+  if (hasExpired)
     createOnDeadJob(context, { kind: "occurrence", timerIndex, scheduledAtMs: missed.lastAtMs }, expiredError);
   onMissed(context, timerIndex, missed);
 }

@@ -11,8 +11,8 @@ import { KronError } from "../../primitives/errors.ts";
 /** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
 export const maxFormat = 5;
 
-/** The oldest format this version can read. It's the one that 1.0 froze, and the earlier ones were never published. */
-export const minFormat = 3;
+/** The oldest format this version can read. The earlier ones were never published. */
+export const minFormat = 4;
 
 /** The format of a log that has no records yet. */
 export const noFormat = 0;
@@ -41,11 +41,17 @@ export function notUpgradedError(feature: string, sinceFormat: number): KronErro
 /** Throws `KRON_DATA_VERSION` if this version can't read `format`. `where` describes the data's location. */
 export function requireFormat(format: number, where: string): void {
   if (format > maxFormat) throw newerVersionError(`format ${format} in ${where}`);
-  if (format !== noFormat && format < minFormat) throw olderVersionError();
+  if (format !== noFormat && format < minFormat) throw olderVersionError(format);
 }
 
 /** Creates the error for data from before `minFormat`. */
-export function olderVersionError(): KronError {
+export function olderVersionError(format: number): KronError {
+  if (format === 3) {
+    return new KronError("KRON_DATA_VERSION", "This version of Kron can't read format 3, which is from 1.0.0-rc.1", {
+      hint: "The data isn't damaged. Run 1.0.0-rc.2 on it for two minutes, then run that version's `kron journal compact` twice (in a cluster, on every node). Restore a backup with 1.0.0-rc.2 first",
+    });
+  }
+
   return new KronError(
     "KRON_DATA_VERSION",
     "This data was written by a pre-release version of Kron and can't be read",

@@ -556,13 +556,4 @@ test("a request's numeric group selects evicted jobs, pauses, and limits", async
   is((await shop.call("queue.get", { queue: "mail", group: 7 })).groupLimits?.[0]?.group, "7");
 });
 
-test("format 3 refuses to remove a timer's completed job", async () => {
-  const shop = new Shop();
-  await shop.call("timer.schedule", { id: "hourly", options: { task: "mail", every: "1h" } });
-  await shop.rig.clock.advance("90m");
-
-  shop.rig.engine.state.format = 3;
-  is((await shop.change("remove", {})).items[0]?.code, "KRON_DATA_VERSION");
-});
-
 test.run();

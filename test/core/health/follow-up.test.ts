@@ -1,5 +1,3 @@
-/** A follow-up is a job that `apply` creates, so a log from before they existed must replay without one. */
-
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { issueRecord } from "../../../src/core/health/issue-report.ts";
@@ -10,20 +8,17 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("alert follow-ups");
 
-function namedIssuesIn(format: number): string[] {
+test("an issue that joins an outage after its alert is due is named in a follow-up", () => {
   const state = new State();
   const rules = parseNotify([{ task: "page" }]);
-  apply(state, 1, 0, [1_000, [Kind.FORMAT_RAISED, format], [Kind.RULES_DECLARED, "application", rules]]);
+  apply(state, 1, 0, [1_000, [Kind.FORMAT_RAISED, 4], [Kind.RULES_DECLARED, "application", rules]]);
 
   const issue = { check: "progress", kind: "failing", severity: "critical", sinceMs: 1_000, tenant: null } as const;
   apply(state, 2, 0, [2_000, issueRecord(Kind.ISSUE_OPENED, { ...issue, key: "first", message: "" })]);
   apply(state, 3, 0, [60_000, issueRecord(Kind.ISSUE_OPENED, { ...issue, key: "second", message: "" })]);
-  return [...state.alerts.groups.values()].flatMap(({ subjects }) => subjects);
-}
 
-test("an issue that joins an outage after its alert is due is only named from format 4", () => {
-  assert.equal(namedIssuesIn(3), ["issue first"]);
-  assert.equal(namedIssuesIn(4), ["issue first", "issue second"]);
+  const named = [...state.alerts.groups.values()].flatMap(({ subjects }) => subjects);
+  assert.equal(named, ["issue first", "issue second"]);
 });
 
 test.run();

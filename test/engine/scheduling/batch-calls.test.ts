@@ -2,8 +2,6 @@
 
 import assert from "node:assert/strict";
 import type { Claim } from "../../../src/api/contract/handles/work-api.ts";
-import { Kind } from "../../../src/core/model/record.ts";
-import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import type { QueueDeclaration } from "../../../src/core/policy/queue.ts";
 import { batchDefaults, encodeLimits, type QueueLimits } from "../../../src/core/policy/queue-limits.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
@@ -93,25 +91,6 @@ test("a job that keeps being interrupted by crashes runs alone", async () => {
     rig.restart();
   }
   assert.deepEqual(runningCounts, [3, 3, 1]);
-});
-
-test("on format 3, batches run without writing anything that rc.1 can't read", async () => {
-  const { rig, workers, register, runLocally } = await startBacklog();
-  const { state, logWriter } = rig.engine;
-  const limits = { ...batched, rate: { ...hourly, count: 2 } };
-  const fromEntry = [...rig.store.entries()].length;
-  state.format = 3;
-
-  await register("w", limits);
-  assert.deepEqual(sizesOf(await workers.claim("w", { max: 9 })), [undefined]);
-  runLocally(limits);
-  await rig.clock.advance(0);
-  assert.strictEqual([...state.runs.values()].length, 1 + 3);
-  for (const entry of [...rig.store.entries()].slice(fromEntry)) checkEntry(entry, "the test", 3);
-
-  await rig.settle(logWriter.submit([Kind.FORMAT_RAISED, 4]));
-  assert.deepEqual(state.queues.declarations.get(null), [declare(limits)]);
-  assert.throws(() => checkEntry([1, [Kind.QUEUES_DECLARED, "", [declare(limits)]]], "the test", 3));
 });
 
 test.run();

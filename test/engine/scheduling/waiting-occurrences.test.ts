@@ -141,17 +141,15 @@ test("jobs keep their jittered order through a crash and hours of downtime", asy
   assert.deepEqual(await runTimers(true), await runTimers(false));
 });
 
-for (const [format, cron, expected] of [
-  [4, "0 1 * * THU", "SUCCEEDED @3600"],
-  [4, "0 1 * * FRI", "MISSED(updated) @3600"],
-  [3, "0 1 * * THU", "MISSED(updated) @3600"],
+for (const [cron, expected] of [
+  ["0 1 * * THU", "SUCCEEDED @3600"],
+  ["0 1 * * FRI", "MISSED(updated) @3600"],
 ] as const) {
-  test(`in format ${format}, an edit to ${cron} during Thursday's jitter gives ${expected}`, async () => {
+  test(`an edit to ${cron} during Thursday's jitter gives ${expected}`, async () => {
     const rig = new EngineRig();
     await rig.add("t", { cron: "0 1 * * *", jitter: "1h" });
     await rig.clock.advance(hourMs + 1);
 
-    rig.engine.state.format = format;
     await rig.add("t", { cron, jitter: "1h" });
     await rig.clock.advance("1h");
     assert.deepEqual(rig.historySummary("t"), [expected]);
@@ -170,21 +168,15 @@ test("an edit doesn't catch up on occurrences that only the new schedule has", a
   assert.deepEqual(rig.historySummary("t"), ["MISSED(updated) @3600"]);
 });
 
-for (const [format, expected] of [
-  [3, "DEAD @20"],
-  [4, "MISSED(late) @20"],
-] as const) {
-  test(`in format ${format}, a run that expires behind an earlier one is ${expected}`, async () => {
-    const rig = new EngineRig();
-    await rig.add("t", { cron: "*/10 * * * * *", overlap: "queue", expireAfter: "5s" }, new Work(rig, hourMs).run);
-    await rig.clock.advance("21s");
+test("a run that expires behind an earlier one is missed", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { cron: "*/10 * * * * *", overlap: "queue", expireAfter: "5s" }, new Work(rig, hourMs).run);
+  await rig.clock.advance("21s");
 
-    rig.engine.state.format = format;
-    await rig.clock.advance("5s");
-    assert.deepEqual(rig.historySummary("t"), [expected]);
-    assertLogVerifies(rig.store.entries());
-  });
-}
+  await rig.clock.advance("5s");
+  assert.deepEqual(rig.historySummary("t"), ["MISSED(late) @20"]);
+  assertLogVerifies(rig.store.entries());
+});
 
 test("jobs keep their IDs and order through an export, and a repeated import doesn't repeat them", async () => {
   const source = new EngineRig({ concurrency: 1 });
@@ -219,9 +211,6 @@ test("jobs keep their IDs and order through an export, and a repeated import doe
   };
 
   await target.clock.settle();
-  target.engine.state.format = 3;
-  await assert.rejects(importAll(), { code: "KRON_DATA_VERSION" });
-  target.engine.state.format = 4;
   await importAll();
   await importAll();
   parser.close();
