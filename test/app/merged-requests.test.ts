@@ -175,4 +175,21 @@ for (const fate of ["promote", "cancel"] as const) {
   });
 }
 
+test("result() ignores a removed job that had the same ID", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const sync = kron.task("sync", ({ payload }) => {
+    assert.notStrictEqual(payload, "bad");
+    return payload;
+  });
+  const options = { id: "sync:7", unique: "waiting" } as const;
+  await (await sync.enqueue("old", options)).result();
+  await kron.jobs.remove(options.id);
+
+  const result = (await sync.enqueue("bad", options)).result();
+  await kron.clock.advance("1s");
+  await sync.enqueue("new", { ...options, after: "1s" });
+  await kron.clock.advance("5s");
+  assert.strictEqual(await result, "new");
+});
+
 test.run();

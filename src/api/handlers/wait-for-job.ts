@@ -77,12 +77,15 @@ async function waitForOneTimeJob(
 
   // The first success answers the caller, even if there has been another request since. An earlier run's doesn't count.
   const earlierRun = state.earlierRunOf(timerIndex)?.id ?? 0;
-  let seenRow = timers.lastRow.get(timerIndex);
+
+  // Older rows may belong to a removed or expired job that had the same ID.
+  const startRow = state.historyCount;
+  let seenRow = startRow;
   while (exists() && isUnfinished(state, timerIndex)) {
     if (isImmediateRerun(state, timerIndex, clock.nowMs())) clock.tick?.();
 
     const above = seenRow;
-    seenRow = timers.lastRow.get(timerIndex);
+    seenRow = Math.max(above, timers.lastRow.get(timerIndex));
     if (seenRow === above) await nextChange(events, timerIndex, signal);
     else {
       const success = await newestRun(history, { timerId: id, above, outcomes: ["SUCCEEDED"] });
@@ -91,7 +94,7 @@ async function waitForOneTimeJob(
   }
 
   // Whoever was already waiting when a job was removed still learns how it ended.
-  if (!exists()) return newestRun(history, { timerId: id });
+  if (!exists()) return newestRun(history, { timerId: id, above: startRow });
   const seq = timers.lastRow.get(timerIndex);
   return newestRun(history, { timerId: id, above: Math.max(0, seq - 1), below: seq + 1 });
 }
