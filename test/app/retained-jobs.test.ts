@@ -41,4 +41,29 @@ test("a dead job's edit keeps its room until the job has been retried", async ()
   await kron.jobs.update("b", { payload });
 });
 
+for (const state of ["completed", "dead", "cancelled"] as const) {
+  test(`cleaning up doesn't make a declared job that's ${state} run again`, async () => {
+    const dataDir = freshDirectory();
+    const job = { task: "mail", after: "1h", payload: state === "dead" ? "wrong" : payload, declare: true };
+    await using first = await start(dataDir);
+    await first.schedule("backfill", job);
+    await (state === "cancelled" ? first.jobs.cancel("backfill") : first.jobs.promote("backfill"));
+    await first.jobs.finished("backfill");
+
+    for (const dryRun of [true, false]) {
+      const { changedCount, items } = await first.jobs.remove({ state }, { dryRun });
+      assert.deepEqual([changedCount, items[0]?.code], [0, "KRON_JOB_STATE"]);
+    }
+    await first.queue("mail").clear({ state: "dead" });
+    await first.shutdown();
+
+    await using second = await start(dataDir);
+    await second.schedule("backfill", job);
+    assert.strictEqual((await second.jobs.get("backfill"))?.state, state);
+
+    const removal = state === "dead" ? second.jobs.remove({ ids: ["backfill"] }) : second.timers.remove({ state });
+    assert.strictEqual((await removal).changedCount, 1);
+  });
+}
+
 test.run();
