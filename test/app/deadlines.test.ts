@@ -144,4 +144,21 @@ test("onDead runs once for a job that never started, even if its task was define
   ]);
 });
 
+test("an onDead job is removed with the group of the job that failed or expired", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.task("bounced", () => undefined);
+  kron.task("mail", { retry: false }, () => assert.fail("Mailbox is full"));
+  for (const group of ["ada", "bob"]) {
+    await kron.enqueue("mail", group, { group, onDead: "bounced" });
+    await kron.enqueue("unhandled", group, { group, onDead: "bounced", expireAfter: "1s" });
+    await kron.schedule(group, { task: "mail", every: "40s", group, onDead: "bounced" });
+  }
+  await kron.clock.advance("1m");
+
+  await kron.timers.remove({ group: "ada" });
+  await kron.jobs.remove({ group: "ada" });
+  assert.strictEqual(await kron.jobs.count({ task: "bounced" }), 3);
+  assert.strictEqual(await kron.jobs.count({ task: "bounced", group: "bob" }), 3);
+});
+
 test.run();

@@ -181,7 +181,10 @@ function createOnDeadJob(context: ApplyContext, work: Run | Occurrence, error: D
   });
 
   const payload = decodeValue(run ? payloadOfRun(state, run) : state.timers.payloads.get(timerIndex));
-  createJob(context, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));
+  const id = lookupId(tenant, `kron:dead:${runId}`) as string;
+  // It has a copy of the payload, so removing the group's jobs has to find it.
+  const group = state.format >= 5 ? state.timers.groups.get(timerIndex) : undefined;
+  createJob(context, { id, definition, dueMs: atMs, payload: withPayload(job, payload), group });
 }
 
 function jobIdOf(state: State, work: Run | Occurrence): string {

@@ -564,7 +564,7 @@ function createNotification(
   facts: NotificationFacts,
 ): void {
   const id = `${notificationPrefix}${context.state.recordCount.toString(36)}-${context.applied.createdJobs?.length ?? 0}`;
-  createJob(context, id, definition, group.dueMs, facts);
+  createJob(context, { id, definition, dueMs: group.dueMs, payload: facts });
   context.state.alerts.groups.set(key, { ...group, id });
 }
 
@@ -591,18 +591,23 @@ function setFacts({ state, atMs, applied }: ApplyContext, timerIndex: number, fa
   applyTimer(state, atMs, record, applied);
 }
 
+interface AlertJob {
+  readonly id: string;
+  readonly definition: unknown;
+  readonly dueMs: number;
+  readonly payload: object;
+  readonly group?: string | undefined;
+}
+
 /**
  * Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is
  * full.
  */
 export function createJob(
   { state, atMs, applied }: ApplyContext,
-  id: string,
-  definition: unknown,
-  dueMs: number,
-  payload: object,
+  { id, definition, dueMs, payload, group = "" }: AlertJob,
 ): void {
-  const record = [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, encodeTrusted(payload)] as const;
+  const record = [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, encodeTrusted(payload), [], group] as const;
   const created = applyTimer(state, atMs, record, applied);
   if (created.kind === "rejected") return;
   applied.timerIndexes.push(created.timerIndex);

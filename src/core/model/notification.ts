@@ -139,7 +139,7 @@ export interface NotificationContext {
 export interface DeadJob<Payload = unknown> {
   /**
    * The job, which you can pass to `jobs.retry` unless it's a timer's missed occurrence. The `onDead` job belongs to the
-   * same tenant.
+   * same tenant and group.
    */
   readonly jobId: string;
   /** The timer that created the job. Absent if the job was enqueued. */

@@ -838,6 +838,17 @@ test("onDead passes a dead job and its error to another task once, even across a
   rig.assertConsistent();
 });
 
+test("an onDead job only inherits a group since format 5", async () => {
+  for (const format of [4, 5]) {
+    const rig = new Rig();
+    await rig.mail("healthy");
+    rig.engine.state.format = format;
+    await rig.mail("m", "down", { onDead: "escalate", group: "ada" });
+    await rig.clock.advance("1s");
+    assert.is(rig.view(`kron:dead:${rig.history("m")[0]?.runId}`).group, format === 5 ? "ada" : undefined);
+  }
+});
+
 test("a timer's onDead overrides its task's, and omits an oversized payload", async () => {
   const rig = new Rig();
   const deadJobs: DeadJob[] = [];
