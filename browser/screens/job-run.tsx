@@ -22,21 +22,25 @@ export function EditPayloadDialog(
   props: DialogProps & {
     readonly id: string;
     readonly payload: unknown;
+    readonly group: string | undefined;
     readonly isJob: boolean;
     readonly onRun: (jobId: string) => void;
   },
 ): VNode {
   const { id, isJob, onRun, close } = props;
   const [text, setText] = useState(formatIndentedJson(props.payload ?? {}));
+  const [group, setGroup] = useState(props.group ?? "");
+  const hasGroup = isJob && props.group !== undefined;
   // Resubmitting the same payload after a lost response must not start a second run.
-  const updateRequestId = useMemo(newRequestId, [text]);
-  const requestId = useMemo(newRequestId, [text]);
+  const updateRequestId = useMemo(newRequestId, [text, group]);
+  const requestId = useMemo(newRequestId, [text, group]);
 
   const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
     if (!isJob) return onRun((await callApi("timer.trigger", { id, payload, requestId })).jobId);
 
-    await callApi("job.update", { id, options: { payload }, requestId: updateRequestId });
+    const options = hasGroup ? { payload, group } : { payload };
+    await callApi("job.update", { id, options, requestId: updateRequestId });
     const [item] = (await callApi("job.change", { action: "retry", ids: [id], requestId })).items;
     if (item?.code !== undefined) throw new Error(`The payload was saved, but the job wasn't retried. ${item.reason}`);
     onRun(id);
@@ -56,6 +60,12 @@ export function EditPayloadDialog(
         <span>Payload (JSON)</span>
         <textarea rows={8} spellcheck={false} {...bindText(text, setText)} />
       </label>
+      {hasGroup && (
+        <label class="field">
+          <span>Group</span>
+          <input required spellcheck={false} {...bindText(group, setGroup)} />
+        </label>
+      )}
     </ConfirmDialog>
   );
 }

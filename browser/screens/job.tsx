@@ -305,6 +305,7 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
         <EditPayloadDialog
           id={timerId ?? id}
           payload={payload}
+          group={job.group}
           isJob={timerId === undefined}
           onRun={(jobId) =>
             finish(

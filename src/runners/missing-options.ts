@@ -1,4 +1,4 @@
-import type { KnownTask } from "../core/options/derived-options.ts";
+import { type DerivedOption, derivedOptions, type KnownTask } from "../core/options/derived-options.ts";
 import type { Logger } from "../ports.ts";
 import { type Callback, CallbackContext } from "./callback-context.ts";
 
@@ -7,11 +7,11 @@ import { type Callback, CallbackContext } from "./callback-context.ts";
  * task's name can't derive them, so its jobs escape those limits.
  */
 export function withMissingOptionWarnings(
-  task: Pick<KnownTask, "group" | "cost"> | undefined,
+  task: Pick<KnownTask, DerivedOption> | undefined,
   getLogger: () => Logger,
   callback: Callback,
 ): Callback {
-  const watched = new Set((["group", "cost"] as const).filter((option) => task?.[option] !== undefined));
+  const watched = new Set(derivedOptions.filter((option) => task?.[option] !== undefined));
   if (watched.size === 0) return callback;
 
   return (context) => {

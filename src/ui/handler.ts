@@ -357,7 +357,7 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
   // `isDeclared` skips the check that the queue exists, so it's reserved for processes that define the queue.
   if ("isDeclared" in properties) input.isDeclared = undefined;
   // Other options could point a job at another task.
-  if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload"]));
+  if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload", "group"]));
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";

@@ -203,6 +203,20 @@ async function selectAll(count: string): Promise<void> {
   await rig.button(`Select all ${count} matching`).click();
 }
 
+test("files", "editing a payload also asks for the job's group", async (app, queue) => {
+  const job = await app.kron.enqueue(queue, { behavior: "fail" }, { group: "ada", maxAttempts: 1 });
+  await job.finished();
+  await app.open(`job/${job.id}`);
+  await rig.button(editLabel).click();
+
+  const field = rig.page.getByRole("textbox", { name: "Group" });
+  assert.is(await field.inputValue(), "ada");
+  await field.fill("bob");
+  await rig.confirm("Run");
+  await app.waitForState(job.id, "completed");
+  assert.is((await job.get())?.group, "bob");
+});
+
 for (const store of ["files", "PostgreSQL"] as const) {
   for (const [state, label, confirmation, finalState, attemptCount] of jobActions) {
     test(

@@ -213,12 +213,13 @@ export class Racer {
     const slot = Math.floor(monotonicMs() / slotMs) - random.int(0, 1);
     const id = `${kind}:${slot}`;
     const queue = contestedQueues[slot % contestedQueues.length] as QueueName;
+    const group = queue === "grouped" ? `group-${1 + (slot % 3)}` : undefined;
 
     for (let left = random.pick([1, 1, 1, 2]); left > 0; left -= 1) {
       const operation = random.pick(operations);
-      if (operation !== "enqueue") this.#change(operation, id);
+      if (operation !== "enqueue") this.#change(operation, id, group);
       else if (kind === "future") this.#enqueue(id, "idle", futureMs);
-      else this.#enqueue(id, queue, kind === "unique" ? 0 : this.#randomDelayMs());
+      else this.#enqueue(id, queue, kind === "unique" ? 0 : this.#randomDelayMs(), group);
     }
   }
 
@@ -227,13 +228,13 @@ export class Racer {
     this.#change("cancel", id);
   }
 
-  #enqueue(id: string, queue: QueueName, delayMs: number): void {
+  #enqueue(id: string, queue: QueueName, delayMs: number, group?: string): void {
     const script = this.#randomScript(queue);
     const options = {
       id,
       ...(queue !== "ordered" && { priority: this.#random.int(0, 2) }),
       ...(delayMs > 0 && { after: delayMs }),
-      ...(["grouped", "ordered", "paced"].includes(queue) && { group: this.#randomGroup() }),
+      ...(["grouped", "ordered", "paced"].includes(queue) && { group: group ?? this.#randomGroup() }),
       ...(id.startsWith("expiring:") && { expireAfter: limits.expireAfterMs }),
       ...(id.startsWith("unique:") && { unique: "waiting" as const }),
     };
@@ -271,11 +272,11 @@ export class Racer {
     this.#call(requests, async () => (await this.#tenant.enqueueMany(jobs))[0]);
   }
 
-  #change(operation: Exclude<Operation, "enqueue">, id: string): void {
+  #change(operation: Exclude<Operation, "enqueue">, id: string, group?: string): void {
     const [tenant, random] = [this.#tenant, this.#random];
     const script = this.#randomScript("global");
     this.#call([{ operation, id, ...(operation === "update" && { script }) }], () => {
-      if (operation === "update") return tenant.jobs.update(id, { payload: script });
+      if (operation === "update") return tenant.jobs.update(id, { payload: script, group });
       if (operation === "move")
         return tenant.jobs.update(id, { after: random.int(1, 600), priority: random.int(0, 2) });
       if (operation === "cancel") return tenant.jobs.cancel(id, { abort: random.chance(0.3) });

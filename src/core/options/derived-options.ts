@@ -25,6 +25,16 @@ export interface KnownTask {
 /** Finds a task that this process defines. */
 export type FindTask = (name: string) => KnownTask | undefined;
 
+export const derivedOptions = ["group", "cost"] as const;
+
+export type DerivedOption = (typeof derivedOptions)[number];
+
+export interface ChangedWork {
+  readonly task: string;
+  readonly payload: unknown;
+  readonly previousTask: string | undefined;
+}
+
 /** Validates a task's `group` option. Throws `KRON_OPTION_INVALID`. */
 export function parseGroupOption(option: unknown): GroupOf | undefined {
   if (option === undefined) return undefined;
@@ -57,12 +67,31 @@ export function withDerivedOptions<Options extends RawOptions>(options: Options,
   return withDerived("cost", grouped, task);
 }
 
-/** Like `withDerivedOptions`, for one of them. */
-export function withDerived<Options extends RawOptions>(
-  option: "group" | "cost",
-  options: Options,
-  task?: KnownTask,
-): Options {
+/** Returns the options that an update has to derive again: those that it resets, or omits from a new payload or task. */
+export function optionsToDerive(changes: RawOptions): DerivedOption[] {
+  const changesWork = changes.task !== undefined || changes.payload !== undefined;
+  return derivedOptions.filter((option) => changes[option] === null || (changes[option] === undefined && changesWork));
+}
+
+/** Like `withDerivedOptions`, for an update. `task` and `payload` are what the job or timer will have afterward. */
+export function withDerivedChanges(
+  changes: RawOptions,
+  { task, payload, previousTask }: ChangedWork,
+  findTask: FindTask,
+): RawOptions {
+  const result = { ...changes };
+  for (const option of optionsToDerive(changes)) {
+    const value = withDerived<RawOptions>(option, { task, payload }, findTask(task))[option];
+    if (value !== undefined) result[option] = value;
+  }
+
+  // A cost that the previous task derived is in that task's units.
+  const hasLeftTask = previousTask !== undefined && previousTask !== task;
+  if (hasLeftTask && findTask(previousTask)?.cost !== undefined) result.cost ??= null;
+  return result;
+}
+
+function withDerived<Options extends RawOptions>(option: DerivedOption, options: Options, task?: KnownTask): Options {
   const derive = task?.[option];
   if (task === undefined || derive === undefined || options[option] !== undefined) return options;
 
@@ -71,7 +100,7 @@ export function withDerived<Options extends RawOptions>(
   if (payload instanceof Promise) {
     payload.catch(() => undefined);
     const message = `Task "${name}" has an async schema, so its ${option} function can't see the parsed payload`;
-    throw optionError(option, message, `Pass ${option} when you enqueue, or use a synchronous schema`);
+    throw optionError(option, message, `Pass ${option} along with the payload, or use a synchronous schema`);
   }
 
   try {

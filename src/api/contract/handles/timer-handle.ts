@@ -42,7 +42,7 @@ export interface TimerList {
 
 /** Options for `timers.trigger`. */
 export interface TriggerOptions<Payload = unknown> {
-  /** The payload for this job only. Defaults to the timer's. */
+  /** The payload for this job only. Defaults to the timer's. A task's timer with a `group` or `cost` rejects it. */
   readonly payload?: (Payload & Storable<Payload>) | undefined;
   /** Who asked for it, which is recorded as `startedBy` in the history. */
   readonly by?: string | undefined;

@@ -1,0 +1,41 @@
+/**
+ * Refuses the calls that would leave a new payload with the old one's group or cost. The engine can't derive them, or tell
+ * whether a caller did.
+ */
+
+import { type DerivedOption, derivedOptions } from "../../core/options/derived-options.ts";
+import { optionError } from "../../core/options/option-parser.ts";
+import type { State } from "../../core/state/state.ts";
+import type { RawOptions } from "../../primitives/guards.ts";
+import { taskOf } from "./registration.ts";
+
+/** Checks an update. Throws `KRON_OPTION_INVALID`. */
+export function rejectStaleOptions(state: State, timerIndex: number, changes: RawOptions): void {
+  const changesTask = changes.task !== undefined && changes.task !== taskOf(state.definitionOf(timerIndex));
+
+  for (const option of derivableOptionsOf(state, timerIndex)) {
+    // A cost is in its task's units, but a payload belongs to the same customer whichever task gets it.
+    const isStale = changes.payload !== undefined || (changesTask && option === "cost");
+    if (!isStale || changes[option] !== undefined) continue;
+
+    const changed = changes.payload === undefined ? "task" : "payload";
+    const hint = `Pass ${option} along with the new ${changed}, even if it's the same, or null to remove it`;
+    throw optionError(option, `The ${option} was set for the current ${changed}`, hint);
+  }
+}
+
+/** A triggered run has its timer's group and cost, so it needs its timer's payload too. Throws `KRON_OPTION_INVALID`. */
+export function checkTriggerPayload(state: State, timerIndex: number): void {
+  const [option] = derivableOptionsOf(state, timerIndex);
+  if (option === undefined) return;
+
+  const message = `Cannot run another payload, because the timer's ${option} was set for the current one`;
+  throw optionError("payload", message, "Enqueue a job with that payload instead");
+}
+
+/** Returns the timer's options that may have come from its payload. */
+function derivableOptionsOf(state: State, timerIndex: number): DerivedOption[] {
+  const { target, cost } = state.definitionOf(timerIndex);
+  const values = { group: target.kind === "task" ? state.timers.groups.get(timerIndex) : undefined, cost };
+  return derivedOptions.filter((option) => values[option] !== undefined);
+}

@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { defineTask } from "../../src/index.ts";
+import { createTestKron } from "../../src/testing.ts";
+import { noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("a customer's work stays in their group");
+
+const report = defineTask<string>("report", { group: (customer) => customer });
+const invalid = (option: string) => ({ code: "KRON_OPTION_INVALID", details: { option } });
+
+test("a new payload or task derives the group again, unless the update has its own", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.task(report, noop);
+  kron.task("shout", { group: (name: string) => name.toUpperCase(), cost: (name: string) => name.length }, noop);
+  kron.task("plain", noop);
+  await kron.enqueue(report, "ada", { id: "job", after: "1h" });
+  await kron.schedule("timer", { task: report, payload: "ada", every: "1h" });
+
+  for (const [changes, group] of [
+    [{ payload: "bob" }, "bob"],
+    [{ task: "shout" }, "BOB"],
+    [{ payload: "eve", group: "own" }, "own"],
+    [{ cost: null }, "own"],
+    [{ group: null }, "EVE"],
+    [{ task: "plain" }, "EVE"],
+  ] as const) {
+    assert.strictEqual((await kron.jobs.update("job", changes)).group, group);
+    assert.strictEqual((await kron.timers.update("timer", changes)).group, group);
+  }
+});
+
+test("a caller that can't derive the group has to pass one with a new payload", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.task("report", noop);
+  await kron.enqueue(report, "ada", { id: "job", after: "1h" });
+  await kron.schedule("timer", { task: report, payload: "ada", every: "1h" });
+
+  await assert.rejects(kron.jobs.update("job", { payload: "bob" }), invalid("group"));
+  await assert.rejects(kron.timers.update("timer", { payload: "bob" }), invalid("group"));
+  assert.strictEqual((await kron.jobs.get("job"))?.payload, "ada");
+
+  assert.strictEqual((await kron.jobs.update("job", { payload: "bob", group: "bob" })).group, "bob");
+  assert.strictEqual((await kron.jobs.update("job", { payload: "eve", group: null })).group, undefined);
+});
+
+test("a trigger can't run another payload in its timer's group", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const task = kron.task(report, noop);
+  await task.schedule("recurring", { payload: "ada", every: "1h" });
+  await task.schedule("once", { payload: "ada", after: 0 });
+  await kron.jobs.finished("once");
+
+  for (const id of ["recurring", "once"])
+    await assert.rejects(kron.timers.trigger(id, { payload: "bob" }), invalid("payload"));
+});
+
+test.run();
