@@ -20,10 +20,6 @@ export class FlushQueue {
     return this.#started.length === 0 && this.#next === undefined;
   }
 
-  get needsPass(): boolean {
-    return this.#next !== undefined;
-  }
-
   /** Resolves to the error, if any, that may have left rows in the table. */
   add(): Promise<unknown> {
     this.#next ??= deferred();
@@ -35,11 +31,15 @@ export class FlushQueue {
     this.#next = undefined;
   }
 
-  /** Releases the calls whose rows have all been taken. */
-  advance({ throughId, lastId }: DrainProgress): void {
+  /** Releases the calls whose rows have all been taken, and restarts the pass if more calls have arrived. */
+  advance({ throughId, lastId }: DrainProgress): "continue" | "restart" {
     for (const flush of this.#started) flush.lastId ??= lastId;
     while ((this.#started[0]?.lastId ?? Number.POSITIVE_INFINITY) <= throughId)
       this.#started.shift()?.resolve(undefined);
+
+    if (this.#next === undefined) return "continue";
+    this.startPass();
+    return "restart";
   }
 
   /** Releases the calls that arrived before the pass began. */
