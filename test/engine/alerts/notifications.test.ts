@@ -8,7 +8,8 @@ import type { NotifyOptions } from "../../../src/core/options/notify-options.ts"
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { EngineRig, type RigOptions, rigStart } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";

@@ -2,7 +2,8 @@
 
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";

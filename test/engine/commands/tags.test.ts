@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
 import { parseTags } from "../../../src/core/model/tags.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -3,7 +3,8 @@
 import { equal, is, match, ok } from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { FromApp, ToApp } from "../../../src/engine/apps/app-protocol.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import type { RunContext } from "../../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";

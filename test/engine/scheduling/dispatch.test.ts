@@ -2,7 +2,8 @@
 
 import { equal, is, ok } from "uvu/assert";
 import type { Claim } from "../../../src/api/contract/handles/work-api.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { findDeadlocks } from "../../../src/engine/scheduling/delay-reasons.ts";
 import { lendSlotUntil } from "../../../src/runners/callback.ts";

@@ -5,7 +5,8 @@ import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/runs/run.ts";
 import type { AppLeases } from "../../../src/engine/apps/app-leases.ts";
-import { Enqueuer, parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
+import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import {

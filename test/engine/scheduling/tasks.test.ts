@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
-import { parseJobRegistration } from "../../../src/engine/commands/enqueuer.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";

@@ -1,0 +1,142 @@
+/**
+ * Decides whether a request's ID is free, names an earlier job, or belongs to another task. An evicted job only has a
+ * tombstone, which usually says enough. If it doesn't, the job has to be restored from the history first.
+ */
+
+import { tombstoneOf } from "../../../core/apply/apply-eviction.ts";
+import { tenantOf } from "../../../core/model/ids.ts";
+import { Status } from "../../../core/model/runs/outcome.ts";
+import type { TimerDefinition } from "../../../core/model/timers/timer-definition.ts";
+import { taskHashOf } from "../../../primitives/hash.ts";
+import type { Engine } from "../../engine.ts";
+import { checkIdConflict, checkTombstoneConflict, isOffLimits, isRerun, type Registration } from "../registration.ts";
+
+export class JobIds {
+  readonly #engine: Engine;
+  /** A job whose history has been pruned stays evicted, so each request only tries once. */
+  readonly #restoreTried = new WeakSet<Registration>();
+  /** The requests whose ID is free despite its tombstone, because that job has expired. */
+  readonly #replacingExpired = new WeakSet<Registration>();
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  /** Whether the request names an earlier job. Throws `KRON_ID_TAKEN` if it may not use the ID. */
+  isDuplicate(job: Registration, { isGenerated }: { readonly isGenerated: boolean }): boolean {
+    const owner = this.#ownerOf(job);
+    const conflict = owner && checkIdConflict(owner, job, "enqueue");
+    if (conflict !== undefined) throw conflict;
+
+    return this.#definitionOf(job.id) !== undefined || (!isGenerated && this.#hasTombstone(job));
+  }
+
+  /** Whether a rejected job's ID is in use. A mere duplicate keeps it, and so is still ignored. */
+  needsAlias(job: Registration): boolean {
+    const { timers, tombstones } = this.#engine.state;
+    const isMerging = job.intent === "coalesce";
+    const owner = this.#ownerOf(job) ?? this.#definitionOf(job.id);
+    if (owner !== undefined) return isMerging || checkIdConflict(owner, job, "enqueue") !== undefined;
+
+    // A cancelled job's last attempt may still be running.
+    const timerIndex = timers.indexOf(job.id);
+    if (timerIndex !== undefined) return timers.liveRuns.get(timerIndex) > 0;
+
+    const tombstone = tombstones.get(job.id);
+    if (tombstone === undefined || tombstone.status === Status.CANCELLED) return false;
+    return isMerging || checkTombstoneConflict(tombstone, job) !== undefined;
+  }
+
+  /** Whether `restore` has to come before `isDuplicate`. */
+  needsRestore(jobs: readonly Registration[]): boolean {
+    return jobs.some((job) => this.#restoreNeedOf(job) !== undefined);
+  }
+
+  /** Restores the evicted jobs that these requests need. */
+  restore(jobs: readonly Registration[]): Promise<unknown> {
+    const ids = new Set(jobs.map(({ id }) => id));
+    return this.#engine.finishedTimers.withPinned(ids, () => Promise.all(jobs.map((job) => this.#restoreJob(job))));
+  }
+
+  /** Returns the definition that a job has to agree with to use its ID, or undefined if any task may. */
+  #ownerOf(job: Registration): TimerDefinition | undefined {
+    const { state, mergesInFlight } = this.#engine;
+    const merging = mergesInFlight.settingsOf(job.id);
+    if (merging !== undefined) return merging.definition;
+
+    const timerIndex = state.timers.indexOf(job.id);
+    if (timerIndex === undefined) return undefined;
+
+    const definition = state.definitionOf(timerIndex);
+    const isReusable = state.isIdFree(timerIndex) || isRerun(job, state.timers.status.get(timerIndex));
+    return isReusable && !isOffLimits(definition, job) ? undefined : definition;
+  }
+
+  /** Returns the definition of the timer with this ID, or undefined if the ID is free. */
+  #definitionOf(id: string): TimerDefinition | undefined {
+    const { state } = this.#engine;
+    const timerIndex = state.timers.indexOf(id);
+    return timerIndex === undefined || state.isIdFree(timerIndex) ? undefined : state.definitionOf(timerIndex);
+  }
+
+  /**
+   * Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another
+   * task.
+   */
+  #hasTombstone(job: Registration): boolean {
+    const { tombstones, timers } = this.#engine.state;
+    const tombstone = tombstones.get(job.id);
+    if (tombstone === undefined || tombstone.status === Status.CANCELLED || timers.indexOf(job.id) !== undefined)
+      return false;
+    if (this.#replacingExpired.has(job)) return false;
+
+    const takenError = checkTombstoneConflict(tombstone, job);
+    if (takenError !== undefined) throw takenError;
+    return true;
+  }
+
+  async #restoreJob(job: Registration): Promise<void> {
+    const { finishedTimers, clockMonitor } = this.#engine;
+    const need = this.#restoreNeedOf(job);
+    if (need === undefined) return;
+
+    this.#restoreTried.add(job);
+    if (need === "if-rejected") return finishedTimers.restoreIfRejected(job.id);
+
+    // Until the log has a clock step, the job's history may look expired.
+    await clockMonitor.shiftProvisional();
+    const isRestored = await finishedTimers.restore(job.id);
+    if (isRestored === false && this.#canExpireEarly(job)) this.#replacingExpired.add(job);
+  }
+
+  /**
+   * Whether an evicted job's previous run matters: a run at a fixed time needs a key that differs from the last one, a dead
+   * job must stop counting as dead, and a throttle counts from the last run. A rejected job's ID is free, but its tombstone
+   * looks like any dead job's.
+   */
+  #restoreNeedOf(job: Registration): "always" | "if-rejected" | undefined {
+    const { state, finishedTimers } = this.#engine;
+    const timerIndex = state.timers.indexOf(job.id);
+    // An eviction that's in flight will commit before this job's record does.
+    if (timerIndex !== undefined && !finishedTimers.isEvicting(timerIndex)) return undefined;
+
+    const previous = timerIndex === undefined ? state.tombstones.get(job.id) : tombstoneOf(state, timerIndex);
+    if (previous === undefined || this.#restoreTried.has(job)) return undefined;
+
+    const { status } = previous;
+    const [, throttleMs = 0] = job.pacing ?? [];
+    if (this.#canExpireEarly(job) || throttleMs > 0) return "always";
+    // See `isOffLimits`.
+    if (job.row !== undefined && previous.taskHash === taskHashOf(undefined)) return "always";
+
+    const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
+    if (status === Status.DEAD || status === Status.DISMISSED) return getsRun ? "always" : "if-rejected";
+    return getsRun && job.atMs !== undefined ? "always" : undefined;
+  }
+
+  /** Such a job's tombstone can outlive it by weeks, so only the history knows whether the ID is still taken. */
+  #canExpireEarly(job: Registration): boolean {
+    const { taskDefaults, finishedTimers } = this.#engine;
+    return finishedTimers.earlyExpiryAgeMsOf(taskDefaults.fill(job, tenantOf(job.id)).definition) !== undefined;
+  }
+}

@@ -1,0 +1,111 @@
+/** Turns a batch of requests into records, without writing anything. */
+
+import { hasPendingRun } from "../../../core/apply/apply-job.ts";
+import { tenantOf } from "../../../core/model/ids.ts";
+import { Kind, type TimerCreated, type TimerUpdated } from "../../../core/model/record.ts";
+import { definitionKey, encodeDefinition } from "../../../core/model/timers/definition-codec.ts";
+import { type TimerDefinition, withOwnPriority } from "../../../core/model/timers/timer-definition.ts";
+import { type JobSettings, mergeJobOptions } from "../../../core/options/merge-job-options.ts";
+import { planSchedule } from "../../../core/plan/schedule-plan.ts";
+import { assert } from "../../../primitives/assert.ts";
+import type { Engine } from "../../engine.ts";
+import { rejectZeroCostIfShared } from "../cost-checks.ts";
+import { isDebounced } from "../outbox-order.ts";
+import type { Registration } from "../registration.ts";
+import type { ScheduleResult } from "../schedules.ts";
+import { groupKeyOf } from "./row-jobs.ts";
+
+export interface BatchPlan {
+  /** One for each ID that changes. */
+  readonly changes: readonly PlannedJob[];
+  /** One for each request. */
+  readonly results: ScheduleResult[];
+}
+
+export interface PlannedJob {
+  readonly request: Registration;
+  readonly record: TimerCreated | TimerUpdated;
+  /** The request's definition, with its task's defaults. */
+  readonly definition: TimerDefinition;
+  readonly nowMs: number;
+  /** Set if its row's time decides its place in an ordered group. */
+  readonly groupKey: string | undefined;
+}
+
+/** Plans a batch that has passed `validateBatch`. Throws `KRON_OPTION_INVALID`, and whatever `isDuplicate` throws. */
+export function planBatch(
+  engine: Engine,
+  jobs: readonly Registration[],
+  isDuplicate: (job: Registration) => boolean,
+): BatchPlan {
+  const changes = new Map<string, PlannedJob>();
+  const results = jobs.map((job): ScheduleResult => {
+    const { id } = job;
+    const exists = changes.has(id) || isDuplicate(job);
+    if (exists && job.intent !== "coalesce") return { id, action: "unchanged" };
+
+    // A repeated ID has the same options, so its last request takes the place of the first.
+    changes.set(id, planJob(engine, exists ? withPendingOptions(engine, job) : job));
+    return { id, action: exists ? "updated" : "created" };
+  });
+
+  return { changes: [...changes.values()], results };
+}
+
+export function isMerge({ record }: PlannedJob): boolean {
+  return record[0] === Kind.TIMER_UPDATED;
+}
+
+function planJob(engine: Engine, job: Registration): PlannedJob {
+  const { state, recurrences, clock, taskDefaults, outboxOrder, queues } = engine;
+  if (job.rejection === undefined) rejectZeroCostIfShared(job, queues);
+
+  const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
+
+  // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
+  const mayMerge = job.intent === "coalesce" && state.timers.indexOf(job.id) !== undefined;
+  const definitionField = (!mayMerge && state.definitions.numberOf(key)) || encodeDefinition(definition);
+
+  const nowMs = clock.nowMs();
+  const countsFromRow = job.rejection === undefined && !isDebounced(job);
+  const groupKey = countsFromRow ? groupKeyOf(engine, job) : undefined;
+  const request = groupKey === undefined ? job : outboxOrder.placeInGroup(job, groupKey, nowMs);
+
+  const record = planSchedule({ state, recurrences, nowMs }, request, definitionField)?.change;
+  assert(record !== undefined, "a request for a run always has a record");
+
+  return { request, record, definition, nowMs, groupKey };
+}
+
+/**
+ * A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent.
+ */
+function withPendingOptions(engine: Engine, job: Registration): Registration {
+  const pending = engine.mergesInFlight.settingsOf(job.id) ?? pendingSettingsOf(engine, job.id);
+  if (pending === undefined) return job;
+
+  const priorityOf = ({ definition }: JobSettings): number => {
+    const filled = engine.taskDefaults.fill({ definition, key: definitionKey(definition) }, tenantOf(job.id));
+    return filled.definition.priority ?? 0;
+  };
+  const merged = mergeJobOptions(pending, job);
+  const priority = priorityOf(pending);
+  const definition = priority < priorityOf(merged) ? withOwnPriority(merged.definition, priority) : merged.definition;
+
+  return { ...job, ...merged, definition, key: definitionKey(definition) };
+}
+
+/** Returns undefined unless the job has a pending run. */
+function pendingSettingsOf({ state, scheduler }: Engine, id: string): JobSettings | undefined {
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined || state.isIdFree(timerIndex)) return undefined;
+
+  const isPrefetched = state.runs.ofTimer(timerIndex).some((run) => scheduler.slots.of(run)?.isPrefetched);
+  if (!isPrefetched && !hasPendingRun(state, timerIndex)) return undefined;
+
+  return {
+    definition: state.definitionOf(timerIndex),
+    tags: state.timers.ownTags(timerIndex),
+    group: state.timers.groups.get(timerIndex),
+  };
+}
