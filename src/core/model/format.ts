@@ -48,7 +48,7 @@ export function requireFormat(format: number, where: string): void {
 export function olderVersionError(format: number): KronError {
   if (format === 3) {
     return new KronError("KRON_DATA_VERSION", "This version of Kron can't read format 3, which is from 1.0.0-rc.1", {
-      hint: "The data isn't damaged. Run 1.0.0-rc.2 on it for two minutes, then run that version's `kron journal compact` twice (in a cluster, on every node). Restore a backup with 1.0.0-rc.2 first",
+      hint: "The data isn't damaged. Run 1.0.0-rc.2 on it for two minutes, then use that version's `kron journal compact` (in a cluster, on every node), or its `kron.checkpoint()` on PostgreSQL. Restore a backup with 1.0.0-rc.2 first",
     });
   }
 
