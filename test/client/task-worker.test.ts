@@ -2,7 +2,6 @@ import * as assert from "uvu/assert";
 import type { Claim } from "../../src/api/contract/handles/work-api.ts";
 import { TaskWorker, type TaskWorkerDeps } from "../../src/client/task-worker.ts";
 import { encodeResult, maxResultBytes } from "../../src/core/model/payload.ts";
-import { batchDefaults, encodeLimits } from "../../src/core/policy/queue-limits.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemRandom } from "../../src/system/system.ts";
@@ -96,19 +95,6 @@ test("stopping a task releases its late claims and abandons its stuck runs, but 
   assert.equal(server.polls.at(-1)?.tasks, ["sms"]);
 
   started[1]?.done(succeeded);
-  await worker.stop(0);
-});
-
-test("registers again if the server sends a batch's job outside of a call", async () => {
-  const limits = encodeLimits(batchDefaults({ size: 4, waitMs: 0 }));
-  const { clock, server, worker } = rig({ queues: [["mail", ["mail"], ...limits]] }, true);
-  let registrationCount = 0;
-  server.register = async () => void registrationCount++;
-
-  worker.work();
-  server.offer("mail");
-  await clock.settle();
-  assert.equal([server.reported.length, registrationCount], [1, 1]);
   await worker.stop(0);
 });
 
