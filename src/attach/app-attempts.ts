@@ -7,7 +7,7 @@
 import { forwardOutput } from "../api/workers/app-requests.ts";
 import type { AbortReason } from "../core/model/runs/abort-reasons.ts";
 import { staleCursorError } from "../core/model/runs/cursor.ts";
-import { fromLoggedError, mapErrorCode } from "../core/model/runs/logged-error.ts";
+import { fromLoggedError } from "../core/model/runs/logged-error.ts";
 import { formatProcess } from "../core/model/runs/run-details.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
@@ -32,7 +32,6 @@ import { SelfWakingTimeouts } from "../engine/execution/self-waking-timeouts.ts"
 import type { Clock, ContextSpec, Link, Logger, Runner } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
-import { fromWireCode } from "../primitives/wire-codes.ts";
 import { executeCallback } from "../runners/callback.ts";
 import {
   type Callback,
@@ -376,7 +375,7 @@ export class AppAttempts {
   #onCursorSaved([, token, error]: Message): void {
     const saved = this.#cursorSaves.get(parseIntegerField(token))?.saved;
     if (error === undefined) saved?.resolve();
-    else saved?.reject(fromLoggedError(mapErrorCode(parseErrorField(error), fromWireCode)));
+    else saved?.reject(fromLoggedError(parseErrorField(error)));
   }
 
   #start(spec: ReceivedAttemptSpec): void {

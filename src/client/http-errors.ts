@@ -4,7 +4,6 @@ import { delayMs, type RetryPolicy } from "../core/model/timers/retry.ts";
 import { fromTaggedJson } from "../core/values/json.ts";
 import type { Random } from "../ports.ts";
 import { ignoreErrors, isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../primitives/errors.ts";
-import { fromWireCode } from "../primitives/wire-codes.ts";
 import type { HttpResponse } from "../system/net/http-connections.ts";
 
 /** The body of an error response: JSON with at least `error`. */
@@ -63,11 +62,7 @@ export function parseJsonBody({ status, body }: Pick<HttpResponse, "status" | "b
 export function parseErrorBody(response: Pick<HttpResponse, "status" | "body">): ErrorBody {
   // Proxies send HTML pages. The status is enough.
   const value = ignoreErrors(() => parseJsonBody(response));
-  const body: ErrorBody = typeof value === "object" && value !== null ? value : {};
-
-  // A 1.0.0-rc.1 server sends wire codes. Its `KRON_BACKLOG_FULL` comes with a 503, and ours with a 429.
-  if (typeof body.code !== "string" || (body.code === "KRON_BACKLOG_FULL" && response.status === 429)) return body;
-  return { ...body, code: fromWireCode(body.code) };
+  return typeof value === "object" && value !== null ? value : {};
 }
 
 export function errorFromResponse(status: number, errorBody: ErrorBody): KronError {

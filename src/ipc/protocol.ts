@@ -23,11 +23,10 @@ import { AssertionError } from "../primitives/assert.ts";
 import { truncateText } from "../primitives/describe.ts";
 import { ignoreErrors, isKronError, isKronErrorCode, KronError, messageOf } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
-import { fromWireError, toWireError } from "../primitives/wire-codes.ts";
 
 /** The range of supported protocol versions. */
-export const minProtocol = 1;
-export const maxProtocol = 1;
+export const minProtocol = 2;
+export const maxProtocol = 2;
 /** The length of a nonce, and of a proof. */
 export const nonceBytes = 32;
 
@@ -249,20 +248,18 @@ const maxDetailsBytes = 16_384;
 
 /** Encodes an error as a tuple, dropping its details if they're too large or can't be encoded. */
 export function errorBody(error: KronError): readonly unknown[] {
-  const { message, hint } = error;
-  const { code, details } = toWireError(error);
+  const { code, message, hint, details } = error;
   return [code, truncate(message), hint === undefined ? null : truncate(hint), encodableDetails(details)];
 }
 
 /** Parses an error tuple. Throws `KRON_IPC_PROTOCOL`. */
 export function parseErrorFrame(body: readonly unknown[]): KronError {
   checkFieldCount(body, 4, "an error");
-  const [wireCode, message, hint, wireDetails] = body;
-  if (typeof wireCode !== "string" || typeof message !== "string") throw protocolError("Expected a code and a message");
+  const [code, message, hint, details] = body;
+  if (typeof code !== "string" || typeof message !== "string") throw protocolError("Expected a code and a message");
   if (hint !== null && typeof hint !== "string") throw protocolError("Expected the hint to be a string");
 
-  const { code, details } = fromWireError(wireCode, isDetails(wireDetails) ? wireDetails : undefined);
-  const options = { ...(hint === null ? {} : { hint }), ...(details === undefined ? {} : { details }) };
+  const options = { ...(hint === null ? {} : { hint }), ...(isDetails(details) ? { details } : {}) };
   if (isKronErrorCode(code)) return new KronError(code, message, options);
   // A later version may send codes that this one doesn't know.
   return new KronError("KRON_INTERNAL", message, { ...options, details: { ...options.details, code: truncate(code) } });

@@ -36,8 +36,8 @@ export const serverNonce = new Uint8Array(32).fill(0x5e);
 
 /** The default client HELLO. */
 export const hello: ClientHello = {
-  minProtocol: 1,
-  maxProtocol: 1,
+  minProtocol: 2,
+  maxProtocol: 2,
   pid: 4711,
   port: 0,
   nonce: clientNonce,
@@ -45,7 +45,7 @@ export const hello: ClientHello = {
 
 /** The default server challenge. */
 export const serverHello: ServerHello = {
-  protocol: 1,
+  protocol: 2,
   uuid: "uuid-1",
   mode: "embedded",
   pid: 815,

@@ -9,7 +9,6 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { callOperation, fetchTimer, fetchTimerOrJob } from "../../../src/api/contract/call-operation.ts";
-import { readTimerOrJob } from "../../../src/api/contract/read-timer-or-job.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
 import { parseRunId } from "../../../src/core/model/runs/run.ts";
 import { retainedFirstLines } from "../../../src/core/model/runs/run-details.ts";
@@ -116,7 +115,7 @@ async function findRuns(
 /** An unknown ID is fine, because a run's output outlives its timer. */
 async function rejectEnqueuedJob(context: CommandContext, id: string): Promise<void> {
   await query(context, async (client) => {
-    const row = await readTimerOrJob((input) => callOperation(client, "timer.get", input), { id, orNull: true });
+    const row = await callOperation(client, "timer.get", { id, orNull: true, includeJobs: true });
     return { timer: row && (await fetchTimer(client, id)) };
   });
 }
@@ -124,7 +123,7 @@ async function rejectEnqueuedJob(context: CommandContext, id: string): Promise<v
 /** Returns the ID of the run's timer, or undefined if `runId` is itself a timer ID. */
 async function findTimerForRun(context: CommandContext, runId: string): Promise<string | undefined> {
   const { timer } = await query(context, async (client) => ({
-    timer: await readTimerOrJob((input) => callOperation(client, "timer.get", input), { id: runId, orNull: true }),
+    timer: await callOperation(client, "timer.get", { id: runId, orNull: true, includeJobs: true }),
   }));
   if (timer !== null) return undefined;
 

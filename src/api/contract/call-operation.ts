@@ -15,7 +15,6 @@ import {
   type OutputOf,
   type ResponseOf,
 } from "./operations.ts";
-import { readTimerOrJob } from "./read-timer-or-job.ts";
 import type { Page } from "./results.ts";
 
 /** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */
@@ -78,7 +77,7 @@ export async function fetchList<Name extends ListName>(
 
 /** Like `fetchTimer`, but also finds an enqueued job. */
 export async function fetchTimerOrJob(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
-  return (await readTimerOrJob((input) => caller.call("timer.get", input, options), { id })) as TimerRow;
+  return (await caller.call("timer.get", { id, includeJobs: true }, options)) as TimerRow;
 }
 
 /** Returns a timer, or rejects with `KRON_TIMER_NOT_FOUND`. */

@@ -6,7 +6,6 @@
 import { storedIdOf } from "../../engine/events/event-hub.ts";
 import { endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
 import { eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
-import { eventToSend, typesToSend } from "../../engine/events/rc1-events.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
 import type { ResumableSubscriber } from "../../snapshot/checkpointer.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -28,7 +27,7 @@ export function sendEvents(
   // If the client is already gone, no abort event would ever close the cursor.
   if (stream.signal.aborted) return;
 
-  const wantedTypes = new Set(typesToSend(types, streamId));
+  const wantedTypes = new Set(types);
   /** The position after the last event that was sent or dropped. */
   let position = endOfEntry(runtime.engine.state.appliedIndex);
   let firstItem: FeedItem | undefined = begin ? { kind: "begin", index: position.index } : undefined;
@@ -56,7 +55,7 @@ export function sendEvents(
       const next = cursor.peek();
       if (next === undefined) break;
 
-      const { name, type, event, index } = eventToSend(next, streamId);
+      const { name, type, event, index } = next;
       try {
         if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
         advancePast(next);

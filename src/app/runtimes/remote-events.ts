@@ -8,7 +8,6 @@ import type { FeedItem } from "../../api/contract/results.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";
 import { type EventType, eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
 import type { EventSink, KronEvents } from "../../engine/events/events.ts";
-import { streamIdPrefix, typesToRequest } from "../../engine/events/rc1-events.ts";
 import type { IpcClient } from "../../ipc/client.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
@@ -33,7 +32,7 @@ export class RemoteEvents {
   readonly #sink: EventSink;
   readonly #logger: Logger;
   readonly #isForwarded: (name: EventName) => boolean;
-  readonly #streamId = streamIdPrefix + randomId(systemRandom());
+  readonly #streamId = randomId(systemRandom());
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
   /** Resolves once the latest subscription has been read to its end. */
@@ -69,7 +68,7 @@ export class RemoteEvents {
   update(): void {
     if (this.#client === undefined) return;
 
-    const types = typesToRequest(eventTypeNames.filter((type) => this.#isWanted(eventTypes[type])));
+    const types = eventTypeNames.filter((type) => this.#isWanted(eventTypes[type]));
     const previous = this.#subscription;
     if (types.join() === (previous?.types.join() ?? "")) return;
 

@@ -18,7 +18,7 @@ import { isSameProof, proofOf } from "../../system/net/proof.ts";
 import { FrameSocket, maxAuthenticatedBodyBytes, type NodeFrame, unpackFields } from "./frame-socket.ts";
 
 /** The version of the node-to-node protocol. */
-const protocolVersion = 1;
+const protocolVersion = 2;
 const protocolName = "kron-raft";
 const nonceBytes = 32;
 const minKeyBytes = 32;
@@ -218,7 +218,8 @@ export function nextFrame(
 
 function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = unpackFields(frame);
-  if (version !== protocolVersion) throw handshakeError(`unsupported protocol version ${String(version)}`);
+  if (version !== protocolVersion)
+    throw handshakeError(`unsupported protocol version ${String(version)}. Run the same version of Kron on every node`);
 
   const isValidPurpose = purpose === "raft" || purpose === "fetch" || purpose === "call" || purpose === "app";
   const strings = [cluster, incarnation, address];

@@ -3,7 +3,6 @@ import type { FeedItem } from "../../../src/api/contract/results.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { HistoryEntry } from "../../../src/core/views/views.ts";
 import { type EventType, eventTypes } from "../../../src/engine/events/event-types.ts";
-import { eventToSend, streamIdPrefix, typesToRequest, typesToSend } from "../../../src/engine/events/rc1-events.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -181,19 +180,6 @@ test("a client that disconnects before its feed starts leaves no listener behind
   await Promise.resolve();
   await Promise.resolve();
   is(service.runtime.events.has("run"), false);
-});
-
-test("an rc.1 app gets its events in the old shape, and a newer one gets JOB_CANCELLED without naming it", () => {
-  const item = { name: "job:progress", event: { jobId: "a" } } as const;
-  const newer = `${streamIdPrefix}id`;
-  equal(eventToSend(item, "id"), { name: "progress", event: { jobId: "a", timerId: "a" } });
-  equal([eventToSend(item, newer), eventToSend(item, undefined)], [item, item]);
-
-  const requested = typesToRequest(["JOB_CANCELLED"]);
-  equal(
-    [newer, "id", undefined].map((id) => typesToSend(requested, id).includes("JOB_CANCELLED")),
-    [true, false, false],
-  );
 });
 
 test("every event type maps to a kron.on() event name", () => {

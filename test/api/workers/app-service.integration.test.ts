@@ -104,13 +104,13 @@ test("validates an attached app's registration like a local one", async () => {
   assert.equal((await leader.status("t"))?.payload, { n: 1 });
 });
 
-test("a row keeps its restrictions without the field that rc.1 doesn't send or read", async () => {
+test("a row keeps its restrictions on its way to the leader", async () => {
   const client = await attach();
   await leader.schedule("backup", { after: "1h", command: ["true"] });
   const row = { ...parse("backup", { task: "mail", after: "1h" }), row: { key: "1", page: 0, writtenAtMs: 0 } };
 
-  const timer = packRegistration(row, row.requestedAtMs).slice(0, -1);
-  const code = await client.call("app.schedule", { timer, requestId: "old" }).catch((error) => error.code);
+  const timer = packRegistration(row, row.requestedAtMs);
+  const code = await client.call("app.schedule", { timer, requestId: "row" }).catch((error) => error.code);
   assert.is(code, "KRON_FORBIDDEN");
 });
 

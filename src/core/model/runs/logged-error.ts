@@ -118,12 +118,6 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null && typeTagOf(value) === "[object Object]";
 }
 
-/** Returns a copy with its code translated, if it has one. */
-export function mapErrorCode(error: LoggedError, translate: (code: string) => string): LoggedError {
-  const [name, message, stack, code, ...rest] = error;
-  return code === null ? error : [name, message, stack, translate(code), ...rest];
-}
-
 /** Rebuilds an `Error` from its logged form. The inverse of `toLoggedError`. */
 export function fromLoggedError([name, message, stack, code, details]: LoggedError): Error {
   const isKronCode = code !== null && isKronErrorCode(code);

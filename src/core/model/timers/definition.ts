@@ -143,7 +143,7 @@ export interface ModuleTarget {
   readonly path: string;
   /** The export's name, usually `default`. */
   readonly export: string;
-  /** Only 1.0.0-rc.1 wrote `"thread-per-run"`, which means a thread with a `maxRunsPerThread` of 1. */
+  /** `"thread-per-run"` means a `maxRunsPerThread` of 1. Only 1.0.0-rc.1 accepted it, but it survives in upgraded data. */
   readonly isolate: Isolation | "thread-per-run";
   /** The thread's V8 old-generation limit, in MiB. 0 means Node's default. */
   readonly maxHeapMb: number;
