@@ -28,7 +28,7 @@ export const ExitCode = {
    * A shutdown interrupted attempts that outlasted the drain timeout. By default, they run again after the next start.
    */
   INCOMPLETE: 7,
-  /** `health` found a critical issue, or couldn't run every check. */
+  /** `health` found a critical issue, or couldn't run every check. For `cluster status`, there's no quorum. */
   UNHEALTHY: 8,
   /** A SIGINT during shutdown forced a runtime, supervisor, server or worker to exit. */
   FORCED_BY_SIGINT: 130,

@@ -7,6 +7,7 @@ import { existsSync, realpathSync } from "node:fs";
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { State } from "../core/state/state.ts";
 import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
+import { isHolderWaitingForPeers } from "../journal/fs/lock.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
@@ -100,6 +101,16 @@ function unreachableError(dataDir: string, cause: KronError): KronError {
     return new KronError("KRON_UNREACHABLE", `Kron isn't running in ${dataDir}`, {
       hint: "Start your app or run `kron runtime start`. To use a different directory, set --data-dir or KRON_HOME",
     });
+  }
+
+  if (isHolderWaitingForPeers(dataDir)) {
+    return new KronError(
+      "KRON_UNREACHABLE",
+      `The node in ${dataDir} has no cluster yet, and is waiting for its peers`,
+      {
+        hint: `A new cluster needs every node to start. The log of process ${pid} says what it's waiting for`,
+      },
+    );
   }
 
   return new KronError(

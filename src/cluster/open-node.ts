@@ -85,7 +85,9 @@ async function joinUnlessBootstrapping(
   if (hasData && settings.peers === undefined) return;
 
   for (let lastLoggedReason = ""; ; ) {
-    const addresses = await discoverCluster(settings, context, hasData);
+    const lock = acquireLock(directory, { isWaitingForPeers: true });
+    const addresses = await discoverCluster(settings, context, hasData).finally(() => lock.release());
+
     // Once we've seen a cluster, never bootstrap just because it has stopped responding.
     if (addresses.length === 0 && lastLoggedReason !== "" && settings.peers === undefined) continue;
     if (addresses.length === 0) return;

@@ -111,6 +111,13 @@ test("a new cluster waits for every node, and rejects one with the wrong secret 
   await standalone.shutdown();
   const started = Promise.all([create("n1").start(), create("n2").start()]);
   await until(() => String(waitingFor.get("n1")) === "n3", "n1 reports that it's waiting for n3");
+  await until(() => waitingFor.has("n2"), "n2 is waiting too");
+  for (const directory of [directories.n1, directories.n2]) {
+    const { exitCode, stderr } = await kronAsync(["cluster", "status", "--data-dir", directory]);
+    assert.strictEqual(exitCode, 4);
+    assert.match(stderr, /waiting for its peers/);
+  }
+
   const wrongSecret = { id: "n3", peers, secret: secret.toUpperCase() };
   assert.strictEqual(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
   const wrongPeers = { id: "n3", peers: { ...peers, n4: "127.0.0.1:1" }, secret };
@@ -211,6 +218,12 @@ test("a member without a quorum reports it, and stops waiting on shutdown", asyn
   await until(() => String(waitingFor.get("n3")) === "n1,n2", "n3 reports what it's waiting for");
   const gauges = (await (await fetch(`http://${metrics}/metrics`)).text()).match(/^kron_(ready|cluster_quorum) .*/gm);
   assert.deepEqual(gauges, ["kron_ready 0", "kron_cluster_quorum 0"]);
+
+  const status = await kronAsync(["cluster", "status", "--data-dir", directories.n3]);
+  assert.strictEqual(status.exitCode, 8);
+  assert.match(status.stdout, /n3 \(this node\)/);
+  assert.match(status.stderr, /no quorum.*cluster-runbooks/s);
+
   // This rule was declared while there was still a quorum.
   await until(() => readNotifications().includes("quorum-lost n3"), "n3 sends a notification");
   await nodes.n3.shutdown();

@@ -158,7 +158,8 @@ test("Kubernetes cluster: survives late DNS records, a rollout to new addresses,
 
   const waitForVoters = (pod: Container) =>
     until(async () => {
-      const status = await runBeside(pod, ["kron", "cluster", "status"]);
+      // The command fails during an election.
+      const status = await runBeside(pod, ["kron", "cluster", "status"]).catch(() => "");
       return status.match(/\b(leader|voter) .*\bok\b/g)?.length === pods.length;
     }, "every node is a healthy voter");
   await waitForVoters(first);

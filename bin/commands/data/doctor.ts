@@ -19,7 +19,7 @@ import type { DueOccurrences, Pending } from "../../../src/core/plan/pending.ts"
 import { DeclaredQueues, formatQueuePause, resolveQueue } from "../../../src/core/policy/queue.ts";
 import { formatPause } from "../../../src/core/state/queues/pauses.ts";
 import type { State } from "../../../src/core/state/state.ts";
-import { type ClusterHealth, clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
+import { type ClusterHealth, clusterHealthOf, describeNoQuorum } from "../../../src/core/views/cluster-view.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import { runStatusOf } from "../../../src/core/views/timer-status.ts";
 import { type DroppedTotals, removedRowsOf } from "../../../src/history/pruning.ts";
@@ -375,13 +375,7 @@ function healthOf(probe: RuntimeProbe | undefined): Health | undefined {
 }
 
 function reportCluster(cluster: ClusterHealth | undefined, report: Report): void {
-  if (cluster?.status === "no-quorum") {
-    const { quorum, voterCount } = cluster;
-    report.problem(
-      "no-quorum",
-      `This node has no leader. Nothing runs until ${quorum} of the ${voterCount} voters can reach each other`,
-    );
-  }
+  if (cluster?.status === "no-quorum") report.problem("no-quorum", describeNoQuorum(cluster));
   for (const node of cluster?.unreachable ?? []) report.problem("node-unreachable", `Node ${node} is unreachable`);
 }
 

@@ -3,12 +3,18 @@
  * need a token.
  */
 
-import { type ClusterView, type NodeView, nodeLabel } from "../../../src/core/views/cluster-view.ts";
+import {
+  type ClusterView,
+  clusterHealthOf,
+  describeNoQuorum,
+  type NodeView,
+  nodeLabel,
+} from "../../../src/core/views/cluster-view.ts";
 import type { NodeStatus } from "../../../src/host/nodes/server-node.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { withConnection } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
-import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { printLabeled, printTable } from "../../format/table.ts";
@@ -48,8 +54,11 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
   printNodes(output, cluster);
 }
 
-/** Prints the cluster's members and their replication lag, then any timers that a node would be unable to run. */
-export function clusterStatus(context: CommandContext): Promise<void> {
+/**
+ * Prints the cluster's members and their replication lag, then any timers that a node would be unable to run. Exits
+ * with 8 if there's no quorum.
+ */
+export function clusterStatus(context: CommandContext): Promise<ExitCodeValue> {
   return withConnection(context, "runtime", async ({ client }) => {
     const { output } = context;
     const cluster = await client.call("cluster.status");
@@ -67,6 +76,15 @@ export function clusterStatus(context: CommandContext): Promise<void> {
         if (count > timers.length) output.line(`  … and ${count - timers.length} more`);
       }
     });
+
+    const health = clusterHealthOf(cluster);
+    if (health.status !== "no-quorum") return ExitCode.OK;
+
+    output.message(`error: ${describeNoQuorum(health)}`);
+    output.message(
+      "hint: Start the other nodes. If they're lost, see docs/operations/cluster-runbooks.md#disaster-recovery",
+    );
+    return ExitCode.UNHEALTHY;
   });
 }
 

@@ -66,6 +66,10 @@ export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth
   };
 }
 
+export function describeNoQuorum({ quorum, voterCount }: ClusterHealth): string {
+  return `This node has no quorum. Nothing runs until ${quorum} of the ${voterCount} voters can reach each other`;
+}
+
 /**
  * Returns a node's name for display, or its number if it has none. Numbers follow the join order, so node 2 may be
  * named n3.
