@@ -55,4 +55,36 @@ test("a trigger can't run another payload in its timer's group", async () => {
     await assert.rejects(kron.timers.trigger(id, { payload: "bob" }), invalid("payload"));
 });
 
+test("a merge can't leave another payload in the job's group", async () => {
+  await using kron = await createTestKron({ logger: false });
+  kron.task("report", noop);
+  const options = { id: "job", debounce: "1h" };
+  await kron.enqueue(report, "ada", options);
+
+  await assert.rejects(kron.enqueue("report", "bob", options), invalid("group"));
+  await kron.enqueue("report", "ada", options);
+  assert.strictEqual((await kron.jobs.get("job"))?.group, "ada");
+
+  const moving = kron.enqueue(report, "bob", options);
+  await assert.rejects(kron.enqueue("report", "ada", options), invalid("group"));
+  await moving;
+  const job = await kron.jobs.get("job");
+  assert.deepEqual([job?.payload, job?.group], ["bob", "bob"]);
+});
+
+test("a merge can't take an unfinished run's progress to another group", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const task = kron.task("report", { group: (customer: string) => customer, maxAttempts: 9 }, async (context) => {
+    await context.saveCursor(1);
+    throw new Error("Not yet");
+  });
+  const options = { id: "job", unique: "waiting" } as const;
+  await task.enqueue("ada", options);
+  await kron.clock.advance(1);
+
+  await assert.rejects(task.enqueue("bob", options), invalid("group"));
+  await task.enqueue("ada", options);
+  assert.strictEqual((await kron.jobs.remove({ group: "bob" })).changedCount, 0);
+});
+
 test.run();

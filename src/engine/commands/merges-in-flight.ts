@@ -1,5 +1,4 @@
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
-import type { JobSettings } from "../../core/options/merge-job-options.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
@@ -25,7 +24,7 @@ export class MergesInFlight {
   }
 
   /** Returns the settings that the job is about to have, if a request for it is in flight. */
-  settingsOf(id: string): JobSettings | undefined {
+  settingsOf(id: string): Registration | undefined {
     return this.#latest.get(id);
   }
 

@@ -6,8 +6,9 @@
 import { type DerivedOption, derivedOptions } from "../../core/options/derived-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import type { State } from "../../core/state/state.ts";
+import { isEqualValue } from "../../core/values/encoded-value.ts";
 import type { RawOptions } from "../../primitives/guards.ts";
-import { taskOf } from "./registration.ts";
+import { type Registration, taskOf } from "./registration.ts";
 
 /** Checks an update. Throws `KRON_OPTION_INVALID`. */
 export function rejectStaleOptions(state: State, timerIndex: number, changes: RawOptions): void {
@@ -22,6 +23,28 @@ export function rejectStaleOptions(state: State, timerIndex: number, changes: Ra
     const hint = `Pass ${option} along with the new ${changed}, even if it's the same, or null to remove it`;
     throw optionError(option, `The ${option} was set for the current ${changed}`, hint);
   }
+}
+
+/** Checks a request that merges with a pending run. Throws `KRON_OPTION_INVALID`. */
+export function rejectStaleGroup(pending: Pick<Registration, "group" | "payload">, request: Registration): void {
+  if (pending.group === undefined || request.group !== undefined) return;
+  if (isEqualValue(pending.payload, request.payload)) return;
+
+  const message = "Cannot merge another payload, because the job's group was set for the current one";
+  throw optionError("group", message, "Pass group along with the new payload, even if it's the same");
+}
+
+/** A run with a cursor outlives a merge and keeps its payload, but a job has only one group. Throws `KRON_OPTION_INVALID`. */
+export function rejectMovedProgress({ timers, runs }: State, { id, group }: Registration): void {
+  const timerIndex = timers.indexOf(id);
+  if (timerIndex === undefined || group === undefined) return;
+
+  const previousGroup = timers.groups.get(timerIndex);
+  if (previousGroup === undefined || previousGroup === group) return;
+  if (runs.ofTimer(timerIndex).every(({ metadata }) => metadata?.cursor === undefined)) return;
+
+  const message = "Cannot merge into another group, because the job has an unfinished run with a cursor";
+  throw optionError("group", message, "Give each group its own job ID, or move the job with jobs.update first");
 }
 
 /** A triggered run has its timer's group and cost, so it needs its timer's payload too. Throws `KRON_OPTION_INVALID`. */

@@ -13,6 +13,7 @@ import { rejectZeroCostIfShared } from "../cost-checks.ts";
 import { isDebounced } from "../outbox-order.ts";
 import type { Registration } from "../registration.ts";
 import type { ScheduleResult } from "../schedules.ts";
+import { rejectMovedProgress, rejectStaleGroup } from "../stale-options.ts";
 import { groupKeyOf } from "./row-jobs.ts";
 
 export interface BatchPlan {
@@ -31,6 +32,8 @@ export interface PlannedJob {
   /** Set if its row's time decides its place in an ordered group. */
   readonly groupKey: string | undefined;
 }
+
+type PendingSettings = JobSettings & Pick<Registration, "payload">;
 
 /** Plans a batch that has passed `validateBatch`. Throws `KRON_OPTION_INVALID`, and whatever `isDuplicate` throws. */
 export function planBatch(
@@ -81,8 +84,11 @@ function planJob(engine: Engine, job: Registration): PlannedJob {
  * A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent.
  */
 function withPendingOptions(engine: Engine, job: Registration): Registration {
+  rejectMovedProgress(engine.state, job);
+
   const pending = engine.mergesInFlight.settingsOf(job.id) ?? pendingSettingsOf(engine, job.id);
   if (pending === undefined) return job;
+  rejectStaleGroup(pending, job);
 
   const priorityOf = ({ definition }: JobSettings): number => {
     const filled = engine.taskDefaults.fill({ definition, key: definitionKey(definition) }, tenantOf(job.id));
@@ -96,7 +102,7 @@ function withPendingOptions(engine: Engine, job: Registration): Registration {
 }
 
 /** Returns undefined unless the job has a pending run. */
-function pendingSettingsOf({ state, scheduler }: Engine, id: string): JobSettings | undefined {
+function pendingSettingsOf({ state, scheduler }: Engine, id: string): PendingSettings | undefined {
   const timerIndex = state.timers.indexOf(id);
   if (timerIndex === undefined || state.isIdFree(timerIndex)) return undefined;
 
@@ -107,5 +113,6 @@ function pendingSettingsOf({ state, scheduler }: Engine, id: string): JobSetting
     definition: state.definitionOf(timerIndex),
     tags: state.timers.ownTags(timerIndex),
     group: state.timers.groups.get(timerIndex),
+    payload: state.timers.payloads.get(timerIndex),
   };
 }
