@@ -44,7 +44,7 @@ test("a dead job's edit keeps its room until the job has been retried", async ()
 for (const state of ["completed", "dead", "cancelled"] as const) {
   test(`cleaning up doesn't make a declared job that's ${state} run again`, async () => {
     const dataDir = freshDirectory();
-    const job = { task: "mail", after: "1h", payload: state === "dead" ? "wrong" : payload, declare: true };
+    const job = { task: "mail", after: "1h", payload: state === "dead" ? "wrong" : payload, group: 7, declare: true };
     await using first = await start(dataDir);
     await first.schedule("backfill", job);
     await (state === "cancelled" ? first.jobs.cancel("backfill") : first.jobs.promote("backfill"));
@@ -54,6 +54,10 @@ for (const state of ["completed", "dead", "cancelled"] as const) {
       const { changedCount, items } = await first.jobs.remove({ state }, { dryRun });
       assert.deepEqual([changedCount, items[0]?.code], [0, "KRON_JOB_STATE"]);
     }
+    for (const filter of [{ state }, { query: `state:${state}` }, { group: 7, state }, { since: "1d" }]) {
+      const { changedCount, items } = await first.timers.remove(filter);
+      assert.deepEqual([changedCount, items[0]?.code], [0, "KRON_TIMER_STATE"], JSON.stringify(filter));
+    }
     await first.queue("mail").clear({ state: "dead" });
     await first.shutdown();
 
@@ -61,7 +65,7 @@ for (const state of ["completed", "dead", "cancelled"] as const) {
     await second.schedule("backfill", job);
     assert.strictEqual((await second.jobs.get("backfill"))?.state, state);
 
-    const removal = state === "dead" ? second.jobs.remove({ ids: ["backfill"] }) : second.timers.remove({ state });
+    const removal = state === "dead" ? second.jobs.remove({ ids: ["backfill"] }) : second.timers.remove({ group: 7 });
     assert.strictEqual((await removal).changedCount, 1);
   });
 }
