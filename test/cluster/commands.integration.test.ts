@@ -54,7 +54,9 @@ let otherFollower: ServerProcess;
 const maxAttempts = 5;
 
 async function termAt(node: ServerProcess): Promise<number> {
-  return ((await node.command("cluster", "status")) as NodeList).cluster.term;
+  // During an election, the command prints the term and then fails.
+  const { stdout } = await kronAsync(["cluster", "status", "--json", "--data-dir", node.dataDir]);
+  return (JSON.parse(stdout) as NodeList).cluster.term;
 }
 
 /** Runs `check`, and retries a failure only if `node` saw an election during it. `prepare` runs before each attempt. */
