@@ -62,10 +62,12 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
     taskProcesses: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskProcesses() ?? [])],
     hosts: () => host.hosts?.views() ?? [],
     cluster: () => host.cluster,
+    retention: () => host.retention,
     hasStore: options.store !== undefined,
     isRunningElsewhere: false,
     attaching: {
       output,
+      raiseRetention: (limits) => host.raiseRetention(limits),
       isOwn,
       onReady,
       onBlocked,

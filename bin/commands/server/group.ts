@@ -135,7 +135,10 @@ function addServerOptions(command: KronCommand): KronCommand {
     )
     .option("--lease <duration>", "Lease for Python workers and others that don't request one (default: 30s)")
     .option("--connections-per-address <count>", "Maximum connections from each remote address (default: 1024)")
-    .option("--audit-size <size>", "Delete the oldest audit log files beyond this total size (default: 1GB)")
+    .option(
+      "--audit-size <size>",
+      "Delete the oldest audit log files beyond this total size (default: 1GB, or a larger size that was set before)",
+    )
     .repeatableOption("--allow <kind>", "Target kinds that admins may run on the server itself (repeatable)", [
       "http",
       "command",

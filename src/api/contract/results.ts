@@ -183,6 +183,12 @@ export interface ProcessView {
   readonly rssBytes?: number;
 }
 
+/** The retention limits that a scheduler enforces. */
+export interface RetentionView {
+  readonly history: { readonly ageMs: number; readonly bytes: number };
+  readonly output: { readonly ageMs: number; readonly bytes: number; readonly runs: number };
+}
+
 /** The `runtime.status` response. Times are epoch milliseconds. */
 export interface RuntimeStatus extends RuntimeView {
   readonly mode: "embedded" | "supervised" | "server";
@@ -199,6 +205,7 @@ export interface RuntimeStatus extends RuntimeView {
   readonly pauses: readonly Pause[];
   /** Null outside a cluster. */
   readonly cluster: ClusterView | null;
+  readonly retention?: RetentionView | undefined;
   /** While the clock is distrusted, the time it has to reach. Otherwise null. */
   readonly clockDistrustedUntilMs: number | null;
   /** The index of the last applied entry, and the timestamp of the last one that had records. */

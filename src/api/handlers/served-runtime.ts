@@ -14,7 +14,7 @@ import type { Checkpointer } from "../../snapshot/checkpointer.ts";
 import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { packageVersion } from "../../system/version.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
-import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
+import type { DirectorySizes, ProcessView, RetentionView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
 import type { AppService, AppServiceOptions, TaskProcess } from "../workers/app-service.ts";
 
 /** A runtime's lifecycle state, as in `kron.state`. */
@@ -24,7 +24,7 @@ export type RuntimePhase = RuntimeView["state"];
 export type AppListener = "isOwn" | "onReady" | "onBlocked";
 
 /** Options for running handlers in attached apps. */
-export interface AttachOptions extends Pick<AppServiceOptions, "output" | AppListener> {
+export interface AttachOptions extends Pick<AppServiceOptions, "output" | "raiseRetention" | AppListener> {
   /** Receives the app service before any app can attach. */
   readonly onServiceCreated: (apps: AppService) => void;
 }
@@ -59,6 +59,8 @@ export interface ServedRuntime {
   hosts(): readonly ProcessView[];
   /** Returns the cluster, if this runtime is a cluster node. */
   readonly cluster?: () => ClusterControl | undefined;
+  /** Returns the retention limits that are in force. Offline commands don't enforce any. */
+  readonly retention?: () => RetentionView;
   /** True if the log is in PostgreSQL, where another process can take over at any time. */
   readonly hasStore?: boolean;
   /** True if this is stored data, read while Kron is running in another process. */
@@ -100,6 +102,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     hosts: runtime.hosts(),
     pauses: engine.state.pauses.all,
     cluster: runtime.cluster?.()?.view() ?? null,
+    retention: runtime.retention?.(),
     clockDistrustedUntilMs: engine.state.untrustedClock?.untilMs ?? null,
     lastIndex: engine.state.appliedIndex,
     lastAtMs: engine.state.atMs,

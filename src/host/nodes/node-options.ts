@@ -81,7 +81,7 @@ export interface NodeSettings {
   /** The maximum number of HTTP connections from a single remote address. */
   readonly maxConnectionsPerAddress: number;
   /** The audit log's size limit, beyond which its oldest files are deleted. */
-  readonly maxAuditBytes: number;
+  readonly maxAuditBytes: number | undefined;
 }
 
 const wildcardPattern = /^(0\.0\.0\.0|\[::\]):/;
@@ -129,7 +129,7 @@ export function parseNodeFlags(
     targets: ["task", ...(flags.allow ?? []).map((name) => parseChoice(name, "--allow", builtInTargets))],
     leaseMs: parseWorkerLease(lease, leaseName),
     maxConnectionsPerAddress: parseInteger(connections, "--connections-per-address", 1, httpLimits.maxConnections),
-    maxAuditBytes: parseSize(flags.auditSize ?? "1GB", "--audit-size"),
+    maxAuditBytes: flags.auditSize === undefined ? undefined : parseSize(flags.auditSize, "--audit-size"),
   };
 }
 

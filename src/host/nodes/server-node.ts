@@ -113,7 +113,7 @@ export class ServerNode {
     const events = createEventHub(deps.events, deps.wantsRoutineRuns);
     const engineNode = await EngineNode.open({
       dataDir,
-      settings: runtime,
+      settings: { ...runtime, givenLimits: { ...runtime.givenLimits, auditBytes: settings.maxAuditBytes } },
       cluster: clusterSettings(dataDir, settings, runtime),
       mode: "server",
       events,
@@ -256,7 +256,7 @@ export class ServerNode {
       directory: dataDir,
       nodeId: this.#name,
       maxFileBytes: maxAuditFileBytes,
-      maxBytes: node.maxAuditBytes,
+      maxBytes: this.#host.maxAuditBytes,
     };
     const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
     this.#closers.push(() => audit.close());
