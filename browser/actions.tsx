@@ -135,13 +135,13 @@ export interface TriggeredRun {
   /** The status message, or undefined until the server has responded to the click. */
   readonly message: VNode | undefined;
   /** Calls `call` and tracks the run it triggers. */
-  start(call: () => Promise<{ readonly runId: string }>): void;
+  start(call: () => Promise<{ readonly runId: string; readonly action?: string | undefined }>): void;
 }
 
 type TriggerState =
   | { readonly kind: "sent" }
   | { readonly kind: "rejected"; readonly reason: string }
-  | { readonly kind: "triggered"; readonly runId: string; readonly atMs: number };
+  | { readonly kind: "triggered"; readonly runId: string; readonly atMs: number; readonly isDuplicate: boolean };
 
 /** Triggers runs of timer `id` and tracks the most recent one. */
 export function useTriggeredRun(id: string): TriggeredRun {
@@ -150,12 +150,13 @@ export function useTriggeredRun(id: string): TriggeredRun {
   const runId = state?.kind === "triggered" ? state.runId : undefined;
   const live = useLive(runId, () => callApi("run.explain", { id, ...(runId && { runId }) }));
   const details = runId !== undefined && live.key === runId ? live.value : undefined;
-  const track = (runId: string): void => setState({ kind: "triggered", runId, atMs: times.nowMs });
+  const track = (runId: string, isDuplicate: boolean): void =>
+    setState({ kind: "triggered", runId, isDuplicate, atMs: times.nowMs });
 
   let message: VNode | undefined;
   if (state?.kind === "rejected") message = <span class="bad">{state.reason}</span>;
   if (state?.kind === "triggered") {
-    const [tone, text] = describeTriggeredRun(state.atMs, details, times);
+    const [tone, text] = describeTriggeredRun(state, details, times);
     message = (
       <span class={tone}>
         {text} <a href={runHref(id, runId)}>View job</a>
@@ -170,7 +171,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
     start(call) {
       setState({ kind: "sent" });
       refreshAfter(call()).then(
-        ({ runId }) => track(runId),
+        ({ runId, action }) => track(runId, action === "unchanged"),
         (error: unknown) => setState({ kind: "rejected", reason: formatApiError(toApiError(error)) }),
       );
     },
@@ -188,7 +189,7 @@ export function ActionResult({ message, children }: WithChildren & { readonly me
 }
 
 function describeTriggeredRun(
-  atMs: number,
+  { atMs, isDuplicate }: Extract<TriggerState, { kind: "triggered" }>,
   details: RunExplanation | undefined,
   times: TimeFormatter,
 ): readonly [tone: string, text: string] {
@@ -200,7 +201,7 @@ function describeTriggeredRun(
   if (entry?.outcome === "DEAD") return ["bad", sentence(`Failed ${times.at(entry.finishedAtMs)}: ${error}`)];
   if (entry !== undefined) return ["warn", `The run was ${outcomeLabels[entry.outcome]}.`];
 
-  const started = `Triggered by you ${times.at(atMs)}.`;
+  const started = isDuplicate ? "It already has an unfinished job." : `Triggered by you ${times.at(atMs)}.`;
   if (run?.state === "retrying" && run.retryAtMs !== undefined && run.failures.length > 0) {
     return [
       "warn",

@@ -74,7 +74,8 @@ export class RecurringModel extends TimerModel {
 
   trigger(payload: string | undefined): Result {
     if (this.isCancelled) return wrongState;
-    if (this.queue.some(({ attempts }) => attempts.length === 0)) return "KRON_LIMIT_REACHED";
+    if (this.queue.some(({ attempts }) => attempts.length === 0))
+      return payload === undefined ? "unchanged" : "KRON_LIMIT_REACHED";
     const run = this.createRun(this.world.now, false);
     run.work.payload = payload;
     this.queue.push(run);

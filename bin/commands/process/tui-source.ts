@@ -97,7 +97,7 @@ export class LiveSource implements Source {
     switch (action.kind) {
       case "timer.trigger": {
         const result = await client.call(action.kind, { id: action.timerId, by: userName() });
-        const text = result.action === "unchanged" ? "was already due or running" : (result.action ?? "triggered");
+        const text = result.action === "unchanged" ? "unfinished, so no job was added" : (result.action ?? "triggered");
         return `${printable(result.jobId)}: ${text}`;
       }
       case "timer.change": {

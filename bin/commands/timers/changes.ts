@@ -82,9 +82,9 @@ export async function timerTrigger(
     const delayedBy =
       triggered.state === "waiting" ? await reportDelay(context, connection, id).catch(() => undefined) : undefined;
 
-    const prefix = { promoted: "promoted; ", unchanged: "was already due or running; ", none: "" }[
-      triggered.action ?? "none"
-    ];
+    const unchanged =
+      triggered.jobId === triggered.id ? "was already due or running; " : "unfinished, so no job was added; ";
+    const prefix = { promoted: "promoted; ", unchanged, none: "" }[triggered.action ?? "none"];
     const line = (status: string): string => `${printable(triggered.jobId)}: ${prefix}${status}`;
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));

@@ -20,7 +20,7 @@ const noOpReasons = {
   prioritize: "Already has that priority",
   dismiss: "Nothing to dismiss",
   remove: "",
-  trigger: "Already running or due",
+  trigger: "Already has an unfinished job",
   retry: "The next attempt has already started",
 };
 

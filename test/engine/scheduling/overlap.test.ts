@@ -114,7 +114,7 @@ for (const overlap of ["delay", "skip", "queue", "replace"] as const) {
 
 for (const [overlap, outcome] of [
   ["delay", "waiting"],
-  ["skip", "KRON_TIMER_STATE"],
+  ["skip", "running"],
   ["allow", "running"],
   ["queue", "waiting"],
   ["replace", "waiting"],
@@ -127,8 +127,7 @@ for (const [overlap, outcome] of [
     assert.is(first.state, "running");
     await rig.clock.advance(1_000);
     const second = rig.commands.trigger("t");
-    if (outcome.startsWith("KRON")) assert.is(await codeOf(rig.settle(second)), outcome);
-    else assert.is((await rig.settle(second)).state, outcome);
+    assert.is((await rig.settle(second)).state, outcome);
     await rig.clock.advance(10_000);
     const expected = { delay: [0, 2.5], skip: [0], allow: [0, 1], queue: [0, 2.5], replace: [0, 1] };
     assert.equal(work.startedAt, expected[overlap]);
@@ -136,12 +135,39 @@ for (const [overlap, outcome] of [
   });
 }
 
-test("rejects a second waiting trigger by default", async () => {
+test("rejects a second waiting trigger that has a payload", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" }, () => rig.sleep(1_000));
   for (const expected of ["none", "none", "KRON_LIMIT_REACHED"]) {
-    assert.is(await codeOf(rig.settle(rig.commands.trigger("t"))), expected);
+    assert.is(await codeOf(rig.settle(rig.commands.trigger("t", { payload: encodePayload(1) }))), expected);
   }
+});
+
+for (const [overlap, jobCount] of [
+  ["skip", 1],
+  ["delay", 2],
+  ["queue", 2],
+  ["replace", 2],
+] as const) {
+  test(`${overlap}: the triggers in a burst that find no room get the last job`, async () => {
+    const rig = new EngineRig();
+    await rig.add("t", { every: "1h", overlap }, () => rig.sleep(1_000));
+
+    const results = await rig.settle(Promise.all(Array.from({ length: 20 }, () => rig.commands.trigger("t"))));
+    const created = results.filter(({ action }) => action === undefined);
+    assert.is(created.length, jobCount);
+    for (const { jobId, action } of results) if (action !== undefined) assert.is(jobId, created.at(-1)?.jobId);
+  });
+}
+
+test("skip: a trigger returns a scheduled job too, unless the timer is cancelled", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "1s", overlap: "skip" }, () => rig.sleep(5_000));
+  await rig.clock.advance(1_500);
+  assert.is((await rig.settle(rig.commands.trigger("t"))).jobId, "t@20260101T000001.000Z");
+
+  await rig.settle(rig.commands.cancel("t", false));
+  assert.is(await codeOf(rig.settle(rig.commands.trigger("t"))), "KRON_TIMER_STATE");
 });
 
 test("of two concurrent triggers, one runs and the other waits", async () => {

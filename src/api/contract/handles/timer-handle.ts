@@ -81,6 +81,9 @@ export interface Timers<Query = TimerListQuery> {
    * Creates a job now, without affecting the schedule, and resolves once it's durable. A one-time timer runs again if it
    * has finished, and is otherwise promoted, with `isDuplicate: true`.
    *
+   * If a recurring timer's `overlap` has no room for another job, you get the unfinished one, also with `isDuplicate`, so
+   * it's safe to call at every startup. If you passed a `payload`, the call rejects instead of dropping it.
+   *
    * @throws `KRON_BACKLOG_FULL`, `KRON_LIMIT_REACHED`, `KRON_PAYLOAD_INVALID`
    * @example
    * ```ts
