@@ -82,7 +82,8 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
   return service;
 }
 
-async function runHealthChecks(service: ServedRuntime): Promise<HealthOutlook> {
+/** Runs a round of checks, and reports the issues that have changed. Never rejects. */
+export async function runHealthChecks(service: ServedRuntime): Promise<HealthOutlook> {
   try {
     return await (await importHealth()).watchHealth(service);
   } catch (err) {

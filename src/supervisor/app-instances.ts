@@ -31,6 +31,8 @@ export interface InstanceView {
   readonly state: ChildState["kind"];
   readonly pid: number | undefined;
   readonly restarts: number;
+  readonly crashes: number;
+  readonly lastExit: { readonly code: number | null; readonly signal: string | null } | null;
 }
 
 type RolloutKind = "reload" | "reload-or-restart" | "restart";
@@ -69,12 +71,19 @@ export class AppInstances {
     return this.#drivers.some(({ state }) => state === "starting" || state === "stopping");
   }
 
+  /** Whether no processes are left and none will be restarted. */
+  get isFinished(): boolean {
+    return this.#drivers.every(({ isFinished }) => isFinished);
+  }
+
   views(): InstanceView[] {
-    return this.#drivers.map(({ state, current, restartCount }, instance) => ({
+    return this.#drivers.map(({ state, current, restartCount, crashCount, lastExit }, instance) => ({
       instance,
       state,
       pid: current?.pid,
       restarts: restartCount,
+      crashes: crashCount,
+      lastExit: lastExit === undefined ? null : { code: lastExit.code ?? null, signal: lastExit.signal ?? null },
     }));
   }
 
@@ -125,7 +134,7 @@ export class AppInstances {
   async whenFinished(): Promise<void> {
     // A reload can restart a finished instance while we're waiting for the others.
     do await Promise.all(this.#drivers.map((driver) => driver.whenFinished()));
-    while (this.#drivers.some(({ isFinished }) => !isFinished));
+    while (!this.isFinished);
   }
 
   /**

@@ -71,6 +71,28 @@ test("isn't finished while an instance that a reload brought back is still runni
   assert.ok(isFinished);
 });
 
+test("counts crashes until a process stays ready for a minute, or a reload succeeds", async () => {
+  const rig = await Rig.ready(1);
+  const crashes = () => rig.instances.views()[0]?.crashes;
+  const crashAndRestart = async (): Promise<void> => {
+    await rig.exit(0);
+    await rig.clock.advance(0);
+    await rig.ready(0);
+    await rig.clock.advance(30_000);
+  };
+
+  await crashAndRestart();
+  await crashAndRestart();
+  assert.is(crashes(), 2);
+  await rig.clock.advance(30_000);
+  assert.is(crashes(), 0);
+  await crashAndRestart();
+  assert.is(crashes(), 1);
+
+  await Promise.all([rig.instances.reload(), rig.ready(0)]);
+  assert.is(crashes(), 0);
+});
+
 test("reloads requested during a reload are coalesced into one more", async () => {
   const rig = await Rig.ready(1);
   const all = [rig.instances.reload(), rig.instances.reload(), rig.instances.reload()];
@@ -160,7 +182,9 @@ test("reports an instance that failed permanently", async () => {
   await rig.exit(0);
   await rig.instances.whenFinished();
   assert.ok(rig.instances.hasFailed);
-  assert.equal(rig.instances.views(), [{ instance: 0, state: "failed", pid: undefined, restarts: 0 }]);
+  assert.equal(rig.instances.views(), [
+    { instance: 0, state: "failed", pid: undefined, restarts: 0, crashes: 0, lastExit: { code: 7, signal: null } },
+  ]);
 });
 
 test("reloads an instance that exceeds its memory limit", async () => {

@@ -170,6 +170,10 @@ export interface ProcessView {
   readonly instance?: number | null;
   readonly key?: string;
   readonly restarts?: number;
+  /** An instance's crashes since it last stayed ready for a minute, or was reloaded or restarted by hand. */
+  readonly crashes?: number;
+  /** An instance's latest exit, which may be a rejected reload's. Both fields are null if it couldn't be spawned. */
+  readonly lastExit?: { readonly code: number | null; readonly signal: string | null } | null;
   readonly callbacks?: number;
   readonly running?: number;
   readonly startedAtMs?: number | null;

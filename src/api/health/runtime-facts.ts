@@ -42,6 +42,11 @@ export function runtimeFactsOf(context: HealthContext): RuntimeFacts {
     unresponsive: listTaskProcesses(context).flatMap(({ tenant, name, unresponsiveSinceMs: sinceMs }) =>
       sinceMs === undefined ? [] : [{ tenant, name, sinceMs }],
     ),
+    instances: context
+      .apps?.()
+      .flatMap(({ instance, state, crashes }) =>
+        crashes === undefined ? [] : [{ name: `app-${instance}`, state, crashes }],
+      ),
     failingRules: state.alerts.channelHealth.flatMap(({ rule, failingSinceMs: sinceMs }) =>
       sinceMs === undefined ? [] : [{ rule, sinceMs }],
     ),

@@ -523,6 +523,13 @@ function merge(facts: NotificationFacts, added: NotificationFacts): Notification
 
 // Notification jobs.
 
+/** Returns the timer indexes of the unfinished notifications about this kind of issue. */
+export function pendingNotificationsOf(state: State, kind: IssueReport["kind"]): number[] {
+  return [...state.alerts.groups.values()]
+    .flatMap((group) => liveTimerIndexOf(state, group) ?? [])
+    .filter((timerIndex) => pendingFacts(state, timerIndex).timers.some(({ issue }) => issue?.kind === kind));
+}
+
 /**
  * Call when a delivery attempt finishes. Once the job is finished, any events that arrived in the meantime become the
  * next notification.

@@ -194,6 +194,13 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: "The cluster is still working, but it can tolerate fewer failures.",
         nextStep: "Restart the node, or replace it.",
       };
+    case "app-down":
+      return {
+        label: "App down",
+        title: `${formatList(issue.names)} ${issue.isAbandoned ? "is down" : "keeps crashing"}`,
+        cause: issue.isAbandoned ? "The supervisor has given up on it." : "The supervisor is still restarting it.",
+        nextStep: "See why with `kron logs`. Fix it, then reload or start the app.",
+      };
     case "process-unresponsive":
       return {
         label: "Unresponsive",
@@ -340,6 +347,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     "disk-low": "Disk space was freed",
     "backlog-limit": "The backlog had room again",
     "node-down": "A node outage ended",
+    "app-down": "An app instance recovered",
     "process-unresponsive": "A process outage ended",
     "outbox-rejected": "Rejected jobs cleared",
     "outbox-behind": "The outbox caught up",

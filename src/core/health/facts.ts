@@ -44,6 +44,7 @@ export interface RuntimeFacts {
   readonly outbox?: OutboxFacts | undefined;
   readonly downNodes: readonly { readonly name: string; readonly sinceMs: number }[];
   readonly unresponsive: readonly UnresponsiveProcess[];
+  readonly instances?: readonly InstanceFacts[] | undefined;
   readonly failingRules: readonly { readonly rule: number; readonly sinceMs: number }[];
   readonly droppedDeadJobs?: { readonly count: number; readonly lastAtMs: number } | undefined;
 }
@@ -116,4 +117,12 @@ export interface RuleInput extends Omit<HealthFacts, "workloads"> {
   readonly workloads: readonly Workload[];
   /** Returns the open issue that a finding of this kind would continue, if there is one. */
   openIssue(kind: Finding["kind"], subject: IssueSubject): Pick<Finding, "kind" | "severity" | "sinceMs"> | undefined;
+}
+
+/** One of a supervised app's instances. */
+export interface InstanceFacts {
+  readonly name: string;
+  readonly state: string;
+  /** How many times in a row it has crashed. */
+  readonly crashes: number;
 }

@@ -1,7 +1,7 @@
 /** The health checks, as pure functions from facts to findings. `assess.ts` turns the findings into a response. */
 
 import type { Tenant } from "../model/ids.ts";
-import type { Finding, PauseFacts, RuleInput, Workload } from "./facts.ts";
+import type { Finding, InstanceFacts, PauseFacts, RuleInput, Workload } from "./facts.ts";
 import type { HealthCheckName, HealthSeverity, IssueDetails } from "./health.ts";
 import { checkOutbox } from "./outbox-rule.ts";
 import { thresholds } from "./thresholds.ts";
@@ -115,6 +115,7 @@ function checkRuntime({ runtime, workloads, nowMs, openIssue }: RuleInput): Rule
   if (role === "leading") {
     if (runtime.isClockBehind) add("critical", { kind: "clock-behind" });
     for (const issue of runtime.outbox === undefined ? [] : checkOutbox(runtime.outbox)) add("warning", issue);
+    for (const [severity, issue] of checkInstances(runtime.instances ?? [])) add(severity, issue);
     for (const { name, sinceMs } of downNodes) add("warning", { kind: "node-down", names: [name] }, sinceMs);
     for (const { name, sinceMs, tenant } of unresponsive)
       add("warning", { kind: "process-unresponsive", names: [name] }, sinceMs, tenant);
@@ -126,6 +127,20 @@ function checkRuntime({ runtime, workloads, nowMs, openIssue }: RuleInput): Rule
 
   const value = role === "leading" ? Math.max(1, nowMs - runtime.sinceMs) : 0;
   return { findings, value, isComplete: role === "leading" };
+}
+
+/** An instance in a crash loop may be ready for a moment each time, which doesn't count as serving. */
+function checkInstances(instances: readonly InstanceFacts[]): [HealthSeverity, IssueDetails][] {
+  const isDown = ({ state, crashes }: InstanceFacts): boolean =>
+    state === "failed" || (state !== "stopped" && crashes >= thresholds.crashLoop.minCrashes);
+  const isServing = instances.some((instance) => !isDown(instance) && ["ready", "reloading"].includes(instance.state));
+
+  return instances
+    .filter(isDown)
+    .map(({ name, state }) => [
+      isServing ? "warning" : "critical",
+      { kind: "app-down", names: [name], isAbandoned: state === "failed" },
+    ]);
 }
 
 function sum<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {

@@ -6,6 +6,7 @@
 import { join } from "node:path";
 import type { Writable } from "node:stream";
 import type { ProcessView } from "../../api/contract/results.ts";
+import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { AppService } from "../../api/workers/app-service.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
@@ -37,6 +38,7 @@ import { FailureLog } from "../failure-log.ts";
 import { createLocalService, createOutputEmitter } from "../local-service.ts";
 import { serveRuntimeMetrics } from "../metrics-server.ts";
 import { serveRuntime } from "../serve.ts";
+import { alertTimeoutMs, sendAppDownAlert } from "./app-down-alert.ts";
 
 /** The phases reported to a service manager. */
 export type SupervisorPhase = "ready" | "reloading" | "stopping";
@@ -210,7 +212,7 @@ export class Supervisor {
       host.beforeClosing(() => started.#closeApps());
 
       void started.#startApp(previousPid);
-      void started.#instances.whenFinished().then(() => started.#onAppFinished());
+      void started.#stopWhenAppFinishes(service);
       return started;
     } catch (error) {
       await host.closeNow();
@@ -332,14 +334,24 @@ export class Supervisor {
     await this.#server?.close();
   }
 
-  /** The app has exited or crashed too often. If we're watching its files, the next change restarts it. */
-  #onAppFinished(): void {
-    if (this.#phase !== "running") return;
-    if (this.#deps.app.watchPaths === undefined) {
-      void this.stop();
-      return;
-    }
-    this.#deps.print("the app isn't running; it will restart when a file changes");
+  /** Waits for the app to exit or crash too often. If we're watching its files, the next change restarts it instead. */
+  async #stopWhenAppFinishes(service: ServedRuntime): Promise<void> {
+    const { app, runtime, print } = this.#deps;
+
+    // A reload can bring the app back while the alert is being sent.
+    do {
+      await this.#instances.whenFinished();
+      if (this.#phase !== "running") return;
+      if (app.watchPaths !== undefined) return print("the app isn't running; it will restart when a file changes");
+      if (!this.#instances.hasFailed) break;
+
+      const sent = sendAppDownAlert(service).catch((error: unknown) =>
+        print(`cannot send an alert: ${messageOf(error)}`, "warn"),
+      );
+      await resolvesWithin(runtime.clock, sent, alertTimeoutMs);
+    } while (!this.#instances.isFinished);
+
+    await this.stop();
   }
 
   #processOf(key: string): AppProcess | undefined {
@@ -356,6 +368,8 @@ export class Supervisor {
     // The process itself exited in time. Its children have their own timeout.
     if (report.kind === "killed" && this.#processes[instance]?.findByPid(pid)?.hasExited === true) return;
     this.#deps.print(formatReport(instance, report, pid), reportLevel(report));
+    this.#host.engine.healthSchedule.onActivity();
+    this.#host.engine.rearm();
 
     if (report.kind !== "ready" || this.#wasReady) return;
     this.#wasReady = true;

@@ -53,6 +53,9 @@ interface Waiter {
   readonly reject: (error: KronError) => void;
 }
 
+/** A crash loop is over once a process has been ready for this long. */
+const recoveryMs = 60_000;
+
 /** Keeps one child process alive. */
 export class ChildDriver {
   readonly #options: ChildDriverOptions;
@@ -66,6 +69,8 @@ export class ChildDriver {
   /** Callers waiting for a new process to become ready. */
   #reloadWaiters: Waiter[] = [];
   #finishWaiters: (() => void)[] = [];
+  #crashCount = 0;
+  #lastExit: ExitInfo | undefined;
 
   constructor(options: ChildDriverOptions) {
     this.#options = options;
@@ -82,6 +87,18 @@ export class ChildDriver {
   /** The number of restarts in the policy's window, as of the latest restart. */
   get restartCount(): number {
     return this.#child.restartsAtMs.length;
+  }
+
+  /** The number of crashes since a process last stayed up, or a reload or restart succeeded. */
+  get crashCount(): number {
+    const { readyAtMs } = this.#child;
+    const hasRecovered = readyAtMs !== undefined && this.#options.clock.monotonicMs() - readyAtMs >= recoveryMs;
+    return hasRecovered ? 0 : this.#crashCount;
+  }
+
+  /** The latest exit of a current process, or of one that was meant to replace it. */
+  get lastExit(): ExitInfo | undefined {
+    return this.#lastExit;
   }
 
   /** Whether no processes are left and none will be restarted. */
@@ -144,6 +161,8 @@ export class ChildDriver {
   #step(event: ChildEvent): void {
     const { policy, clock } = this.#options;
     const { child, actions } = stepChild(this.#child, event, policy, clock.monotonicMs());
+    // The step may forget how long the process was ready.
+    this.#crashCount = this.crashCount;
     this.#child = child;
     for (const action of actions) this.#execute(action);
     this.#checkFinished();
@@ -258,11 +277,13 @@ export class ChildDriver {
   }
 
   #report(report: ChildReport): void {
+    this.#recordExit(report);
     this.#options.report(report, this.#current?.pid);
 
     switch (report.kind) {
       case "ready":
       case "reloaded":
+        if (this.#reloadWaiters.length > 0) this.#crashCount = 0;
         for (const { resolve } of this.#reloadWaiters.splice(0)) resolve();
         break;
       case "reload-failed":
@@ -274,6 +295,12 @@ export class ChildDriver {
         break;
       default:
     }
+  }
+
+  #recordExit(report: ChildReport): void {
+    const event = report.kind === "reload-failed" ? report.reason : report;
+    if (event.kind === "exited") this.#lastExit = event.exit;
+    if (event.kind === "restarting" && this.#lastExit?.isFailure === true) this.#crashCount += 1;
   }
 
   #rejectReloads(report: ChildReport): void {

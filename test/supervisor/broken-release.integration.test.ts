@@ -1,0 +1,55 @@
+/** What the supervisor reports about an app that doesn't work. */
+
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { kron } from "../bin/command-line.ts";
+import { suite } from "../support/suite.ts";
+import { superviseRelease } from "./releases.ts";
+import { killAllSupervisors, type Supervised } from "./supervised.ts";
+
+const test = suite("a broken release under the supervisor");
+
+const working = "await kron.start();";
+
+async function issuesOf(supervised: Supervised): Promise<string[]> {
+  const { issues } = await (await supervised.kron()).health();
+  return issues.map(({ severity, key }) => `${severity} ${key}`);
+}
+
+test("a crash loop is critical, even while the app is briefly ready, until a reload succeeds", async () => {
+  const supervised = superviseRelease(working);
+  let ready = await supervised.line(/pid (\d+)\) is ready/);
+  for (let crashes = 0; crashes < 3; crashes++) {
+    assert.equal(await issuesOf(supervised), []);
+    process.kill(Number(ready[1]), "SIGKILL");
+    ready = await supervised.next(/pid (\d+)\) is ready/);
+  }
+  assert.equal(await issuesOf(supervised), ["critical app-down::app-0"]);
+
+  assert.is(kron(["reload", "--data-dir", supervised.dataDir]).exitCode, 0);
+  assert.equal(await issuesOf(supervised), []);
+  await supervised.stop();
+});
+
+test("an abandoned instance is a warning while another is ready", async () => {
+  const source = `if (process.env.NODE_APP_INSTANCE === "1") process.exit(3); ${working}`;
+  const supervised = superviseRelease(source, ["-i", "2", "--restart", "never"]);
+  await supervised.line(/app-0 .*is ready/);
+  await supervised.line(/app-1 failed/);
+  assert.equal(await issuesOf(supervised), ["warning app-down::app-1"]);
+  await supervised.stop(1);
+});
+
+test("the alert goes out before the supervisor exits, whatever its batch window", async () => {
+  const notify = [{ task: "page" }, { command: ["sh", "-c", "cat >> alerts"], batchWindow: "1h" }];
+  const supervised = superviseRelease("process.exit(3);", ["--max-restarts", "1"], { notify });
+  assert.is((await supervised.exited).code, 1);
+
+  const { event, subjects } = JSON.parse(readFileSync(join(supervised.directory, "alerts"), "utf8"));
+  assert.equal([event, subjects[0].issue.key], ["critical", "app-down::app-0"]);
+  supervised.assertHealthy();
+});
+
+test.after(killAllSupervisors);
+test.run();
