@@ -37,7 +37,7 @@ export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
 /** Creates the `ServedRuntime` for an engine host, and schedules its health checks. */
 export function createLocalService(host: EngineHost, options: LocalServiceOptions): Required<ServedRuntime> {
   const { engine, commands, history, snapshots, uuid, output } = host;
-  const { dataDir, mode, events, isOwn, onReady, onBlocked } = options;
+  const { dataDir, mode, events, isOwn, onReady, onBlocked, onSchedule } = options;
   let appService: AppService | undefined;
   const service: Required<ServedRuntime> = {
     dataDir,
@@ -71,6 +71,7 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
       isOwn,
       onReady,
       onBlocked,
+      onSchedule,
       onServiceCreated: (apps) => {
         appService = apps;
         options.onServing?.(apps);

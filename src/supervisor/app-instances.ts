@@ -9,7 +9,7 @@ import type { CancelWait, Clock } from "../ports.ts";
 import { isKronError, messageOf } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
 import type { ChildPolicy, ChildReport, ChildState } from "./child/child.ts";
-import { ChildDriver, type ChildProcesses } from "./child/child-driver.ts";
+import { ChildDriver, type ChildProcesses, type ChildProcessHandle } from "./child/child-driver.ts";
 import { MemoryGuard, residentBytes } from "./memory-guard.ts";
 import type { PathWatcher } from "./path-watch.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
@@ -74,6 +74,11 @@ export class AppInstances {
   /** Whether no processes are left and none will be restarted. */
   get isFinished(): boolean {
     return this.#drivers.every(({ isFinished }) => isFinished);
+  }
+
+  /** Whether a reload has started this process, and could still reject it. */
+  isCandidate(process: ChildProcessHandle | undefined): boolean {
+    return process !== undefined && this.#drivers.some(({ next }) => next === process);
   }
 
   views(): InstanceView[] {

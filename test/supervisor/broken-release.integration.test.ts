@@ -3,9 +3,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { kron } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
-import { superviseRelease } from "./releases.ts";
+import { superviseRelease, writeRelease } from "./releases.ts";
 import { killAllSupervisors, type Supervised } from "./supervised.ts";
 
 const test = suite("a broken release under the supervisor");
@@ -49,6 +50,30 @@ test("the alert goes out before the supervisor exits, whatever its batch window"
   const { event, subjects } = JSON.parse(readFileSync(join(supervised.directory, "alerts"), "utf8"));
   assert.equal([event, subjects[0].issue.key], ["critical", "app-down::app-0"]);
   supervised.assertHealthy();
+});
+
+test("a rejected reload names the timers that it changed, until a reload succeeds", async () => {
+  const release = (timers: Record<string, string>, ending: string): string => `
+    for (const [id, every] of Object.entries(${JSON.stringify(timers)})) await kron.schedule(id, { every }, () => {});
+    await kron.start();
+    ${ending}`;
+  const listen = `(await import("node:net")).createServer().listen(${await freePort()}, "127.0.0.1", () => console.log("listening"));`;
+  const good = release({ nightly: "1d", steady: "1d" }, listen);
+  const broken = release({ nightly: "2d", steady: "1d", extra: "1d" }, "process.exit(3);");
+  const supervised = superviseRelease(good);
+  await supervised.line(/listening/);
+  const deploy = (source: string) => {
+    writeRelease(supervised.directory, source);
+    const { exitCode, stderr } = kron(["reload", "--data-dir", supervised.dataDir]);
+    return [exitCode, ...(stderr.match(/nightly|steady|extra/g) ?? [])];
+  };
+
+  assert.equal(deploy(broken), [1, "nightly", "extra"]);
+  await supervised.line(/changed nightly.*created extra.*kron timer cancel/);
+  assert.equal(deploy(broken), [1, "nightly", "extra"]);
+  assert.equal(deploy(good), [0]);
+  assert.equal(deploy("process.exit(3);"), [1]);
+  await supervised.stop();
 });
 
 test.after(killAllSupervisors);

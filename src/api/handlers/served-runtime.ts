@@ -21,7 +21,7 @@ import type { AppService, AppServiceOptions, TaskProcess } from "../workers/app-
 export type RuntimePhase = RuntimeView["state"];
 
 /** The attached-app listeners that a runtime's creator can set. */
-export type AppListener = "isOwn" | "onReady" | "onBlocked";
+export type AppListener = "isOwn" | "onReady" | "onBlocked" | "onSchedule";
 
 /** Options for running handlers in attached apps. */
 export interface AttachOptions extends Pick<AppServiceOptions, "output" | "raiseRetention" | AppListener> {

@@ -9,6 +9,7 @@ import type { ProcessView } from "../../api/contract/results.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { AppService } from "../../api/workers/app-service.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
@@ -18,7 +19,7 @@ import { lockName } from "../../journal/fs/files.ts";
 import { readHolder } from "../../journal/fs/lock.ts";
 import { RotatingLog } from "../../output/rotating-log.ts";
 import type { Logger } from "../../ports.ts";
-import { messageOf } from "../../primitives/errors.ts";
+import { isKronError, messageOf } from "../../primitives/errors.ts";
 import { AppChannel } from "../../supervisor/app-channel.ts";
 import { AppInstances, ReloadWatcher } from "../../supervisor/app-instances.ts";
 import { AppOutput, colorVariables } from "../../supervisor/app-output.ts";
@@ -39,6 +40,7 @@ import { createLocalService, createOutputEmitter } from "../local-service.ts";
 import { serveRuntimeMetrics } from "../metrics-server.ts";
 import { serveRuntime } from "../serve.ts";
 import { alertTimeoutMs, sendAppDownAlert } from "./app-down-alert.ts";
+import { ReleaseChanges } from "./release-changes.ts";
 
 /** The phases reported to a service manager. */
 export type SupervisorPhase = "ready" | "reloading" | "stopping";
@@ -81,6 +83,7 @@ export class Supervisor {
   readonly #sockets: AppSockets;
   readonly #channel: AppChannel;
   readonly #preload = new Preload();
+  readonly #releaseChanges = new ReleaseChanges();
   #service: AppService | undefined;
   #server: IpcServer | undefined;
   #stopMetrics: (() => void) | undefined;
@@ -198,6 +201,7 @@ export class Supervisor {
         isOwn: (key) => started.#processOf(key) !== undefined,
         onReady: (key) => started.#processOf(key)?.ready(),
         onBlocked: (key) => started.#processOf(key)?.signal("kill"),
+        onSchedule: (key, result) => started.#onSchedule(key, result),
         onServing: (apps) => {
           started.#service = apps;
         },
@@ -237,7 +241,9 @@ export class Supervisor {
 
     try {
       await this.#instances.reload(mayRestart);
-      this.#host.hosts?.recycle();
+      this.#onReplaced();
+    } catch (error) {
+      throw this.#withReleaseChanges(error);
     } finally {
       // We're ready again, with either the new app or the old one.
       if (this.#phase === "running") onPhase?.("ready");
@@ -358,9 +364,30 @@ export class Supervisor {
     return this.#processes.map((processes) => processes.find(key)).find(Boolean);
   }
 
+  #onSchedule(key: string, result: Promise<ScheduleResult>): void {
+    if (!this.#instances.isCandidate(this.#processOf(key))) return;
+    // The app gets the error.
+    result.then((change) => this.#releaseChanges.add(change)).catch(() => undefined);
+  }
+
+  #onReplaced(): void {
+    this.#releaseChanges.clear();
+    this.#host.hosts?.recycle();
+  }
+
+  /** Also prints the result, because a reload by signal has no caller to tell. */
+  #withReleaseChanges(error: unknown): unknown {
+    if (this.#releaseChanges.isEmpty || !isKronError(error)) return error;
+
+    const explained = this.#releaseChanges.explain(error);
+    this.#deps.print(`${explained.message}. ${explained.hint}`, "warn");
+    return explained;
+  }
+
   #autoReload(): void {
     this.reload(true).catch((error: unknown) => {
-      this.#deps.print(messageOf(error), "warn");
+      // An error that names timers has already been printed.
+      if (this.#releaseChanges.isEmpty) this.#deps.print(messageOf(error), "warn");
     });
   }
 
@@ -397,7 +424,7 @@ export class Supervisor {
     ];
     return [
       createMethod("supervisor.reload", () => this.reload()),
-      createMethod("supervisor.restart", () => this.#instances.restart().then(() => this.#host.hosts?.recycle())),
+      createMethod("supervisor.restart", () => this.#instances.restart().then(() => this.#onReplaced())),
     ];
   }
 }

@@ -84,6 +84,11 @@ export class ChildDriver {
     return this.#current;
   }
 
+  /** During a reload, the process that will replace the current one if it becomes ready. */
+  get next(): ChildProcessHandle | undefined {
+    return this.#next;
+  }
+
   /** The number of restarts in the policy's window, as of the latest restart. */
   get restartCount(): number {
     return this.#child.restartsAtMs.length;
