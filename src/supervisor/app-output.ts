@@ -22,6 +22,8 @@ export interface AppOutputOptions {
 
 /** Longer lines are split. */
 const maxLineBytes = 64 * 1024;
+/** How much of each instance's output is kept in memory. */
+const maxRecentBytes = 8 * 1024;
 const lineFeed = 0x0a;
 const tones = ["info", "warn", "good", "accent", "bad"] as const;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: it finds escape codes
@@ -45,6 +47,7 @@ export class AppOutput {
   readonly #options: AppOutputOptions;
   /** The open streams, each with a promise that resolves when it closes. */
   readonly #open = new Map<Readable, Promise<void>>();
+  readonly #recent = new Map<number, Buffer>();
 
   constructor(options: AppOutputOptions) {
     this.#options = options;
@@ -57,6 +60,7 @@ export class AppOutput {
 
     const print = (bytes: Buffer): void => {
       if (bytes.length === 0) return;
+      this.#remember(instance, bytes);
       // Latin-1 round-trips all other bytes unchanged.
       if (useColor) writeToLog(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
       target.write(this.#formatLines(prefix, bytes));
@@ -92,6 +96,21 @@ export class AppOutput {
     await resolvesWithin(this.#options.clock, closed, closeTimeoutMs);
     for (const readable of this.#open.keys()) readable.destroy();
     await closed;
+  }
+
+  /** Returns the last lines that an instance's processes printed to either stream, without colors. */
+  recentLines(instance: number): string[] {
+    const text = this.#recent.get(instance)?.toString() ?? "";
+    return text
+      .replace(colorCodes, "")
+      .split(/\r?\n/)
+      .filter((line) => line.trim() !== "");
+  }
+
+  #remember(instance: number, bytes: Buffer): void {
+    const parts = [this.#recent.get(instance) ?? Buffer.alloc(0), bytes.subarray(-maxRecentBytes)];
+    if (bytes.at(-1) !== lineFeed) parts.push(Buffer.of(lineFeed));
+    this.#recent.set(instance, Buffer.concat(parts).subarray(-maxRecentBytes));
   }
 
   #formatLines(prefix: string, bytes: Buffer): string {

@@ -4,7 +4,8 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { type LiveProcess, startRuntime } from "../bin/live-process.ts";
-import { Supervised } from "../supervisor/supervised.ts";
+import { superviseRelease, writeRelease } from "../supervisor/releases.ts";
+import { killAllSupervisors, Supervised } from "../supervisor/supervised.ts";
 import { failNightlyReports } from "../support/nightly-reports.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -36,6 +37,7 @@ test.before(async () => {
   if (hasTmux()) runtime = await startRuntime(dataDir, 300);
 });
 
+test.after(killAllSupervisors);
 test.afterEach(() => terminal?.close());
 test.after(async () => await runtime?.kill());
 
@@ -291,6 +293,38 @@ terminalTest("shows a supervised app's restarts and memory, and reloads it", asy
   terminal.press("y");
   await terminal.shows(/App reloaded/);
   await terminal.shows(new RegExp(`app-0 +${before}`), false);
+  terminal.close();
+  await supervised.stop();
+});
+
+terminalTest("diagnoses a broken release at 80×24, and reloads its fix", async () => {
+  const working = `
+    await kron.schedule("nightly", { every: "1d" }, () => {});
+    await kron.start();
+    console.log("serving as", process.env.NODE_APP_INSTANCE);`;
+  const supervised = superviseRelease(working, ["-i", "2"]);
+  const [, pid] = await supervised.line(/app-1 \(pid (\d+)\) is ready/);
+  await supervised.line(/serving as 0/);
+  writeRelease(
+    supervised.directory,
+    'const cause = new Error("DATABASE_URL is not set");\nthrow new Error("Cannot connect", { cause });',
+  );
+  process.kill(Number(pid), "SIGKILL");
+
+  terminal = new Terminal(["tui", "--data-dir", supervised.dataDir], { columns: 80, rows: 24 });
+  await terminal.shows(/app-1 keeps crashing/);
+  terminal.press("Enter");
+  await terminal.shows(/EXIT.*› app-1 +- +backoff +\d+ +1 .*Error: Cannot connect.*Error: DATABASE_URL is not set/s);
+  terminal.press("Enter");
+  await terminal.shows(/ app-1 ─+┐.*Cannot connect.*Esc close/s);
+  terminal.press("Enter", "Up");
+  await terminal.shows(/› app-0 .*serving as 0/s);
+
+  writeRelease(supervised.directory, working);
+  terminal.press("L", "y");
+  await terminal.shows(/App reloaded/);
+  terminal.press("1");
+  await terminal.shows(/No issues/);
   terminal.close();
   await supervised.stop();
 });

@@ -79,7 +79,7 @@ export class LiveSource implements Source {
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
     for await (const stats of this.#client.stream("stats", null, { window: 4, signal }))
-      yield await enrichStats(stats, this.#store);
+      yield await enrichStats(await withOutput(this.#client, stats, signal), this.#store);
   }
 
   async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventInfo> {
@@ -349,6 +349,19 @@ async function enrichStats(stats: RuntimeStats, store: string | undefined): Prom
 
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
   return { ...stats, status: { ...status, ...printableFields, apps: apps ?? [], hosts: hosts ?? [] } };
+}
+
+/** Adds the recent output of a supervised app's instances. */
+async function withOutput(client: OperationClient, stats: RuntimeStats, signal: AbortSignal): Promise<RuntimeStats> {
+  if (stats.status.mode !== "supervised") return stats;
+
+  const outputs = (await client.call("supervisor.output", null, { signal })) as readonly (readonly string[])[];
+  // The instances come first, in order.
+  const apps = stats.status.apps.map((app, at) => {
+    const output = outputs[at]?.map((line) => printable(line.replaceAll("\t", "  ")));
+    return output === undefined ? app : { ...app, output };
+  });
+  return { ...stats, status: { ...stats.status, apps } };
 }
 
 async function withMemory(view: ProcessView): Promise<ProcessView> {

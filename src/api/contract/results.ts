@@ -185,6 +185,8 @@ export interface ProcessView {
   readonly unresponsiveSinceMs?: number;
   /** Filled in by the CLI, because looking it up would slow the runtime down. */
   readonly rssBytes?: number;
+  /** An instance's last lines of output. Filled in by the terminal UI, so that a status never contains them. */
+  readonly output?: readonly string[];
 }
 
 /** The retention limits that a scheduler enforces. */

@@ -423,6 +423,10 @@ export class Supervisor {
       { kind: "unary", call: () => call().then(() => ({ instances: this.#deps.app.instances })) },
     ];
     return [
+      [
+        "supervisor.output",
+        { kind: "unary", call: () => this.#processes.map((_, instance) => this.#output.recentLines(instance)) },
+      ],
       createMethod("supervisor.reload", () => this.reload()),
       createMethod("supervisor.restart", () => this.#instances.restart().then(() => this.#onReplaced())),
     ];

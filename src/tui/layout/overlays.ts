@@ -3,6 +3,7 @@
 import { jobActions } from "../../api/dashboard/job-text.ts";
 import { displayWidth, wrapText } from "../../text/width.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
+import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
 import { canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
 import { selectedItem, selectedQueue } from "../model/queues.ts";
@@ -32,7 +33,7 @@ export function keyHints(model: Model): KeyHints {
     case "help":
       return { Esc: "close" };
     case "error":
-      return { ...(view !== "detail" && { "↵": "open" }), Esc: "close" };
+      return { ...(view === "search" && { "↵": "open" }), Esc: "close" };
     default:
       return { ...viewKeys(model), ...globalHints };
   }
@@ -86,7 +87,7 @@ function viewKeys(model: Model): KeyHints {
     case "search":
       return { "↵": "details", "/": "edit", Esc: "back" };
     case "processes":
-      return { L: "reload app" };
+      return { ...(selectedInstance(model) && { "↑↓": "instance", "↵": "output" }), L: "reload app" };
     case "events":
       return { Space: model.events.isPaused ? "resume" : "pause" };
     default:
@@ -170,7 +171,7 @@ function confirmRows(overlay: Extract<Overlay, { readonly kind: "confirm" }>, wi
 function errorRows({ overlay, view }: Model, maxRows: number, width: number): Row[] {
   if (overlay.kind !== "error") return [];
   const lines = overlay.lines.slice(overlay.scroll).flatMap((line, at) => {
-    const isFirst = overlay.scroll + at === 0 && view !== "search";
+    const isFirst = overlay.scroll + at === 0 && view === "detail";
     return wrapText(line, width, { breaksWords: true }).map((part) => row([part, isFirst ? "bad" : "plain"]));
   });
   return lines.slice(0, Math.max(1, maxRows));

@@ -4,25 +4,60 @@ import type { ProcessView, RuntimeStats, TaskView } from "../../api/contract/res
 import { type NodeView, nodeLabel } from "../../core/views/cluster-view.ts";
 import { formatBytes, formatClockSkew, formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
+import { hasCrashed, selectedInstance } from "../model/instances.ts";
 import type { Model } from "../model/model.ts";
-import { cell, clockTime, heading, type Row, row, type Span, shortDuration } from "./row.ts";
+import { cell, clockTime, heading, type Row, row, type Span, shortDuration, wrapRows } from "./row.ts";
+
+const minOutputRows = 2;
 
 /** Renders the Processes view. */
-export function processesRows(model: Model, columns: number): Row[] {
+export function processesRows(model: Model, columns: number, height: number): Row[] {
   const { stats, nowMs } = model;
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   // With saved data, the status describes this process rather than a scheduler, and the task counts are incomplete.
   if (model.connection.kind === "files") return [row(), row(["  This view needs a connection to Kron.", "dim"])];
 
   const { status } = stats;
-  return [
+  const selected = selectedInstance(model);
+  const apps = processTable("Apps", status.apps, columns, nowMs, "None attached");
+  const above = [
     heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
     ...schedulerRows(model, stats),
     row(),
-    ...processTable("Apps", status.apps, columns, nowMs, "None attached"),
+    ...(selected === undefined ? apps : withCursor(apps, status.apps.indexOf(selected), Math.ceil(height / 5))),
     row(),
+  ];
+  const below = [
     ...taskRows(model.tasks, columns),
     ...processTable("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),
+  ];
+  if (selected === undefined) return [...above, ...below];
+
+  // The reason for a crash matters more than the tables below it.
+  const room = height - above.length - 1 - (hasCrashed(selected) ? 0 : below.length);
+  return [...above, ...outputRows(selected, columns, Math.max(minOutputRows, room)), ...below];
+}
+
+/** Marks a process table's row, and scrolls it into a window of `count` rows. */
+function withCursor(table: readonly Row[], cursor: number, count: number): Row[] {
+  const lines = table
+    .slice(2)
+    .map((line, at) => (at === cursor ? row(["› ", "accent"], ...line.spans.slice(1)) : line));
+  const top = Math.max(0, cursor - count + 1);
+  return [...table.slice(0, 2), ...lines.slice(top, top + count)];
+}
+
+/** Keeps only the first frame of each stack trace, which would otherwise push its message off a small screen. */
+function outputRows({ instance, output = [] }: ProcessView, columns: number, count: number): Row[] {
+  const isFrame = (line = ""): boolean => /^\s+at /.test(line);
+  const lines = output
+    .filter((line, at) => !(isFrame(line) && isFrame(output[at - 1])))
+    .slice(-count)
+    .flatMap((line) => (isFrame(line) ? row([`  ${line}`, "dim"]) : wrapRows(line, columns, "plain")));
+
+  return [
+    heading(`Output of app-${instance}`, columns),
+    ...(lines.length === 0 ? [row(["  None yet", "dim"])] : lines.slice(-count)),
   ];
 }
 
@@ -96,13 +131,14 @@ const processColumns: readonly ProcessColumn[] = [
   ["PID", 8, ({ pid }) => pid],
   ["STATE", 9, ({ state }) => state],
   ["RESTARTS", 8, ({ restarts }) => restarts],
+  ["EXIT", 7, ({ lastExit }) => lastExit && (lastExit.signal ?? lastExit.code ?? "error")],
   ["CALLBACKS", 9, ({ callbacks }) => callbacks],
   ["RUNNING", 7, ({ running }) => running],
   ["MEMORY", 10, ({ rssBytes }) => rssBytes && formatBytes(rssBytes)],
   ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && shortDuration(nowMs - attachedAtMs)],
 ];
 
-/** A process table. Columns that are empty for every process are omitted. */
+/** A process table. Columns that are empty for every process, or don't fit, are omitted. */
 function processTable(
   title: string,
   list: readonly ProcessView[],
@@ -112,8 +148,11 @@ function processTable(
 ): Row[] {
   if (list.length === 0) return [heading(title, columns), row([`  ${emptyMessage}`, "dim"])];
 
-  const used = processColumns.filter(([, , value]) =>
+  const filled = processColumns.filter(([, , value]) =>
     list.some((process, at) => (value(process, at, nowMs) ?? null) !== null),
+  );
+  const used = filled.filter(
+    (_, at) => filled.slice(0, at + 1).reduce((sum, [, width]) => sum + width + 1, 2) <= columns,
   );
   const lines = list.map((process, at) => {
     const spans = used.map(([, width, value]): Span => {

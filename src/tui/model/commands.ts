@@ -8,6 +8,7 @@ import type { TimerState } from "../../core/views/views.ts";
 import { capitalize } from "../../text/prose.ts";
 import type { Action, TimerAction, TimerInfo, TimerSort } from "../source.ts";
 import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
+import { handleInstancesKey } from "./instances.ts";
 import {
   bodyRows,
   type Effect,
@@ -73,7 +74,7 @@ function handleErrorKey(model: Model, key: string): Model {
   const delta = scrollDelta(model, key);
   const scroll = Math.max(0, Math.min(overlay.lines.length - 1, overlay.scroll + delta));
   if (delta !== 0) return { ...model, overlay: { ...overlay, scroll } };
-  return key === "enter" && model.view !== "detail"
+  return key === "enter" && model.view === "search"
     ? openTimer(model, overlay.timerId)
     : { ...model, overlay: { kind: "none" } };
 }
@@ -225,6 +226,8 @@ function handleViewKey(model: Model, key: string): UpdateResult {
       return withoutEffects(handleTimelineKey(model, key, delta));
     case "search":
       return withoutEffects(handleSearchKey(model, key, delta));
+    case "processes":
+      return withoutEffects(handleInstancesKey(model, key, delta));
     case "events":
       return withoutEffects(handleEventsKey(model, key, delta));
     default:

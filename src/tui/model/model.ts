@@ -168,6 +168,8 @@ export interface Model {
   readonly queueFilter: string;
   /** The selected issue or queue in the Overview and Queues views. See `Item`. */
   readonly selectedKey: string | undefined;
+  /** The instance that the user chose in the Processes view. */
+  readonly instance?: number;
   readonly queue: QueuePane | undefined;
   readonly job: JobPane | undefined;
   readonly timers: TimersPane;
