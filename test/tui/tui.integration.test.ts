@@ -329,6 +329,27 @@ terminalTest("diagnoses a broken release at 80×24, and reloads its fix", async 
   await supervised.stop();
 });
 
+terminalTest("the error panel shows an error's cause", async () => {
+  const supervised = superviseRelease(`
+    await kron.schedule("sync", { every: "1d", retry: false }, () => {
+      throw new Error("fetch failed", { cause: new Error("ECONNREFUSED") });
+    });
+    await kron.start();
+    await kron.timers.trigger("sync");`);
+  await supervised.line(/fetch failed/);
+
+  terminal = new Terminal(["tui", "--data-dir", supervised.dataDir]);
+  await terminal.shows(/sync failed/);
+  terminal.press("4");
+  await terminal.shows(/› sync/);
+  terminal.press("Enter");
+  await terminal.shows(/\[sync\].*fetch failed/s);
+  terminal.press("Enter");
+  await terminal.shows(/fetch failed \(cause: ECONNREFUSED\).*\n.* at /);
+  terminal.close();
+  await supervised.stop();
+});
+
 for (const [name, signal, exit] of [
   ["SIGTERM", "SIGTERM", /exited with 143/],
   ["SIGHUP", "SIGHUP", /exited with 129/],

@@ -373,15 +373,19 @@ function toTimerInfo(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone
   return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone) };
 }
 
-/** Formats an error's stack (or its name and message, if it has none), then its code and details. */
+/** Formats an error's message, cause, and stack, then its code and details. */
 function errorLines(error: ErrorInfo | undefined): string[] {
   if (error === undefined) return [];
 
-  const { name, message, stack = `${name}: ${message}`, code, details = {} } = error;
+  const { name, message, stack = "", code, details = {} } = error;
+  // The message ends with the error's cause, which the stack lacks.
+  const frames = stack.split("\n").filter((line) => /^\s+at /.test(line));
+  const trace = stack !== "" && stack.includes(message) ? [stack] : [`${name}: ${message}`, ...frames];
+
   const detailLines = Object.entries(details).map(
     ([field, value]) => `${field}: ${typeof value === "string" ? value : formatJson(value)}`,
   );
-  return [stack, ...(code === undefined ? [] : [`code: ${code}`]), ...detailLines]
+  return [...trace, ...(code === undefined ? [] : [`code: ${code}`]), ...detailLines]
     .flatMap((text) => text.split("\n"))
     .map(printable);
 }
