@@ -76,5 +76,22 @@ test("a rejected reload names the timers that it changed, until a reload succeed
   await supervised.stop();
 });
 
+test("one warning names the app's options that aren't in force", async () => {
+  const applied = { concurrency: 3, history: { age: "365d" }, durability: "everysec", baseDir: "." };
+  const ignored = { maxBacklog: "10MB", output: { runSize: "8KB" }, orphanAfter: "1m" };
+  const source = `kron.configure(${JSON.stringify({ ...applied, ...ignored })}); ${working}`;
+  const supervised = superviseRelease(source, ["-i", "2"], { durability: "everysec" });
+  await supervised.line(/app-0 .*is ready/);
+  await supervised.line(/app-1 .*is ready/);
+  await supervised.stop();
+
+  const names = new RegExp(Object.keys({ ...applied, ...ignored }).join("|"), "g");
+  const warnings = supervised.lines.filter((line) => line.includes("kron.config"));
+  assert.equal(
+    warnings.map((line) => [...(line.match(names) ?? [])]),
+    [Object.keys(ignored)],
+  );
+});
+
 test.after(killAllSupervisors);
 test.run();

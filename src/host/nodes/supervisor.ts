@@ -9,6 +9,7 @@ import type { ProcessView } from "../../api/contract/results.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { AppService } from "../../api/workers/app-service.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
+import { describeIgnoredOptions } from "../../config/scheduler-options.ts";
 import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
@@ -20,6 +21,7 @@ import { readHolder } from "../../journal/fs/lock.ts";
 import { RotatingLog } from "../../output/rotating-log.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronError, messageOf } from "../../primitives/errors.ts";
+import type { RawOptions } from "../../primitives/guards.ts";
 import { AppChannel } from "../../supervisor/app-channel.ts";
 import { AppInstances, ReloadWatcher } from "../../supervisor/app-instances.ts";
 import { AppOutput, colorVariables } from "../../supervisor/app-output.ts";
@@ -91,6 +93,7 @@ export class Supervisor {
   /** Whether any runs were interrupted. */
   #hasInterruptedRuns = false;
   #wasReady = false;
+  #optionsWarning: string | undefined;
   #stopping: Promise<SupervisorExit> | undefined;
   /** The exit result or, until there is one, the callers waiting for it. */
   #exit: SupervisorExit | ((exit: SupervisorExit) => void)[] = [];
@@ -199,7 +202,7 @@ export class Supervisor {
         drainMs: () => deps.app.policy.stopTimeoutMs,
         shutdown: (timeoutMs) => void started.stop(timeoutMs),
         isOwn: (key) => started.#processOf(key) !== undefined,
-        onReady: (key) => started.#processOf(key)?.ready(),
+        onReady: (key, options) => started.#onReady(key, options),
         onBlocked: (key) => started.#processOf(key)?.signal("kill"),
         onSchedule: (key, result) => started.#onSchedule(key, result),
         onServing: (apps) => {
@@ -362,6 +365,15 @@ export class Supervisor {
 
   #processOf(key: string): AppProcess | undefined {
     return this.#processes.map((processes) => processes.find(key)).find(Boolean);
+  }
+
+  /** Warns about ignored options once, however many instances and reloads repeat them. */
+  #onReady(key: string, options: RawOptions): void {
+    const warning = describeIgnoredOptions(options, this.#host.settings);
+    if (warning !== undefined && warning !== this.#optionsWarning) this.#deps.print(warning, "warn");
+    this.#optionsWarning = warning;
+
+    this.#processOf(key)?.ready();
   }
 
   #onSchedule(key: string, result: Promise<ScheduleResult>): void {
