@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../../src/api/dashboard/job-text.ts";
-import { culpritOf, describeCheck, describeIssue } from "../../src/core/health/describe.ts";
+import { culpritOf, describeCheck, describeIssue, isLeftoverTimer } from "../../src/core/health/describe.ts";
 import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { shortId } from "../../src/text/prose.ts";
@@ -187,6 +187,11 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…")];
   }
 
+  if (id !== undefined && isLeftoverTimer(issue)) {
+    const cancel = <CancelTimerButton key="cancel" id={id} onResult={onResult} />;
+    return kind === "missed" ? [<DismissButton key="dismiss" id={id} onResult={onResult} />, cancel] : [cancel];
+  }
+
   if (id !== undefined && (kind === "dead-timer" || kind === "missed")) {
     const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
     if (kind === "dead-timer")
@@ -209,6 +214,23 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
   if (queue === undefined) return [];
   if ("cause" in issue && issue.cause === "waiting") return [<EditLimitsButton key="limits" queue={queue} />];
   return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];
+}
+
+function CancelTimerButton({ id, onResult }: { readonly id: string } & Pick<IssueProps, "onResult">): VNode {
+  const cancel = async (): Promise<void> => {
+    await callApi("timer.cancel", { id });
+    onResult(`Cancelled ${shortId(id)}.`);
+  };
+  return (
+    <ConfirmButton
+      title={`Cancel ${shortId(id)}?`}
+      description="The timer won't run again, but its history stays. If its app is only down, start that instead."
+      confirmLabel="Cancel timer"
+      onConfirm={cancel}
+    >
+      Cancel timer…
+    </ConfirmButton>
+  );
 }
 
 function DismissButton({ id, onResult }: { readonly id: string } & Pick<IssueProps, "onResult">): VNode {

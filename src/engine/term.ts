@@ -37,6 +37,7 @@ const formatUpgradeDelayMs = 60_000;
 const lostRecordBytes = 512;
 
 interface EngineView {
+  readonly declaredTimers: { onFormatRaised(): void };
   readonly state: State;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -218,8 +219,9 @@ export class Term {
 
     this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
     logWriter.propose([Kind.FORMAT_RAISED, format], (outcome) => {
-      if (outcome !== undefined)
-        logger.info({ format }, "Upgraded the data format; older versions of Kron can no longer open it");
+      if (outcome === undefined) return;
+      this.#engine.declaredTimers.onFormatRaised();
+      logger.info({ format }, "Upgraded the data format; older versions of Kron can no longer open it");
     });
   }
 

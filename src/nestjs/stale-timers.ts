@@ -17,8 +17,6 @@ interface StaleTimersDeps {
   readonly logger: Logger;
   /** The tag on all of this app's decorated timers. */
   readonly tag: string;
-  /** False if other apps may use the same tag. Their timers are orphaned whenever they're down. */
-  readonly canCancel: boolean;
   readonly declaredIds: ReadonlySet<string>;
 }
 
@@ -26,7 +24,7 @@ const checkIntervalMs = 30_000;
 
 /** Finds the stale timers, and watches them until they're gone or the returned function is called. */
 export async function watchStaleTimers(deps: StaleTimersDeps): Promise<() => void> {
-  const { kron, clock, logger, tag, canCancel, declaredIds } = deps;
+  const { kron, clock, logger, tag, declaredIds } = deps;
   const listStale = async (): Promise<TimerView[]> => {
     const timers = await kron.list({ tags: [tag] });
     return timers.filter(({ id, state }) => !declaredIds.has(id) && state !== "cancelled" && state !== "completed");
@@ -35,17 +33,6 @@ export async function watchStaleTimers(deps: StaleTimersDeps): Promise<() => voi
   let previous = await listStale();
   let cancelWait: CancelWait | undefined;
 
-  const retire = async (timerId: string): Promise<void> => {
-    if (!canCancel) {
-      const hint = "If you removed it, cancel the timer. Set KronModule's app option to automate this in the future";
-      logger.warn({ timerId, hint }, "No running process has the timer's decorator");
-      return;
-    }
-
-    await kron.timers.cancel(timerId);
-    logger.warn({ timerId }, "Cancelled the timer, because no running process has its decorator");
-  };
-
   const check = async (): Promise<void> => {
     const stale = await listStale();
     const previousStates = new Map(previous.map(({ id, state }) => [id, state]));
@@ -53,7 +40,8 @@ export async function watchStaleTimers(deps: StaleTimersDeps): Promise<() => voi
 
     for (const { id, state } of previous) {
       if (state !== "orphaned" || previousStates.get(id) !== "orphaned") continue;
-      await retire(id);
+      await kron.timers.cancel(id);
+      logger.warn({ timerId: id }, "Cancelled the timer, because no running process has its decorator");
       previous = previous.filter((timer) => timer.id !== id);
     }
   };

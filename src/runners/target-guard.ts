@@ -75,7 +75,7 @@ export class TargetGuard {
   }
 }
 
-const declareAdvice = "Schedule the timer before start() in every worker";
+const declareAdvice = "Cancel the timer if you removed it. Otherwise, schedule it before start() in every worker";
 
 /**
  * The ID and the payload count too, because the target receives them. The order of the payload's keys doesn't, since

@@ -18,6 +18,7 @@ import { VirtualClock } from "../../src/testing.ts";
 import { dashboard } from "../../src/ui.ts";
 import { type Scenario, scenarios, summarize } from "../api/health/scenarios.ts";
 import { Stores } from "../postgres/stores.ts";
+import { startWithLeftoverTimer } from "../support/leftover-timer.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -89,6 +90,28 @@ test("a tenant's issues show up when no tenant is selected, with a link to them"
     await page.getByRole("link", { name: "View tenant" }).click();
     await page.getByText("Bounced").waitFor();
     assert.equal((await kron.tenant("globex").health()).issues, []);
+    await page.goto("about:blank");
+  } finally {
+    server.close();
+    server.closeAllConnections();
+    await kron.shutdown();
+  }
+});
+
+test("an undeclared timer's issues offer to cancel it, and not to run it", async () => {
+  const kron = await startWithLeftoverTimer(freshDirectory(), "1d");
+  const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
+  try {
+    await once(server, "listening");
+    await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/#/overview`);
+    const buttons = page.getByRole("list", { name: "Issues" }).getByRole("button");
+    await buttons.last().waitFor();
+    assert.equal((await buttons.allInnerTexts()).sort(), ["Cancel timer…", "Cancel timer…", "Dismiss…"]);
+
+    await buttons.last().click();
+    await page.getByRole("button", { name: "Cancel timer", exact: true }).click();
+    await page.getByText("Cancelled old-report.").waitFor();
+    assert.is((await kron.status("old-report"))?.state, "cancelled");
     await page.goto("about:blank");
   } finally {
     server.close();

@@ -253,11 +253,14 @@ test("an app without a name doesn't cancel the timers of one that's down", async
   const web = await bootWith(options);
   await clock.advance("1h");
   assert.is((await web.kron.status("Service.run"))?.state, "orphaned");
+  assert.ok((await web.kron.health()).issues.some(({ kind }) => kind === "undeclared"));
   await web.app.close();
 
   const worker = await bootWith(options, providers);
   await clock.advance("1s");
   assert.is(runs, 1);
+  await clock.advance("1h");
+  assert.equal((await worker.kron.health()).issues, []);
   await worker.app.close();
 });
 

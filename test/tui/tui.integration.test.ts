@@ -6,6 +6,7 @@ import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { type LiveProcess, startRuntime } from "../bin/live-process.ts";
 import { superviseRelease, writeRelease } from "../supervisor/releases.ts";
 import { killAllSupervisors, Supervised } from "../supervisor/supervised.ts";
+import { startWithLeftoverTimer } from "../support/leftover-timer.ts";
 import { failNightlyReports } from "../support/nightly-reports.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -63,6 +64,21 @@ terminalTest("shows the overview, timer list and timer details, then restores th
   terminal.press("q");
   await terminal.shows(/exited with 0/);
   assertRestored();
+});
+
+terminalTest("cancels an undeclared timer from its warning", async () => {
+  const directory = join(scratchDirectory(), "leftover");
+  const app = await startWithLeftoverTimer(directory, "3m");
+  try {
+    terminal = new Terminal(["tui", "--data-dir", directory]);
+    await terminal.shows(/declares old-report[\s\S]*kron timer cancel old-report[\s\S]*X cancel timer/);
+    terminal.press("X");
+    await terminal.shows(/y yes/);
+    terminal.press("y");
+    await until(async () => (await app.status("old-report"))?.state === "cancelled", "the timer is cancelled");
+  } finally {
+    await app.shutdown();
+  }
 });
 
 terminalTest("shows data from disk while Kron is stopped, and connects when it starts", async () => {

@@ -59,6 +59,8 @@ export class WorkloadCheck {
   isUnderWay = false;
   /** Whether any job is running an attempt that its `timeout` covers. */
   isRunning = false;
+  /** Whether it's a timer whose callback no process has. */
+  isOrphaned = false;
   waitingCount = 0;
   oldestDueMs = Number.POSITIVE_INFINITY;
   /** Since when a pause or its own rate has held all of the waiting jobs, or Infinity if any is free to start. */
@@ -130,7 +132,8 @@ export class WorkloadCheck {
     const isTimer = this.subject.timerId !== undefined;
     if (cause === "dying" && isTimer) return { kind: "dead-timer", error };
     if (cause === "dying" && !outage) return { kind: "dead-jobs", count, ...(error && { error }), errorCount };
-    if (cause === "expiring" && (isTimer || !outage)) return { kind: "missed", count };
+    if (cause === "expiring" && (isTimer || !outage))
+      return { kind: "missed", count, ...(this.isOrphaned && { isOrphaned: true }) };
 
     const explanation = {
       ...why,

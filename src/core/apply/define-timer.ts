@@ -4,6 +4,16 @@ import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { State } from "../state/state.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 
+/** The `declaredTime` of a recurring timer that a worker declared. No job has this one. */
+export const inCode = Number.MAX_SAFE_INTEGER;
+export const inCodeSinceFormat = 5;
+
+/** A job can't be `inCode`, or it would count as declared, and never expire. */
+export function setDeclaredTime(state: State, timerIndex: number, time: number): void {
+  const isStale = time === inCode && state.format >= inCodeSinceFormat && state.isJob(timerIndex);
+  state.timers.declaredTime.set(timerIndex, isStale ? 0 : time);
+}
+
 export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
   const { timers, definitions } = state;
   const before = timers.definition.get(timerIndex);
@@ -13,6 +23,7 @@ export function setDefinition(state: State, timerIndex: number, definition: Time
   timers.definition.set(timerIndex, definitions.retain(definition));
   if (before !== 0) definitions.release(before);
   timers.revision.set(timerIndex, state.recordCount);
+  if (timers.declaredTime.get(timerIndex) === inCode) setDeclaredTime(state, timerIndex, inCode);
   if (state.evictable.has(timerIndex)) state.evictable.recount(timerIndex);
   if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
 }

@@ -208,7 +208,9 @@ export function workloadKeyOf(subject: IssueSubject): string {
   return keyOf({ ...subject, kind: "late" });
 }
 
-function keyOf(finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number }): string {
+export function keyOf(
+  finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number },
+): string {
   const { kind, tenant, timerId, task, queue, names, rule } = finding;
   const subject = timerId === undefined ? (task ?? queue ?? names?.[0] ?? rule) : `timer/${timerId}`;
   return [jobKinds.includes(kind) ? "jobs" : kind, tenant ?? "", subject ?? ""].map(encodeKeyPart).join(":");

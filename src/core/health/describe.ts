@@ -6,6 +6,7 @@
 import { unreachable } from "../../primitives/assert.ts";
 import { formatBytes, formatCount, pluralize } from "../../text/format.ts";
 import { formatDurationLabel, formatList, formatRoughDuration } from "../../text/prose.ts";
+import { shellQuote } from "../../text/shell.ts";
 import { untrustedClockHint } from "../state/clock-history.ts";
 import { backlogAdvice, describeBacklog } from "./describe-backlog.ts";
 import type {
@@ -122,6 +123,19 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
             : `${name} missed a job`,
         cause: `No process could start ${them} in time.`,
         nextStep: `Run ${them} now, or dismiss ${them}.`,
+        ...(issue.isOrphaned && {
+          cause: "No running process has its handler.",
+          nextStep: `${cancelAdvice(issue)} Otherwise, start the app that schedules it.`,
+        }),
+      };
+    }
+    case "undeclared": {
+      const total = issue.count > 1 ? ` ${formatCount(issue.count)} timers are undeclared.` : "";
+      return {
+        label: "Undeclared",
+        title: `No running worker declares ${name}`,
+        cause: `Cancel it, or schedule it after start() to keep it without this warning.${total}`,
+        nextStep: `${cancelAdvice(issue)} If its app is down, start it.`,
       };
     }
     case "more-timers":
@@ -235,6 +249,16 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
   }
 }
 
+/** Whether the issue is about a timer whose code seems to be gone, so that cancelling it is the likely fix. */
+export function isLeftoverTimer(issue: DescribedIssue): boolean {
+  return issue.kind === "undeclared" || (issue.kind === "missed" && issue.isOrphaned === true);
+}
+
+function cancelAdvice({ timerId = "", tenant }: IssueSubject): string {
+  const flag = tenant === null ? "" : ` --tenant ${shellQuote(tenant)}`;
+  return `If you renamed or deleted it, run \`kron timer cancel ${shellQuote(timerId)}${flag}\`.`;
+}
+
 function describeCause(issue: IssueExplanation & IssueSubject): Omit<IssueText, "title"> {
   const { cause, count, limitMs = 0, reason, error } = issue;
   const haveBeen = (doing: string): string =>
@@ -337,6 +361,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     "groups-paused": `${name}'s open-ended group pauses ended`,
     late: `${name} was back on schedule`,
     missed: `Missed ${name} jobs were cleared`,
+    undeclared: `${name}'s warning was cleared`,
     "more-timers": "Timers recovered",
     "tenant-issues": "A tenant recovered",
     stopped: "Kron started",

@@ -108,8 +108,10 @@ export type IssueDetails =
   | { readonly kind: "paused"; readonly count: number; readonly reason?: string; readonly by?: string }
   /** `count` of a queue's groups are paused with no end time. `names` lists the first few. */
   | { readonly kind: "groups-paused"; readonly count: number; readonly names: readonly string[] }
-  /** `count` of a task's jobs, or a timer's latest one, never started. */
-  | { readonly kind: "missed"; readonly count: number }
+  /** `count` of a task's jobs, or a timer's latest one, never started. `isOrphaned` is set if it still has no handler. */
+  | { readonly kind: "missed"; readonly count: number; readonly isOrphaned?: boolean }
+  /** Code declared this recurring timer, and no running worker does. Up to 10 of `count` such timers get an issue. */
+  | { readonly kind: "undeclared"; readonly count: number }
   /** Summarizes `count` more timers that fail the same check. */
   | { readonly kind: "more-timers"; readonly count: number }
   /**

@@ -1,7 +1,7 @@
 /** The health checks, as pure functions from facts to findings. `assess.ts` turns the findings into a response. */
 
 import type { Tenant } from "../model/ids.ts";
-import type { Finding, InstanceFacts, PauseFacts, RuleInput, Workload } from "./facts.ts";
+import type { Finding, InstanceFacts, PauseFacts, RuleInput, TenantFacts, Workload } from "./facts.ts";
 import type { HealthCheckName, HealthSeverity, IssueDetails } from "./health.ts";
 import { checkOutbox } from "./outbox-rule.ts";
 import { thresholds } from "./thresholds.ts";
@@ -94,7 +94,13 @@ function pausedGroupFindings(pauses: readonly PauseFacts[]): Iterable<Finding> {
   return byQueue.values();
 }
 
-function checkRuntime({ runtime, workloads, nowMs, openIssue }: RuleInput): RuleResult {
+function undeclaredFindings({ tenant, undeclared }: TenantFacts, sinceMs: number): Finding[] {
+  if (undeclared === undefined) return [];
+  const { count, timerIds } = undeclared;
+  return timerIds.map((timerId) => ({ kind: "undeclared", tenant, timerId, count, severity: "warning", sinceMs }));
+}
+
+function checkRuntime({ runtime, workloads, tenants, nowMs, openIssue }: RuleInput): RuleResult {
   const { role, isDiskFull, lowFreeBytes, backlog, downNodes, unresponsive, failingRules } = runtime;
   const findings = workloads.flatMap(({ crashLoop }) => crashLoop ?? []);
   const add = (severity: HealthSeverity, details: IssueDetails, sinceMs?: number, tenant: Tenant = null): void => {
@@ -123,6 +129,7 @@ function checkRuntime({ runtime, workloads, nowMs, openIssue }: RuleInput): Rule
       if (nowMs - sinceMs >= thresholds.failingNotificationsMs)
         add("warning", { kind: "notifications-failing", rule }, sinceMs);
     }
+    for (const tenant of tenants) findings.push(...undeclaredFindings(tenant, nowMs));
   }
 
   const value = role === "leading" ? Math.max(1, nowMs - runtime.sinceMs) : 0;

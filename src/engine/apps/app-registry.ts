@@ -161,6 +161,7 @@ export class AppRegistry {
     if (state === "absent") {
       app.tasks.clear();
       app.declarations.clear();
+      app.timers = undefined;
     }
 
     const changed = this.#rebuildRoutes();

@@ -6,7 +6,7 @@ import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
 import { canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
-import { selectedItem, selectedQueue } from "../model/queues.ts";
+import { selectedItem, selectedLeftoverTimerId, selectedQueue } from "../model/queues.ts";
 import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
 
 type KeyHint = readonly [key: string, label: string];
@@ -57,7 +57,13 @@ function viewKeys(model: Model): KeyHints {
   const open: KeyHints = selectedItem(model) === undefined ? {} : { "↵": "open" };
   switch (model.view) {
     case "overview":
-      return { ...open, ...queueHints(model), "-": "zoom out", "/": "search" };
+      return {
+        ...open,
+        ...(selectedLeftoverTimerId(model) !== undefined && { X: "cancel timer" }),
+        ...queueHints(model),
+        "-": "zoom out",
+        "/": "search",
+      };
     case "queues":
       return { ...open, ...queueHints(model), "/": "filter" };
     case "queue": {

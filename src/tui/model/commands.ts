@@ -35,7 +35,7 @@ import {
   togglePause,
   withQueue,
 } from "./queue-commands.ts";
-import { filterJobs, openQueue, openSearchResult, openTab } from "./queues.ts";
+import { filterJobs, openQueue, openSearchResult, openTab, selectedLeftoverTimerId } from "./queues.ts";
 import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
 const maxInputLength = 200;
@@ -210,6 +210,9 @@ function openSearch(model: Model): UpdateResult {
 
 function handleViewKey(model: Model, key: string): UpdateResult {
   const delta = scrollDelta(model, key);
+  const leftoverId = key === "X" ? selectedLeftoverTimerId(model) : undefined;
+  if (leftoverId !== undefined) return confirmAction(model, { kind: "timer.cancel", timerId: leftoverId });
+
   switch (model.view) {
     case "overview":
     case "queues":

@@ -95,7 +95,7 @@ export class TimerTable {
    * times.
    */
   readonly rank = floatColumn();
-  /** The result of `declaredTimeOf` for a job's latest declaration, or 0 if it was never declared. */
+  /** The result of `declaredTimeOf` for a job's latest declaration, or 0. See also `DeclaredTimers`. */
   readonly declaredTime = floatColumn();
   /**
    * The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. For a
