@@ -21,7 +21,7 @@ import type { Clock, Logger, Random } from "../ports.ts";
 import { ignoreErrors, KronError } from "../primitives/errors.ts";
 import { randomId } from "../system/system.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
-import { Database, type ThreadConnection, throwStoreError } from "./database.ts";
+import { Database, isMissingTable, type ThreadConnection, throwStoreError } from "./database.ts";
 import {
   checkPresence,
   confirmLeader,
@@ -376,11 +376,14 @@ export class StoreNode {
       if (remainingMs === 0 && (await this.#findLeader())?.epoch !== leader.epoch) socket.destroy();
       if (remainingMs > 0 && isLocal(leader)) pollAtMs = sentMs + Math.min(remainingMs, localLeaderCheckMs);
     };
+    // A database outage says nothing about the leader, but nobody leads once the tables are gone.
+    const onPollFailed = (error: unknown): void => {
+      if (isMissingTable(error instanceof KronError ? error.cause : error)) socket.destroy();
+    };
     const check = async (): Promise<void> => {
       if (hasExited(leader)) socket.destroy();
       if (socket.destroyed) return;
-      // A database outage says nothing about the leader, so keep the connection.
-      if (clock.monotonicMs() >= pollAtMs) await poll().catch(() => undefined);
+      if (clock.monotonicMs() >= pollAtMs) await poll().catch(onPollFailed);
       schedule();
     };
     const schedule = () => clock.wakeAfter(exitCheckMs, () => void check(), false);

@@ -15,6 +15,7 @@ import type { Registration } from "../../engine/commands/registration.ts";
 import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";
 import type { KronError } from "../../primitives/errors.ts";
+import type { StoredDeclarations } from "../runtimes/stored-declarations.ts";
 
 /** One way of choosing a leader. */
 export interface Election {
@@ -43,6 +44,8 @@ export interface Election {
   onFailed(listener: () => void): void;
   /** Converts a registration's timestamp to the clock that the leader uses. */
   toLeaderTime?(registration: Registration): Registration;
+  /** Set for a worker whose storage can lose acknowledged changes. */
+  readonly declarations?: StoredDeclarations | undefined;
   /** The app has scheduled a timer with a callback. */
   onCallbackScheduled?(registration: Registration, result: ScheduleResult): void;
   /** The app has registered its tasks, and is about to run `setup`. */
