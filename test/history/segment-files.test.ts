@@ -343,6 +343,20 @@ test.slow(
   },
 );
 
+test("prunes nothing until the log is synced", async () => {
+  const lab = new FilesLab({ ...unlimitedRetention, ageMs: dayMs });
+  lab.job("old");
+  await lab.checkpoint();
+  const paths = lab.sim.paths();
+
+  lab.atMs += 20 * dayMs;
+  await lab.writer.prune(lab.atMs, () => Promise.reject(new Error("The sync failed"))).catch(() => undefined);
+  assert.equal(lab.sim.paths(), paths);
+
+  await lab.checkpoint();
+  assert.is(lab.writer.droppedCount, 1);
+});
+
 test("a busy timer displaces only its own rows", async () => {
   const lab = new FilesLab({ ...unlimitedRetention, bytes: 16 << 10 });
   for (let i = 0; i < 800; i++) lab.job(`mail-${i}`);
