@@ -5,7 +5,7 @@ import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
 import { equal, is, match, ok } from "uvu/assert";
 import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
-import { operations } from "../../../src/api/contract/operations.ts";
+import { type Operation, operations } from "../../../src/api/contract/operations.ts";
 import { runIdOf } from "../../support/inspect.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -115,6 +115,15 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but onl
   }
   is((await call("timer_trigger", { id: "tidy" })).id, "tidy");
   is((await call("timer_trigger", { id: "ping", payload: 1 })).id, "ping");
+});
+
+test("never offers an administrator's or a worker's operations", async () => {
+  await using agent = await connectAgent(freshDirectory(), "--allow-changes");
+  const offered = Object.entries<Operation>(operations).filter(([name]) =>
+    agent.tools.some((tool) => tool.name === name.replaceAll(".", "_")),
+  );
+
+  equal(new Set(offered.map(([, { role }]) => role)), new Set(["reader", "operator"]));
 });
 
 test("caps result sizes and pages through everything with cursors", async () => {

@@ -1,10 +1,15 @@
 /** Limits on connections without a token, on pipelining, and on each tenant's share of connections. */
 
 import { once } from "node:events";
-import { connect } from "node:net";
+import { IncomingMessage, ServerResponse } from "node:http";
+import { connect, Socket } from "node:net";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
-import { maxPipelinedRequests } from "../../../src/server/http/connection-limits.ts";
+import {
+  ConnectionLimits,
+  markAuthenticated,
+  maxPipelinedRequests,
+} from "../../../src/server/http/connection-limits.ts";
 import { type HttpLimits, httpLimits } from "../../../src/server/http/http-limits.ts";
 import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { suite } from "../../support/suite.ts";
@@ -98,5 +103,17 @@ test("one tenant's streams and polls can take only half of the connections", () 
     first?.response.destroy();
     await until(async () => (await pollStatus()) === 200, "the tenant has room again");
   }));
+
+test("a connection only counts toward its latest tenant's share, and only until it closes", async () => {
+  const limits = new ConnectionLimits({ maxConnections: 9, timeoutMs: 600_000 }, 4);
+
+  for (let count = 0; count < 10; count++) {
+    const request = new IncomingMessage(new Socket());
+    limits.onRequest(request, new ServerResponse(request));
+
+    for (const tenant of ["acme", "rival"]) is(markAuthenticated(request.socket, tenant), true);
+    await once(request.socket.destroy(), "close");
+  }
+});
 
 test.run();

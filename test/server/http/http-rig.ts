@@ -10,6 +10,7 @@ import type { Authenticator } from "../../../src/server/auth/identity.ts";
 import { createRateLimiter, type RateLimit } from "../../../src/server/auth/rate-limit.ts";
 import { HttpServer, type HttpServerDeps } from "../../../src/server/http/http-server.ts";
 import { systemClock } from "../../../src/system/system.ts";
+import { createServerDashboard, type ServerDashboardDeps } from "../../../src/ui/on-server.ts";
 import { openTestApi, silent, type TestApi } from "./test-api.ts";
 
 /** Request options. A body that isn't a string is sent as JSON. */
@@ -51,6 +52,10 @@ export interface RigOptions
   /** Defaults to `byName`. */
   readonly authenticator?: Authenticator;
   readonly limit?: RateLimit;
+  /** Stands in for the audit log's sync. */
+  readonly flushed?: () => Promise<void>;
+  /** Serves a dashboard over these methods. */
+  readonly methods?: ServerDashboardDeps["methods"];
 }
 
 const unlimited: RateLimit = { perSecond: 1e6, burst: 1e6, maxKeys: 1_000 };
@@ -72,6 +77,13 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
   const audited: AuditEvent[] = [];
   const removed: number[] = [];
   const limiter = createRateLimiter(limit, clock);
+  const gate = { authenticator, unauthenticated: limiter, authenticated: limiter, hostNames: new Set(["kron.test"]) };
+  const { methods, flushed = () => Promise.resolve() } = options;
+  const audit = { record: (event: AuditEvent) => void audited.push(event), flushed, close: () => Promise.resolve() };
+  const closing = new AbortController().signal;
+  const dashboard =
+    methods && createServerDashboard({ title: "", dataDir: "", methods, gate, audit, logger: silent, closing });
+
   const server = await HttpServer.listen(
     {
       api,
@@ -80,12 +92,9 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
       nodeId: "n1",
       version: "1.2.3",
       removeNode: async (id) => void removed.push(id),
-      gate: { authenticator, unauthenticated: limiter, authenticated: limiter, hostNames: new Set(["kron.test"]) },
-      audit: {
-        record: (event) => void audited.push(event),
-        flushed: () => Promise.resolve(),
-        close: () => Promise.resolve(),
-      },
+      gate,
+      audit,
+      ...(dashboard !== undefined && { dashboard }),
       logger: silent,
       ...(credentials !== undefined && { credentials }),
       ...(limits !== undefined && { limits }),
