@@ -1,10 +1,14 @@
 import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { packRun } from "../../../src/snapshot/codec/page-codec.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { onceOf, storedValue } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("back pressure");
@@ -51,6 +55,69 @@ test("a write that fails gives its room back", async () => {
 
   rig.log.proposeError = undefined;
   assert.equal(await scheduleAll(rig, ["a", "b"], payload), ["none", "KRON_BACKLOG_FULL"]);
+});
+
+const growingCalls = {
+  "job.enqueue": { jobs: [{ task: "mail", after: "1h", payload }] },
+  "timer.schedule": { id: "new", options: { task: "mail", after: "1h", payload } },
+  "timer.trigger": { id: "daily", payload },
+};
+
+for (const [name, input] of Object.entries(growingCalls)) {
+  test(`${name} keeps no reservation, whether or not it's written`, async () => {
+    const service = new ServiceRig({ backlogLimits: { ...noBacklogLimits, payloads: 1_500 } });
+    const { rig } = service;
+    const usage = () => rig.engine.backPressure.usage();
+    await rig.add("daily", { every: "1d", task: "mail" });
+    const before = usage();
+
+    rig.log.isFull = true;
+    assert.is(await codeOf(() => service.call(name, input)), "KRON_DISK_FULL");
+    assert.equal(usage(), before);
+
+    rig.log.isFull = false;
+    await rig.clock.advance("1m");
+    await service.call(name, input);
+    const after = usage();
+    rig.restart();
+    assert.equal(usage(), after);
+  });
+}
+
+test("withRoomFor() only holds its room during the write", async () => {
+  const { backPressure } = new EngineRig({ backlogLimits: { ...noBacklogLimits, payloads: 1_500 } }).engine;
+  const record = [Kind.TIMER_CREATED, "job", encodeDefinition(onceOf({})), 1, 1, storedValue(payload)] as const;
+  const write = () => codeOf(() => backPressure.withRoomFor(record, async () => undefined));
+
+  assert.equal(await Promise.all([write(), write()]), ["none", "KRON_BACKLOG_FULL"]);
+  assert.is(await write(), "none");
+});
+
+test("a retry keeps no reservation for the dependents that it restores", async () => {
+  const service = new ServiceRig({
+    backlogLimits: { ...noBacklogLimits, payloads: 10_000 },
+    limits: { maxEvictable: 0 },
+  });
+  const { rig } = service;
+  rig.task("mail", () => Promise.reject(new Error("Down")));
+  const jobs = [
+    { task: "mail", id: "first", retry: false },
+    { task: "mail", id: "second", dependsOn: ["first"], payload },
+  ];
+  await service.call("job.enqueue", { jobs });
+  await rig.clock.advance("1m");
+
+  // The latest dead job is never evicted, and a new leader checks the others right away.
+  await rig.add("newer", { after: 0, task: "mail", retry: false });
+  rig.restart();
+  await rig.clock.advance("1m");
+  assert.is(rig.engine.state.timers.indexOf("second"), undefined);
+
+  await rig.settle(rig.changeJob("first", "retry"));
+  const usage = rig.engine.backPressure.usage();
+  rig.restart();
+
+  assert.equal(rig.engine.backPressure.usage(), usage);
 });
 
 test.slow("failing jobs stop growing near the heap's limit, and all run once the failures end", async () => {

@@ -1,6 +1,7 @@
 /** Prefetching in attached apps, and how jobs are spread over processes. */
 
 import { equal, is, ok } from "uvu/assert";
+import { executeOperation } from "../../../src/api/handlers/handlers.ts";
 import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -13,6 +14,7 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp, type RigAppOptions } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("prefetching in apps");
 
@@ -23,6 +25,8 @@ interface Setup {
   readonly app?: RigAppOptions;
   readonly limits?: QueueLimitOptions;
   readonly job?: object;
+  /** Runs before the app has the backlog's task. */
+  readonly prepare?: (rig: EngineRig, app: RigApp) => Promise<void>;
 }
 
 /**
@@ -32,6 +36,7 @@ interface Setup {
 async function startBacklog(workMs: number, setup: Setup = {}) {
   const rig = new EngineRig({ concurrency: 2 });
   const app = await RigApp.start(rig, setup.app ?? { concurrency: 2 });
+  await setup.prepare?.(rig, app);
   const work = new Work(rig, workMs);
   app.task("work", (context) => (context.timerId === "quick" ? rig.sleep(1) : work.run(context)), setup.limits);
   await rig.add("quick", { task: "work", after: 0 });
@@ -129,6 +134,36 @@ test("prefetched jobs count as waiting, and clearing the queue cancels them", as
   const { changedCount } = await rig.settle(clearQueue(queryContextOf(rig), { queue: "work" }));
   await rig.clock.advance("1s");
   equal([running, waiting, changedCount, work.contexts.length], [2, 26, 26, 4]);
+});
+
+test("a tenant's counts leave out others' prefetched jobs", async () => {
+  const { rig } = await startPrefetching(30, {
+    async prepare(rig) {
+      const input = { tenant: "acme", jobs: [{ task: "work" }] };
+      await rig.settle(executeOperation(queryContextOf(rig), "job.enqueue", input, null));
+      await new WorkerRig(rig).claimOne("w", { tenant: "acme", tasks: ["work"] });
+    },
+  });
+
+  const { running, waiting } = await getQueue(queryContextOf(rig), { queue: "work", tenant: "acme" });
+  equal([running, waiting], [1, 0]);
+});
+
+test("an app refills the slot of an attempt whose lease it lost", async () => {
+  const { rig, work } = await startBacklog(30, {
+    async prepare(rig, app) {
+      app.task("slow", new Work(rig, 60_000).run);
+      await rig.add("lost", { task: "slow", after: 0 });
+      app.halt("suspended");
+      await rig.clock.advance("12s");
+      await rig.settle(rig.commands.cancel("lost", false));
+      await app.wake();
+      await app.connect();
+    },
+  });
+
+  await rig.clock.advance(30);
+  equal([work.contexts.length, work.executing], [4, 2]);
 });
 
 test("clearing a queue doesn't wait indefinitely for a blocked app", async () => {
