@@ -1,5 +1,9 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { type LifecycleAction, type LifecycleState, lifecycleTable } from "../../src/app/lifecycle-table.ts";
+import { deferred } from "../../src/system/waiting.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { createKron } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -34,6 +38,26 @@ test("start() with invalid options leaves the instance ready for another start",
   const rejected = kron.start({ attach: "maybe" as never });
   assert.strictEqual(kron.state, "new");
   await assert.rejects(rejected, { code: "KRON_OPTION_INVALID" });
+});
+
+test("a shutdown gives a stuck handler its drain time only once", async () => {
+  const clock = new VirtualClock();
+  const kron = createKron({ clock });
+  const started = deferred<AbortSignal>();
+  const task = kron.task("stuck", async ({ signal }) => {
+    started.resolve(signal);
+    await once(signal, "abort");
+  });
+  await kron.start();
+  await task.enqueue(undefined, { timeout: "1d" });
+  const signal = await started.promise;
+
+  const stopped = kron.shutdown({ drain: "1h" });
+  await clock.advance("90m");
+  const wasAborted = signal.aborted;
+  await Promise.all([stopped, clock.advance("1h")]);
+
+  assert.ok(wasAborted);
 });
 
 test.run();

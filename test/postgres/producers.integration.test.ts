@@ -62,6 +62,17 @@ test("a script enqueues into an empty database without start(), and the jobs run
   await worker.shutdown();
 });
 
+test("a script's shutdown waits for the enqueues that it didn't await", async () => {
+  stores.createFactory();
+  const script = createProducer();
+  let storedCount = 0;
+
+  const enqueues = [1, 2, 3].map((number) => script.enqueue("note", number).then(() => ++storedCount));
+  await script.shutdown();
+
+  is(storedCount, enqueues.length);
+});
+
 test("setup can cancel a job that's still in the outbox", async () => {
   await using worker = stores.createFactory()();
   await using script = createProducer();
