@@ -357,4 +357,17 @@ test("forgetLeader() lets a follower vote immediately", () => {
   assert.is(cluster.get(3).node.status().lead, 2);
 });
 
+test("a candidate's commit index only counts if our entry there has the same term", () => {
+  const cluster = new Cluster({});
+  cluster.start(1, storageWith([1, 2, 3], [1, 2], 3));
+  const { node } = cluster.get(1);
+  const request = { type: "MsgPreVote", from: 2, to: 1, term: 4, index: 2, logTerm: 3 } as const;
+
+  node.step({ ...request, commit: 2, commitTerm: 3 });
+  assert.is(node.status().commit, 0);
+
+  node.step({ ...request, commit: 1, commitTerm: 1 });
+  assert.is(node.status().commit, 1);
+});
+
 test.run();
