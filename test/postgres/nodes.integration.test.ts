@@ -19,6 +19,7 @@ import type { Clock, PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { RelayTables } from "../../src/postgres/tables/relay-tables.ts";
+import { processName } from "../../src/system/process/process-name.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { module } from "../runners/module/task-handlers.ts";
 import { activeJobs } from "../support/inspect.ts";
@@ -370,6 +371,16 @@ test("detects two apps sharing a schema by their names, or when one replaces the
   equal([shop.warnings, same.warnings], [[], []]);
   match(unnamed.warnings.join("\n"), /^The apps "kron-scheduler" and "shop" are both using schema both.*\n.*"digest"/);
   for (const kron of [unnamed, same, shop]) await kron.shutdown();
+});
+
+test("the engine's thread goes by its app's name", async () => {
+  const kron = node("named", {}, { allow: ["command"] });
+  await kron.start();
+  await kron.schedule("greet", { after: 0, command: ["true"] });
+
+  const run = await until(async () => (await kron.timers.history("greet"))[0], "the command has run");
+  equal(run.process, processName());
+  await kron.shutdown();
 });
 
 test.run();

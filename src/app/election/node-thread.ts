@@ -62,6 +62,7 @@ export class NodeThread<Node> {
       settings,
       logLevels,
       execArgv: process.execArgv,
+      argv: process.argv,
       drainMs: deps.drainMs(),
       isService: deps.isService,
     };

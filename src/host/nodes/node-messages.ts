@@ -31,6 +31,8 @@ export interface NodeThreadData {
   readonly logLevels: readonly LogLine["level"][];
   /** The app's Node.js flags, for the processes that run modules. */
   readonly execArgv: readonly string[];
+  /** The app's command line, since the process is named after its script. */
+  readonly argv: readonly string[];
   readonly drainMs: number;
   readonly isService: boolean;
 }

@@ -45,6 +45,7 @@ const context: NodeContext = {
 };
 
 process.execArgv = [...data.execArgv];
+process.argv = [...data.argv];
 // The port buffers calls until it has a listener.
 openNode(data).then((node) => parentPort?.on("message", (call: ToNode) => void respond(node, call)), fail);
 
