@@ -57,6 +57,8 @@ export interface StoreNodeDeps {
   readonly startHeartbeat?: (lease: LeaderLease, connection: ThreadConnection | undefined) => () => void;
   /** Whether to use the app's connections, rather than an engine's. */
   readonly isApp?: boolean;
+  /** Whether the app only enqueues. */
+  readonly isProducer?: boolean;
   /** Aborts waiting for the database. */
   readonly signal?: AbortSignal;
   /** Whether to fail if Kron's tables are missing, instead of creating them. */
@@ -400,6 +402,9 @@ export class StoreNode {
   }
 
   #warnIfSchemaShared({ application: theirs }: Leader): void {
+    // A producer is often a separate package, and in a schema of its own, nothing would run its jobs.
+    if (this.#deps.isProducer) return;
+
     const ours = this.#deps.logger && this.identity.application;
     if (ours === undefined || theirs === undefined || ours === theirs) return;
 

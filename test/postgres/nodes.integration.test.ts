@@ -383,4 +383,14 @@ test("the engine's thread goes by its app's name", async () => {
   await kron.shutdown();
 });
 
+test("a producer with another name isn't told to leave its workers' schema", async () => {
+  const worker = node("monorepo", { application: "worker" });
+  const web = node("monorepo", { application: "web" }, { role: "producer" });
+  for (const kron of [worker, web]) await kron.start();
+  await echo(web, 1);
+
+  equal([worker.warnings, web.warnings], [[], []]);
+  for (const kron of [web, worker]) await kron.shutdown();
+});
+
 test.run();
