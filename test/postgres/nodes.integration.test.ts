@@ -118,6 +118,7 @@ test("calls succeed while the app holds every connection in the pool that it pas
   await echo(kron, 1);
   await kron.shutdown();
   ok(connections > 1, "the pool's listeners also run for Kron's connections");
+  is(kron.warnings.filter((message) => message.includes("your pool")).length, 1);
   request.release();
   await pool.end();
 });
@@ -140,6 +141,7 @@ test("calls succeed with an exhausted custom pool, even after Kron's connection 
     await echo(kron, payload).finally(() => client.release());
   };
   await Promise.all([1, 2, 3, 4, 5, 6].map(request));
+  is(kron.warnings.filter((message) => message.includes("your pool")).length, 1);
   await kron.shutdown();
   await inner.end();
 });
