@@ -1,5 +1,5 @@
 /**
- * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its chart, and the table in README.md.
+ * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its chart, and the tables in the docs.
  *
  *     npm run bench -- [--quick] [--render] [workload …]
  *
@@ -40,6 +40,7 @@ import { workload as rates } from "./workloads/rates.ts";
 import { workload as restart } from "./workloads/restart.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
+import { workload as takeover } from "./workloads/takeover.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
 const workloads = [
@@ -52,6 +53,7 @@ const workloads = [
   importing,
   startup,
   failover,
+  takeover,
   ordered,
   batches,
   backlog,
@@ -60,7 +62,6 @@ const workloads = [
   rates,
   health,
 ];
-const timeoutSeconds = 360;
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -163,7 +164,8 @@ async function measure(workload: Workload, row: string, services: Services): Pro
   return samples.flat();
 }
 
-async function measureInChild({ name, volumeMb }: Workload, row: string, context: Context): Promise<readonly Sample[]> {
+async function measureInChild(workload: Workload, row: string, context: Context): Promise<readonly Sample[]> {
+  const { name, volumeMb, timeoutSeconds = 360 } = workload;
   const script = fileURLToPath(new URL("./measure.js", import.meta.url));
   const command: Command = [runtimeOf(row), "--expose-gc", script, name, row, JSON.stringify(context)];
   const [program, ...args] = volumeMb === undefined ? command : onSmallVolume(command, context.directory, volumeMb);

@@ -47,6 +47,8 @@ export interface Workload {
   readonly isMostlyIdle?: boolean;
   /** Puts the directory on a volume of this size. */
   readonly volumeMb?: number;
+  /** How long one call to `measure` may take. Default: 360. */
+  readonly timeoutSeconds?: number;
   /**
    * Measures one row. It's repeated, each time in a new process, until the row has `sampleCount` samples. The process
    * exits afterward, so this needn't clean up.

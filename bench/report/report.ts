@@ -1,4 +1,4 @@
-/** Renders the results as bench/RESULTS.md, its chart, and the marked block in README.md. */
+/** Renders the results as bench/RESULTS.md, its chart, and the marked blocks in the docs. */
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -6,6 +6,7 @@ import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { peers } from "../peers/peers.ts";
 import { formatTable } from "../stats.ts";
 import type { Workload } from "../workload.ts";
+import { backlogs } from "../workloads/takeover.ts";
 import { drawChart } from "./chart.ts";
 import { formatValue, type Results, summarize } from "./results.ts";
 
@@ -26,7 +27,7 @@ const headlineMetrics: readonly Metric[] = [
 ];
 const chartTitle = "Jobs per second with 2 KB payloads, in a warm process (higher is better)";
 const chartPath = "docs/images/bench-throughput.svg";
-const readmeBlock = /(?<=<!-- bench:start.*-->\n)[\s\S]*(?=<!-- bench:end -->)/;
+const markedBlock = /(?<=<!-- bench:start.*-->\n)[\s\S]*(?=<!-- bench:end -->)/;
 const notMeasured = "Not measured yet. Run `npm run bench`.";
 
 /** Writes the files under `root`. Workloads without results are marked as not measured. */
@@ -70,13 +71,40 @@ The raw samples are in \`bench/results.json\`.`,
     "Two slower benchmarks run separately: `node dist/bench/ui.js` for the dashboard, and `node dist/bench/board.js` for SD card wear.",
   ];
   write("bench/RESULTS.md", `${page.join("\n\n")}\n`);
-  const readme = readFileSync(repositoryPath("README.md"), "utf8");
-  if (!readmeBlock.test(readme))
-    throw new Error("README.md has no <!-- bench:start --> and <!-- bench:end --> markers");
-  write(
-    "README.md",
-    readme.replace(readmeBlock, () => `\n${renderHeadline(results)}\n\n`),
-  );
+
+  const blocks = { "README.md": renderHeadline(results), "docs/operations/postgres.md": renderSizing(results) };
+  for (const [path, block] of Object.entries(blocks)) {
+    const text = readFileSync(repositoryPath(path), "utf8");
+    if (!markedBlock.test(text)) throw new Error(`${path} has no <!-- bench:start --> and <!-- bench:end --> markers`);
+    write(
+      path,
+      text.replace(markedBlock, () => `\n${block}\n\n`),
+    );
+  }
+}
+
+function renderSizing(results: Results | undefined): string {
+  const rows: string[][] = [];
+  for (const [count, title] of Object.entries(backlogs)) {
+    const [startMs, memoryMb, tempMb] = ["start", "memory", "temp"].map(
+      (metric) => summarize(results, "takeover", "kron-postgres", `${metric}-${count}`)?.median,
+    );
+    if (startMs === undefined || memoryMb === undefined || tempMb === undefined) return notMeasured;
+
+    // Loading gets 80% of `drain`. Allow for twice the time, and round up to a multiple of the default.
+    const drainSeconds = Math.ceil((2 * startMs) / 0.8 / 10_000) * 10;
+    const loadTime = `${formatValue(startMs / 1_000)} s`;
+    rows.push([
+      `${title} of 2 KB`,
+      loadTime,
+      formatValue(memoryMb, "MB"),
+      formatValue(tempMb, "MB"),
+      `${drainSeconds} s`,
+    ]);
+  }
+
+  const table = formatTable(["Backlog", "Load time", "Memory", "Temporary space", "`drain`"], rows);
+  return `${table}\n\nMeasured on ${results?.workloads.takeover?.machine.description}.`;
 }
 
 function renderHeadline(results: Results | undefined): string {
@@ -150,7 +178,8 @@ function renderWorkload({ name, columns, rows }: Workload, results: Results | un
   const tables = [...new Set(Object.values(columns).map(({ table }) => table))].map((table) => {
     const shown = Object.entries(columns).filter(([, column]) => column.table === table);
     const cells = Object.entries(rows).map(([row, title]) => [title, ...shown.map(([id]) => renderCell(row, id))]);
-    return formatTable([table ?? "", ...shown.map(([, { title }]) => title)], cells);
+    const filled = cells.filter(([, ...values]) => values.some((value) => value !== "–"));
+    return formatTable([table ?? "", ...shown.map(([, { title }]) => title)], filled);
   });
 
   const failures = Object.entries(measured).flatMap(([row, { error }]) =>

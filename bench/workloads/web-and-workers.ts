@@ -27,7 +27,8 @@ export const workload: Workload = {
 the ${roundTripMs} ms that a proxy adds. A start is measured on each worker, because Kron's first one is the leader. CPU per job covers the three
 processes and PostgreSQL, with ${concurrency} callers. Idle statements are counted for ${idleMs / 1_000} seconds. A cold producer is a new process that enqueues
 one job, with as little setup as its queue allows. For lookups, two producers stream jobs at half of the rate that they can sustain, and
-each gets its latest job every ${getIntervalMs} ms. pg-boss has \`notify\` on. This workload requires Linux.`,
+each gets its latest job every ${getIntervalMs} ms. A lookup waits for the leader to take in earlier enqueues, which is what keeps calls in order.
+pg-boss has \`notify\` on. This workload requires Linux.`,
   columns: {
     enqueue: { title: "Round trips to enqueue", unit: "" },
     start: { title: "To start on the first worker", unit: "" },
