@@ -255,6 +255,11 @@ export class StoreNode {
     return new RelayTables(this.table.database, this.table.schema, epoch);
   }
 
+  /** Whether the last `dial` found a leader that holds the lease, but doesn't accept connections. */
+  get isLeaderBusy(): boolean {
+    return this.#failure !== undefined;
+  }
+
   /** The error explaining why calls can't currently reach a leader. */
   get unreachableError(): KronError {
     return (

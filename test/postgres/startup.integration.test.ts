@@ -5,7 +5,11 @@ import { is, match } from "uvu/assert";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { parseStore } from "../../src/config/store-options.ts";
 import type { KronError, KronOptions } from "../../src/index.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { StoreNode } from "../../src/postgres/store-node.ts";
+import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { deferred } from "../../src/system/waiting.ts";
 import { spawnKron } from "../bin/live-process.ts";
 import { Relay } from "../support/link.ts";
@@ -47,6 +51,24 @@ test("shutdown() ends the wait, for start() and the calls behind it", async () =
   const rejections = [kron.start(), echo.enqueue()].map((call) => rejects(call, { code: "KRON_STOPPED" }));
   await warned;
   await Promise.all([kron.shutdown(), ...rejections]);
+});
+
+test("start() outwaits a leader that's loading, and says why", async () => {
+  const store = { url: stores.url, schema: "loading", lease: "4s" };
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const leader = await StoreNode.open(parseStore(store), deps);
+  const options = { ...deps, directory: leader.directory, disk: nodeDisk, profile: "standard" } as const;
+  const log = await leader.lockJournal({ ...options, durability: { kind: "always" }, report: () => undefined });
+
+  // The second warning comes after a call would have given up.
+  let warningCount = 0;
+  const warn = ({ err }: { readonly err?: KronError }): void => {
+    if (err?.code === "KRON_UNREACHABLE" && ++warningCount === 2) void log.abandon();
+  };
+  const { kron } = createApp({ store, logger: { ...quiet, warn } });
+  await kron.start().finally(() => leader.close());
+  await kron.shutdown();
+  is(warningCount, 2);
 });
 
 test("an outbox in another database doesn't hold up the start, and is read once it's up", async () => {
