@@ -5,7 +5,7 @@ import { stallAllowanceMs } from "../primitives/event-loop-stall.ts";
 import { systemClock } from "./system.ts";
 
 /** Resolves after `ms`, or as soon as `signal` is aborted. */
-export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+export function sleep(clock: Clock, ms: number, signal?: AbortSignal, { keepAlive = true } = {}): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) {
       resolve();
@@ -17,7 +17,7 @@ export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
       signal?.removeEventListener("abort", finish);
       resolve();
     };
-    const cancelWait = clock.wakeAfter(ms, finish);
+    const cancelWait = clock.wakeAfter(ms, finish, keepAlive);
     signal?.addEventListener("abort", finish);
   });
 }

@@ -70,7 +70,7 @@ test("a leader keeps the entries that its successor is loading", async () => {
   const deps = { clock: systemClock(), random: systemRandom() };
   const successor = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
   const client = await IpcClient.overSocket((await successor.dial()).socket, deps);
-  const { link } = await client.link(candidateMethod, 0);
+  const { link } = await client.link(candidateMethod, { ageMs: 0, hasState: false });
   const stopped = leader.shutdown({ drain: "2m" });
   await new Promise((resolve) => link.onMessages(() => resolve(link.send(["loading"]))));
   await client.call("journal.compact");

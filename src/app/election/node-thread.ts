@@ -93,8 +93,8 @@ export class NodeThread<Node> {
    * Returns a function that calls the node's method. Once the thread has ended, it rejects with the failure, or
    * `KRON_STOPPED`.
    */
-  method<Name extends keyof Node & string>(name: Name): Node[Name] {
-    return ((...args: readonly unknown[]) => this.#call(name, args)) as Node[Name];
+  method<Name extends keyof Node & string>(name: Name, { keepAlive = true } = {}): Node[Name] {
+    return ((...args: readonly unknown[]) => this.#call(name, args, keepAlive)) as Node[Name];
   }
 
   /**
@@ -112,13 +112,13 @@ export class NodeThread<Node> {
     }
   }
 
-  async #call(method: string, args: readonly unknown[]): Promise<unknown> {
+  async #call(method: string, args: readonly unknown[], keepAlive = true): Promise<unknown> {
     if (this.#hasExited) throw this.#failure ?? stoppedError();
     const id = ++this.#callCount;
     this.#worker.postMessage({ id, method, args } satisfies ToNode);
 
     // The thread may be unreferenced, in which case nothing else keeps the process alive until it responds.
-    const stopKeepingAlive = systemClock().wakeAfter(maxWaitMs, () => undefined);
+    const stopKeepingAlive = systemClock().wakeAfter(maxWaitMs, () => undefined, keepAlive);
     try {
       return await new Promise((resolve, reject) => this.#pendingCalls.set(id, { resolve, reject }));
     } finally {

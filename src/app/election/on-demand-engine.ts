@@ -126,6 +126,7 @@ export class OnDemandEngine {
       startOutbox: thread.method("startOutbox"),
       resume: thread.method("resume"),
       standBy: thread.method("standBy"),
+      watchStandby: thread.method("watchStandby", { keepAlive: false }),
       standDown: thread.method("standDown"),
       drain: thread.method("drain"),
       isDrained: thread.method("isDrained"),
