@@ -19,6 +19,7 @@ import { Relay } from "../support/link.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkNoDuplicateRuns, killApplication, linesAfter, startApplication } from "./applications.ts";
+import { addBacklog } from "./backlog.ts";
 import { checkLoad } from "./load.ts";
 
 const test = suite("postgres faults");
@@ -33,9 +34,11 @@ test.before(async () => {
 test.after(() => server.remove());
 
 test("fails over without waiting for the lease when the leader is killed", async () => {
+  await addBacklog({ store: { url: server.url, schema: "killed" } });
   const first = await startApplication(server.url, "killed", "1h");
   await until(() => linesAfter(first, "run").length > 1, "the first process runs the timer");
   const second = await startApplication(server.url, "killed", "1h");
+  await until(() => second.lines.includes("standby"), "the second process is the standby");
 
   // A follower gets runs too, so only those that are due after the kill prove a failover.
   await killApplication(first);
@@ -43,6 +46,7 @@ test("fails over without waiting for the lease when the leader is killed", async
   const laterRuns = () => linesAfter(second, "end").filter((scheduledAtMs) => Number(scheduledAtMs) > killedAtMs);
   await until(() => laterRuns().length > 1, "the second process runs the timer");
   checkNoDuplicateRuns(first, second);
+  is(second.lines.includes("kept"), true);
 
   await killApplication(second);
   const third = await startApplication(server.url, "killed", "1h");
@@ -74,9 +78,11 @@ test("removes a dead process's temp directory even if its PID has been reused", 
 });
 
 test("a suspended leader repeats no runs when it resumes, and attaches to its successor", async () => {
+  await addBacklog({ store: { url: server.url, schema: "suspended" } });
   const first = await startApplication(server.url, "suspended");
   await until(() => linesAfter(first, "end").length > 0, "the first process runs the timer");
   const second = await startApplication(server.url, "suspended");
+  await until(() => second.lines.includes("standby"), "the second process is the standby");
   first.process.kill("SIGSTOP");
   await until(() => linesAfter(second, "end").length > 1, "the second process runs the timer");
   const before = first.lines.length;
@@ -214,6 +220,7 @@ test("timers resume after a database outage that outlasts the lease", async () =
   const messages: string[] = [];
   const warn = (_fields: object, message: string): void => void messages.push(message);
   const store = { url: server.url, schema: "outage", lease: "1s" };
+  await addBacklog({ store: { ...store, lease: "1h" } });
   const kron = createKron({ dataDir: undefined, store, logger: { ...quiet, warn } });
   let runs = 0;
   await kron.schedule("tick", { every: "20ms" }, () => {
@@ -240,10 +247,11 @@ test("no acknowledged job is lost or runs twice over a slow network", async () =
 
 for (const signal of ["SIGKILL", "SIGQUIT"] as const) {
   test(`no acknowledged job is lost or runs twice when the server gets ${signal} under load`, async () => {
-    await checkLoad(server.url, async () => {
+    const crash = async (): Promise<void> => {
       await server.stop(signal);
       await server.restart();
-    });
+    };
+    await checkLoad(server.url, crash, { hasStandby: true });
   });
 }
 

@@ -1,7 +1,7 @@
 /**
  * `npm run soak -- [--store] [--minutes N] [--seed N]`: runs three apps under a light load for an hour, with deploys
  * and kills, on a shared data directory or on PostgreSQL. Nothing may be lost, only a killed process's finished work
- * may be repeated, and memory, disk use, and latency must stay flat.
+ * may be repeated, and memory, disk use, and latency must stay flat. On PostgreSQL, a backlog must keep a standby.
  *
  * A restart would hide a leak, so after the first sixth, the leader and one follower are spared until the end. Growth
  * is measured over the second half. A new leader starts with a tightly packed snapshot, which takes about ten minutes
@@ -12,7 +12,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { median } from "../../bench/stats.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { defaultStateLimits } from "../../src/core/state/state.ts";
+import { addBacklog, checkBacklog, isStandbyMessage } from "../postgres/backlog.ts";
 import { freshSeed, Seeded } from "../support/seeded.ts";
 import { Kron, type KronOptions } from "../support/shipped.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
@@ -40,6 +42,7 @@ const tolerances = {
   "leader heap MB": [1.05, 0.5],
   "follower heap MB": [1.05, 0.5],
   "engine thread heap MB": [1.05, 0.5],
+  "standby thread heap MB": [1.05, 0.5],
   "leader RSS MB": [1.1, 5],
   "follower RSS MB": [1.1, 5],
   "disk MB": [1.1, 0.25],
@@ -58,8 +61,11 @@ process.exitCode = problems.length === 0 ? 0 : 1;
 async function soak(fleet: Fleet): Promise<readonly string[]> {
   const { ledger, apps } = fleet;
   const random = new Seeded(seed);
-  await fillRetention((apps[0] as App).options, random);
+  const { options } = apps[0] as App;
+  await fillRetention(options, random);
+  if (flags.store) await addBacklog(options);
   await fleet.start();
+
   const startMs = performance.now();
   const elapsedMinutes = (): number => (performance.now() - startMs) / 60_000;
   const samples: Sample[] = [];
@@ -68,7 +74,10 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
   while (elapsedMinutes() < minutes && ledger.problems.length === 0) {
     const stepEnded = sleep(stepMs);
     const leader = await fleet.leader();
-    const [follower, other] = apps.filter((app) => app !== leader) as [App, App];
+    const followers = apps.filter((app) => app !== leader);
+    // The standby is the follower to spare, since it has a state that could leak.
+    const follower = flags.store ? await findStandby(followers) : (followers[0] as App);
+    const other = followers.find((app) => app !== follower) as App;
     if (elapsedMinutes() > minutes / 6) spared ??= [leader, follower];
     const candidates =
       spared === undefined ? [leader, leader, follower, other] : apps.filter((app) => !spared?.includes(app));
@@ -91,13 +100,20 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
   const problems = await fleet.finish();
   const expected = { mayBeEmpty: false, mayHaveFailedSync: false, isSettled: true };
   for (const location of fleet.locations) problems.push(...(await checkWithDoctor(location, expected, false)));
+  if (flags.store) await checkBacklog(options);
   console.log(
     `${ledger.acknowledgedCount} jobs, ${ledger.startCount} attempts, ${faultCounts.SIGTERM} graceful restarts, ${faultCounts.SIGKILL} kills. ` +
       `The ledger and kron doctor found ${problems.length} problems`,
   );
   if (flags.store && samples.some((sample) => sample["engine thread heap MB"] === 0))
     problems.push("The spared leader had no engine thread to measure");
+  if (flags.store && samples.some((sample) => sample["standby thread heap MB"] === 0))
+    problems.push("The spared follower didn't stay the standby");
   return [...problems, ...findGrowth(samples)];
+}
+
+function findStandby(followers: readonly App[]): Promise<App> {
+  return until(() => followers.find(({ stderr }) => isStandbyMessage(stderr)), "there is a standby");
 }
 
 /** Finishes more jobs than the state and the history retain, so that the soak starts with both at their limits. */
@@ -126,6 +142,7 @@ async function measure(fleet: Fleet, [leader, follower]: readonly [App, App]): P
     "leader heap MB": leaderMemory.heapBytes / 2 ** 20,
     "follower heap MB": followerMemory.heapBytes / 2 ** 20,
     "engine thread heap MB": leaderMemory.engineHeapBytes / 2 ** 20,
+    "standby thread heap MB": followerMemory.engineHeapBytes / 2 ** 20,
     "leader RSS MB": leaderMemory.rssBytes / 2 ** 20,
     "follower RSS MB": followerMemory.rssBytes / 2 ** 20,
     "disk MB": (await fleet.diskBytes()) / 2 ** 20,

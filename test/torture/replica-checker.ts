@@ -53,7 +53,12 @@ export type ReplicaFact =
   /** The app was warned that changes may have been lost. */
   | { readonly kind: "warned" }
   /** A warning, which only goes in the trace. */
-  | { readonly kind: "log"; readonly message: string; readonly reason: string | undefined }
+  | {
+      readonly kind: "log";
+      readonly message: string;
+      readonly reason: string | undefined;
+      readonly wasStandby?: boolean;
+    }
   /** A handler returned in process `by`. */
   | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
   /** `finished` resolved with a job's result, which is the fencing token of its last attempt. */

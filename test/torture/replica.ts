@@ -38,8 +38,13 @@ const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
 const noop = (): void => undefined;
 const log = (fields: object, message: string): void =>
-  reportFact({ kind: "log", message, reason: Object(fields).reason ?? Object(fields).err?.message });
-const logger = { debug: noop, info: noop, warn: log, error: log };
+  reportFact({
+    kind: "log",
+    message,
+    reason: Object(fields).reason ?? Object(fields).err?.message,
+    wasStandby: Object(fields).wasStandby,
+  });
+const logger = { debug: noop, info: log, warn: log, error: log };
 /** With a data directory, half of the replicas get a disk that's briefly full. */
 const full =
   shouldDrain || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };

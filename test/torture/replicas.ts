@@ -18,6 +18,7 @@ import { Kron } from "../../src/index.ts";
 import { lockName } from "../../src/journal/fs/files.ts";
 import { readHolder } from "../../src/journal/fs/lock.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { addBacklog, checkBacklog, isStandbyMessage } from "../postgres/backlog.ts";
 import { checkRaces } from "../races/check-races.ts";
 import { checkSequences } from "../races/check-sequences.ts";
 import { Ledger } from "../races/ledger.ts";
@@ -107,8 +108,11 @@ class Fleet {
     const { problems } = this.#checker;
     try {
       this.#pooler = this.#server && (await startRequestedPooler(this.#server));
+      if (this.#server !== undefined) await addBacklog({ store: this.#server.url });
       for (let n = 0; n < replicaCount; n += 1) await this.#start();
       await this.#waitForProgress("at the start");
+      if (this.#server !== undefined) await until(() => this.stats.standbys > 0, "there is a standby");
+
       while (this.stats.rounds < rounds && problems.length === 0) await this.#round();
       if (problems.length === 0) await this.#drain();
     } catch (error) {
@@ -435,6 +439,7 @@ class Fleet {
         : (["--store", this.#server.url] as const);
     const expected = { mayBeEmpty: false, mayHaveFailedSync: false, isSettled: true };
     problems.push(...(await checkWithDoctor(location, expected, false)));
+    if (this.#server !== undefined) await checkBacklog({ store: this.#server.url });
   }
 
   #addToTrace(fact: object): void {
@@ -487,7 +492,11 @@ class Fleet {
     createInterface({ input: child.stdio[3] as Readable }).on("line", (line) => {
       const fact = JSON.parse(line) as ReplicaFact;
       this.#addToTrace({ name, ...fact });
-      if (fact.kind === "log") return;
+      if (fact.kind === "log") {
+        if (isStandbyMessage(fact.message)) this.stats.standbys += 1;
+        if (fact.wasStandby === true) this.stats.keptStates += 1;
+        return;
+      }
 
       hasReported = true;
       this.#starting.delete(name);

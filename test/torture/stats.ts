@@ -21,6 +21,10 @@ export interface TortureStats {
   /** Restores, and failovers to a lagging standby. */
   rollbacks: number;
   openTransactions: number;
+  /** Times that a process caught up as the standby. */
+  standbys: number;
+  /** Terms whose leader already had the state. */
+  keptStates: number;
   checkpoints: number;
   /** Facts that were checked. For replicas, only acknowledged jobs and changes count. */
   facts: number;
@@ -50,6 +54,8 @@ export function emptyStats(): TortureStats {
     dumps: 0,
     rollbacks: 0,
     openTransactions: 0,
+    standbys: 0,
+    keptStates: 0,
     checkpoints: 0,
     facts: 0,
     racingCalls: 0,
@@ -90,13 +96,21 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   const { tears, fullDisks, checkpoints, lost, periods } = stats;
   const replicaCounts = {
     racingCalls: stats.racingCalls,
-    ...(shared === "store" && { orderedSteps: stats.orderedSteps }),
+    ...(shared === "store" && { orderedSteps: stats.orderedSteps, standbys: stats.standbys }),
     facts,
     ...(isLong && {
       kills,
       suspensions,
       ...(shared === "directory" && { fullDisks, stalledDisks: stats.stalledDisks }),
-      ...(shared === "store" && { disconnects, minorFaults, crashes, dumps, rollbacks, openTransactions }),
+      ...(shared === "store" && {
+        disconnects,
+        minorFaults,
+        crashes,
+        dumps,
+        rollbacks,
+        openTransactions,
+        keptStates: stats.keptStates,
+      }),
     }),
   };
   const directoryCounts = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, periods }) };
@@ -123,6 +137,8 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   dumps: "dumps",
   rollbacks: "failovers or restores that lost changes",
   openTransactions: "open transactions",
+  standbys: "standbys",
+  keptStates: "takeovers with a kept state",
   checkpoints: "checkpoints",
   facts: "facts checked",
   racingCalls: "racing calls",
