@@ -53,7 +53,7 @@ export function createOptionsFormatter(): (
   anchorMs: number,
   perTimer: PerTimerOptions,
 ) => ScheduleOptions {
-  const cache = new Map<TimerDefinition, ScheduleOptions>();
+  const cache = new WeakMap<TimerDefinition, ScheduleOptions>();
   return (definition, anchorMs, { payload, tags, group }) => {
     let options = cache.get(definition);
     if (options === undefined) {

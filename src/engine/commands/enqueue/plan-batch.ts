@@ -14,6 +14,7 @@ import { isDebounced } from "../outbox-order.ts";
 import type { Registration } from "../registration.ts";
 import type { ScheduleResult } from "../schedules.ts";
 import { rejectMovedProgress, rejectStaleGroup } from "../stale-options.ts";
+import { withoutDelay } from "../task-defaults.ts";
 import { groupKeyOf } from "./row-jobs.ts";
 
 export interface BatchPlan {
@@ -63,7 +64,7 @@ function planJob(engine: Engine, job: Registration): PlannedJob {
   const { state, recurrences, clock, taskDefaults, outboxOrder, queues } = engine;
   if (job.rejection === undefined) rejectZeroCostIfShared(job, queues);
 
-  const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
+  const { definition, key } = taskDefaults.fill(withoutDelay(job, state.format), tenantOf(job.id));
 
   // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
   const mayMerge = job.intent === "coalesce" && state.timers.indexOf(job.id) !== undefined;
