@@ -52,7 +52,18 @@ export function definitionKey(definition: TimerDefinition): string {
   const optional = encodeOptionalFields(definition);
   // User-supplied strings come last, JSON-encoded if there are several, so that they can't be mistaken for other
   // fields.
-  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
+  const text = `${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
+
+  // `join` makes one flat string. V8 keeps a concatenation as a tree of its parts, which is several times as large.
+  return [
+    target.kind,
+    overlap,
+    retryKey(retry),
+    misfireKey(misfire),
+    timing,
+    historyKey(definition.history),
+    text,
+  ].join();
 }
 
 /**
