@@ -42,6 +42,12 @@ export const reservations: readonly Mutant[] = [
     killedBy: ["engine/commands/back-pressure", "a burst of jobs without payloads stops at the"],
   },
   {
+    bug: "new definitions, tasks, and groups reserve no room",
+    file: "src/engine/commands/back-pressure.ts",
+    from: "growth.objects.set(name, bytes)",
+    killedBy: ["engine/commands/back-pressure", "stops at the heap limit"],
+  },
+  {
     bug: "a tenant's task names stay reserved",
     file: "src/engine/commands/back-pressure.ts",
     from: "this.taskQuota.release(growth.names)",

@@ -35,6 +35,31 @@ for (const resource of ["memory", "disk"] as const) {
   });
 }
 
+const varyingOptions = {
+  timeout: (n: number) => ({ timeout: 1_000 + n }),
+  group: (n: number) => ({ group: `group-${n}` }),
+  task: (n: number) => ({ task: `task-${n}` }),
+};
+
+for (const [name, optionsOf] of Object.entries(varyingOptions)) {
+  for (const change of name === "task" ? ["new jobs"] : ["new jobs", "updates"]) {
+    test(`a burst of ${change} that differ in their ${name} stops at the heap limit`, async () => {
+      const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, heap: 40_000 } });
+      const burst = async (vary: (n: number) => object) => {
+        const calls = idsOf(100).map((id, n) => {
+          const registration = rig.registrationOf(id, { task: "send", after: "1h", ...vary(n) });
+          return codeOf(() => rig.commands.schedules.schedule(registration, () => undefined));
+        });
+        return [...new Set(await rig.settle(Promise.all(calls)))];
+      };
+      if (change === "updates") assert.equal(await burst(() => optionsOf(100)), ["none"]);
+
+      assert.equal(await burst(optionsOf), ["none", "KRON_BACKLOG_FULL"]);
+      assert.ok(rig.engine.backPressure.usage().every(({ usedBytes, limitBytes }) => usedBytes <= limitBytes));
+    });
+  }
+}
+
 test("accepts declarations and changes that add nothing, even over the limit", async () => {
   const backlogLimits = { ...noBacklogLimits };
   const rig = new EngineRig({ backlogLimits });

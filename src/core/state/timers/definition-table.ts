@@ -9,6 +9,13 @@ import { isPublicTimer, type TimerDefinition } from "../../model/timers/timer-de
 
 /** The memory that a definition takes, besides its text. */
 const definitionBytes = 1_024;
+/** A task's lanes, counts, and health checks. */
+export const taskBytes = 8_192;
+
+/** The approximate memory that the definition with this key takes. */
+export function definitionBytesOf(key: string): number {
+  return definitionBytes + 2 * key.length;
+}
 
 interface InternedDefinition {
   readonly number: number;
@@ -41,7 +48,8 @@ export class DefinitionTable {
   #latest: InternedDefinition | undefined;
   #lastNumber = 0;
   #rebootCount = 0;
-  #taskCount = 0;
+  /** How many definitions each task has. */
+  readonly #countsByTask = new Map<string, number>();
   #alertCount = 0;
   #publicTimerCount = 0;
   #keyChars = 0;
@@ -105,7 +113,7 @@ export class DefinitionTable {
     this.#byDefinition.set(entry.definition, entry);
 
     if (isReboot(entry.definition)) this.#rebootCount += 1;
-    if (entry.definition.target.kind === "task") this.#taskCount += 1;
+    if (entry.definition.target.kind === "task") this.#countTask(entry.definition.target.task, 1);
     if (usesAlerts(entry.definition)) this.#alertCount += 1;
     return entry;
   }
@@ -123,9 +131,15 @@ export class DefinitionTable {
     this.#byDefinition.delete(entry.definition);
 
     if (isReboot(entry.definition)) this.#rebootCount -= 1;
-    if (entry.definition.target.kind === "task") this.#taskCount -= 1;
+    if (entry.definition.target.kind === "task") this.#countTask(entry.definition.target.task, -1);
     if (usesAlerts(entry.definition)) this.#alertCount -= 1;
     if (!this.#added.delete(number) || number <= this.#lastTakenNumber) this.#removed.push(number);
+  }
+
+  #countTask(task: string, change: 1 | -1): void {
+    const count = (this.#countsByTask.get(task) ?? 0) + change;
+    if (count === 0) this.#countsByTask.delete(task);
+    else this.#countsByTask.set(task, count);
   }
 
   /** Returns and resets the changes since the last call. */
@@ -175,7 +189,11 @@ export class DefinitionTable {
 
   /** Whether any definition has a task as its target. */
   get hasTasks(): boolean {
-    return this.#taskCount > 0;
+    return this.#countsByTask.size > 0;
+  }
+
+  hasTask(task: string): boolean {
+    return this.#countsByTask.has(task);
   }
 
   /** Whether any definition has `expect`, `heartbeat` or `onDead`. */
@@ -198,9 +216,9 @@ export class DefinitionTable {
     return this.#lastNumber;
   }
 
-  /** The approximate memory that the definitions take. A key repeats its definition's text. */
+  /** The approximate memory that the definitions and their tasks take. A key repeats its definition's text. */
   get bytes(): number {
-    return this.size * definitionBytes + 2 * this.#keyChars;
+    return this.size * definitionBytes + 2 * this.#keyChars + this.#countsByTask.size * taskBytes;
   }
 
   /** Their approximate size in a snapshot. */

@@ -21,6 +21,10 @@ export class GroupTable {
     return this.#byName.size;
   }
 
+  has(group: string): boolean {
+    return this.#byName.has(group);
+  }
+
   /** Returns a timer's group, or undefined if it has none. Doesn't allocate. */
   get(timerIndex: number): string | undefined {
     return this.#names[this.#numbers.get(timerIndex)];
