@@ -21,7 +21,9 @@ test.skipRest(process.platform === "linux" && process.getuid?.() === 0 ? undefin
 const scenarios = [
   { mebibytes: 256, payloadBytes: 20_000, profile: "edge" },
   { mebibytes: 256, payloadBytes: 2_000, profile: "edge" },
-  // About the largest and the smallest that get twice the backlog.
+  // Nearly all of this backlog is in spill files.
+  { mebibytes: 1024, payloadBytes: 200_000, profile: "edge" },
+  // About the largest and the smallest that get twice the backlog by default.
   { mebibytes: 288, payloadBytes: 200_000, profile: "standard" },
   { mebibytes: 160, payloadBytes: 200, profile: "standard" },
 ] as const;

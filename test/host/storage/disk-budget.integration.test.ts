@@ -156,7 +156,7 @@ test("a full disk doesn't lift the backlog's limit", () => {
   assert.strictEqual(new DiskBudget(disk, parseKronOptions({})).backlogBytes, 0);
 });
 
-test("twice the backlog fits only on a small disk with plain snapshots", () => {
+test("twice the backlog fits only while snapshots will stay plain files", () => {
   const gainOf = (options: KronOptions, isLogShared = false): number =>
     Math.round(
       new DiskBudget(disk, parseKronOptions(options), { isLogShared }).backlogBytes /
@@ -169,7 +169,7 @@ test("twice the backlog fits only on a small disk with plain snapshots", () => {
   assert.deepEqual([gainOf({}), gainOf(edge)], [1, 1]);
 
   resize("1g");
-  assert.deepEqual([gainOf({}), gainOf(edge)], [1, 1]);
+  assert.deepEqual([gainOf({}), gainOf(edge), gainOf({ snapshot: "file" }), gainOf(edge, true)], [1, 2, 2, 1]);
 
   resize("256m");
   for (const name of ["kron.snapshot", "kron.snapshot.1"]) {
