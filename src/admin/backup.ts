@@ -229,7 +229,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   const ranges = pruneRecord.ranges
     .filter(({ firstSeq }) => firstSeq <= count)
     .map((range) => ({ ...range, lastSeq: Math.min(range.lastSeq, count) }));
-  if (removedRowsOf(pruneRecord) > 0 || pruneRecord.limits !== undefined)
+  if (removedRowsOf(pruneRecord) > 0)
     batch.put(pruneRecordKey, Buffer.from(JSON.stringify({ ...pruneRecord, ranges })));
 
   await history.verify();

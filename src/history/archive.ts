@@ -1,6 +1,5 @@
 /** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
-import { pickRaisedLimits } from "../core/policy/retention-limits.ts";
 import { type Block, createRowFinder, decodeBlockRows, verifyBlock } from "./block.ts";
 import { emptyPruneRecord, isDropped, type PruneRecord, removedRowsOf } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
@@ -117,7 +116,7 @@ export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
   const isValid = (series: Series, ...numbers: number[]): boolean =>
     seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
   try {
-    const { dropped, ranges, lostRows, limits } = JSON.parse(text) as PruneRecord;
+    const { dropped, ranges, lostRows } = JSON.parse(text) as PruneRecord;
     return {
       dropped: dropped.filter(
         ({ series, reason, rows, bytes, untilMs }) =>
@@ -125,7 +124,6 @@ export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
       ),
       ranges: ranges.filter(({ series, firstSeq, lastSeq }) => isValid(series, firstSeq, lastSeq)),
       lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
-      ...(limits && { limits: pickRaisedLimits(limits) }),
     };
   } catch {
     return emptyPruneRecord;

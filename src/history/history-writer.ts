@@ -3,7 +3,6 @@
  * checkpoint.
  */
 
-import { isDeepStrictEqual } from "node:util";
 import { hourMs } from "../core/time/units.ts";
 import { assert } from "../primitives/assert.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
@@ -160,12 +159,6 @@ export class HistoryWriter implements CheckpointedHistory {
   }
 
   async #savePruneRecord(): Promise<void> {
-    const { pruneRecord, limitsToStore: limits } = this.#history;
-    if (limits !== undefined && !isDeepStrictEqual(limits, pruneRecord.limits ?? {})) {
-      this.#history.pruneRecord = { ...pruneRecord, limits };
-      this.#isPruneRecordSaved = false;
-    }
-
     if (this.#isPruneRecordSaved) return;
     await this.#archive.writePruneRecordJson(JSON.stringify(this.#history.pruneRecord));
     this.#isPruneRecordSaved = true;

@@ -15,7 +15,6 @@ import {
 } from "../core/model/runs/history.ts";
 import { outcomeCode } from "../core/model/runs/outcome.ts";
 import type { Retention } from "../core/model/timers/definition.ts";
-import type { RetentionLimits } from "../core/policy/retention-limits.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
@@ -76,8 +75,6 @@ export class History implements HistorySource {
   catchingUp: Promise<void> | undefined;
   /** Loaded by `verify`, then kept current by `HistoryWriter`. */
   pruneRecord = emptyPruneRecord;
-  /** Replaces `pruneRecord.limits` at the next pruning. Offline commands leave it undefined. */
-  limitsToStore: RetentionLimits | undefined;
   /** Rows that `verify` found neither stored nor accounted for in the prune record. */
   missingRows = 0;
   readonly #deps: HistoryDeps;

@@ -13,7 +13,6 @@
 import { retentionMsOf } from "../core/model/runs/history.ts";
 import { Status } from "../core/model/runs/outcome.ts";
 import type { Retention } from "../core/model/timers/definition.ts";
-import type { RetentionLimits } from "../core/policy/retention-limits.ts";
 import { correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
 import { type Dependency, isUnfinishedPhase } from "../core/state/timers/dependency-table.ts";
@@ -42,8 +41,6 @@ export interface PruneRecord {
   readonly ranges: readonly DroppedRange[];
   /** Missing rows that `kron journal compact` has written off. */
   readonly lostRows: number;
-  /** What a process has to retain, unless its own options say otherwise. */
-  readonly limits?: RetentionLimits;
 }
 
 /** The prune record for an archive that has never dropped anything. */

@@ -1,8 +1,9 @@
 /**
- * Administrative state (tokens, sync marks, lost nodes, and clock corrections), as plain data for snapshots and the
- * digest.
+ * Administrative state (tokens, sync marks, lost nodes, clock corrections, and retention), as plain data for snapshots
+ * and the digest.
  */
 
+import type { LoggedLimits } from "../policy/retention-limits.ts";
 import type { ClockCorrection } from "./clock-corrections.ts";
 import type { State } from "./state.ts";
 import type { LoggedMark } from "./sync-marks.ts";
@@ -14,18 +15,23 @@ export type AdminLists = readonly [
   marks: readonly LoggedMark[],
   lostNodes: readonly (readonly [node: string, sinceMs: number])[],
   clockCorrections?: readonly ClockCorrection[],
+  retention?: LoggedLimits | null,
 ];
 
 /** Copies the administrative state. Returns undefined if there is none. */
-export function adminListsOf({ tokens, syncMarks, lostNodes, clockCorrections }: State): AdminLists | undefined {
+export function adminListsOf(state: State): AdminLists | undefined {
+  const { tokens, syncMarks, lostNodes, clockCorrections, retention } = state;
   const marks = syncMarks.all;
   const lists = [tokens?.map(toLoggedToken) ?? null, marks, [...lostNodes]] as const;
+  if (retention === null || retention.length > 0) return [...lists, clockCorrections, retention];
   if (clockCorrections.length > 0) return [...lists, clockCorrections];
   return tokens === undefined && marks.length === 0 && lostNodes.size === 0 ? undefined : lists;
 }
 
 /** Restores the result of `adminListsOf`. */
-export function restoreAdminLists(state: State, [tokens, marks, lostNodes, clockCorrections = []]: AdminLists): void {
+export function restoreAdminLists(state: State, lists: AdminLists): void {
+  const [tokens, marks, lostNodes, clockCorrections = [], retention = []] = lists;
+  state.retention = retention;
   state.clockCorrections = clockCorrections;
   state.tokens = tokens?.map(fromLoggedToken);
   for (const mark of marks) state.syncMarks.set(mark);

@@ -252,13 +252,17 @@ export class ServerNode {
     const { dataDir, runtime, node, unavailable } = this.#deps;
     const { clock, logger, random } = runtime;
     const deps = { disk: runtime.disk ?? nodeDisk, clock, logger };
-    const location = {
+    const host = this.#host;
+    const auditOptions = {
+      ...deps,
       directory: dataDir,
       nodeId: this.#name,
       maxFileBytes: maxAuditFileBytes,
-      maxBytes: this.#host.maxAuditBytes,
+      get maxBytes() {
+        return host.maxAuditBytes;
+      },
     };
-    const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
+    const audit = new ThrottledAuditLog(new AuditWriter(auditOptions), clock);
     this.#closers.push(() => audit.close());
 
     const { state } = service.engine;

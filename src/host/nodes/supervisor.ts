@@ -157,6 +157,9 @@ export class Supervisor {
       report: (instance, report, pid) => this.#report(instance, report, pid),
       onAwaitedChange: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
     });
+
+    // An upgrade settles the retention limits, so it waits to hear the app's.
+    host.engine.readerFormats.push(() => (this.#wasReady || host.hasHadApp ? [] : [0]));
     this.#watcher = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
   }
 

@@ -1,50 +1,127 @@
 /**
  * Decides which retention limits are in force. A limit that this process was given wins. Otherwise, it's the highest of
- * the default, what's stored with the data, and what attached apps ask for.
+ * the default, what's in the log, and what attached apps ask for. The leader logs the result.
  *
- * A limit below the default is never stored, or one script would shorten everyone's.
+ * A limit below the default is never logged, or one script would shorten everyone's.
  */
 
 import { isDeepStrictEqual } from "node:util";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { limitNames, pickRaisedLimits, type RetentionLimits } from "../../core/policy/retention-limits.ts";
-import { readPruneRecord } from "../../history/archive.ts";
-import type { History } from "../../history/history.ts";
+import { Kind } from "../../core/model/record.ts";
+import {
+  type AllLimits,
+  defaultLimits,
+  fromLoggedLimits,
+  type LoggedLimits,
+  mapLimits,
+  type RetentionLimits,
+  retentionSinceFormat,
+  toLoggedLimits,
+} from "../../core/policy/retention-limits.ts";
+import type { Engine } from "../../engine/engine.ts";
 
 export class StoredRetention {
-  /** The process's settings, whose `retention` and `outputLimits` follow the limits as they're raised. */
-  readonly settings: KronSettings;
+  /** The settings to prune by. Their `retention` and `outputLimits` follow `enforced`. */
+  readonly pruningSettings: KronSettings;
+  /** Until we know what the log holds, anything that this process wasn't given is unlimited. */
+  enforced: AllLimits = defaultLimits;
+  readonly #given: KronSettings;
+  readonly #openedAtMs: number;
+  #engine: Engine | undefined;
+  #onChanged: (() => void) | undefined;
+  /** Null while the log's limits are unknown. */
+  #logged: LoggedLimits | null = null;
+  /** What attached apps have asked for, until it's in the log. */
+  #requested: RetentionLimits = {};
+  #isCaughtUp = false;
+  #isStored = false;
+  #storing: Promise<void> | undefined;
 
   constructor(settings: KronSettings) {
-    this.settings = { ...settings, retention: { ...settings.retention }, outputLimits: { ...settings.outputLimits } };
+    this.#given = settings;
+    this.#openedAtMs = settings.clock.nowMs();
+    this.pruningSettings = withLimits(settings, defaultLimits);
+    this.#enforce();
   }
 
-  /** Adopts the limits in the prune record. Call it before anything is pruned. Propagates the archive's errors. */
-  async load(history: History): Promise<void> {
-    const record = history.archive && (await readPruneRecord(history.archive));
-    this.raise(history, record?.limits ?? {});
+  /** The process's settings, with the limits that we know of. */
+  get settings(): KronSettings {
+    return withLimits(this.#given, this.#limits);
   }
 
-  /** Returns whether a limit has changed, in which case the history's next pruning stores it. */
-  raise(history: History, requested: RetentionLimits): boolean {
-    const { givenLimits, retention, outputLimits } = this.settings;
-    const before = history.limitsToStore ?? {};
-    const entries = limitNames.map((name) => [
-      name,
-      givenLimits[name] ?? Math.max(before[name] ?? 0, requested[name] ?? 0),
-    ]);
-    const limits = pickRaisedLimits(Object.fromEntries(entries));
+  /** Starts following the engine's log. Resolves like `raise`. */
+  start(engine: Engine, onChanged: () => void): Promise<void> {
+    this.#engine = engine;
+    const stored = this.raise({});
+    this.#onChanged = onChanged;
+    return stored;
+  }
 
-    history.limitsToStore = limits;
-    Object.assign(retention, {
-      ageMs: limits.historyAgeMs ?? retention.ageMs,
-      bytes: limits.historyBytes ?? retention.bytes,
+  /** Adopts higher limits. If the log can take them now, resolves once it has. Otherwise, `sync` stores them later. */
+  async raise(limits: RetentionLimits): Promise<void> {
+    this.#requested = mapLimits((name) => Math.max(this.#requested[name] ?? 0, limits[name] ?? 0));
+    this.#enforce();
+    this.sync();
+    while (this.#storing !== undefined) await this.#storing;
+  }
+
+  /** Call after each batch of entries. */
+  sync(): void {
+    const engine = this.#engine;
+    if (engine === undefined) return;
+
+    // A node that's behind may have yet to apply a higher limit.
+    const { state, logWriter, isInService } = engine;
+    this.#isCaughtUp ||= isInService || state.atMs >= this.#openedAtMs;
+    if (!this.#isCaughtUp || logWriter.formatToWrite() < retentionSinceFormat) return;
+
+    if (state.retention !== this.#logged) {
+      this.#logged = state.retention;
+      this.#enforce();
+    }
+
+    if (!this.#isStored && this.#storing === undefined && isInService && logWriter.isWritable) this.#store(engine);
+  }
+
+  get #limits(): AllLimits {
+    const logged = fromLoggedLimits(this.#engine?.state.retention ?? []);
+    return mapLimits((name) => this.#given.givenLimits[name] ?? Math.max(logged[name], this.#requested[name] ?? 0));
+  }
+
+  #enforce(): void {
+    const before = this.enforced;
+    this.enforced =
+      this.#logged === null ? mapLimits((name) => this.#given.givenLimits[name] ?? Infinity) : this.#limits;
+    this.#isStored = false;
+
+    const { retention, outputLimits } = withLimits(this.#given, this.enforced);
+    Object.assign(this.pruningSettings.retention, retention);
+    Object.assign(this.pruningSettings.outputLimits, outputLimits);
+    if (!isDeepStrictEqual(this.enforced, before)) this.#onChanged?.();
+  }
+
+  #store({ logWriter }: Engine): void {
+    const limits = toLoggedLimits(this.#limits);
+    if (isDeepStrictEqual(limits, this.#logged)) {
+      this.#isStored = true;
+      this.#requested = {};
+      return;
+    }
+
+    this.#storing = new Promise((resolve) => {
+      logWriter.propose([Kind.RETENTION_SET, limits], () => {
+        this.#storing = undefined;
+        resolve();
+      });
     });
-    Object.assign(outputLimits, {
-      ageMs: limits.outputAgeMs ?? outputLimits.ageMs,
-      bytes: limits.outputBytes ?? outputLimits.bytes,
-      runs: limits.outputRuns ?? outputLimits.runs,
-    });
-    return !isDeepStrictEqual(limits, before);
   }
+}
+
+function withLimits(settings: KronSettings, limits: AllLimits): KronSettings {
+  const { historyAgeMs, historyBytes, outputAgeMs, outputBytes, outputRuns } = limits;
+  return {
+    ...settings,
+    retention: { ...settings.retention, ageMs: historyAgeMs, bytes: historyBytes },
+    outputLimits: { ...settings.outputLimits, ageMs: outputAgeMs, bytes: outputBytes, runs: outputRuns },
+  };
 }

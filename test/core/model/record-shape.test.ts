@@ -77,6 +77,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TOKEN_CREATED, ["ci", "a".repeat(64), "reader", null, null, 5], 0],
   [Kind.TOKEN_REVOKED, "ci"],
   [Kind.TOKENS_IMPORTED, []],
+  [Kind.RETENTION_SET, [0, 0, 0, 0, 50, 0]],
   [Kind.SYNC_MARKED, [["a", "main", "", "f00d"]]],
   [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],
   [Kind.ISSUE_ESCALATED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],

@@ -1,10 +1,14 @@
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { freePort } from "../../../scripts/harness/free-port.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { Kind } from "../../../src/core/model/record.ts";
 import { formatRunId } from "../../../src/core/model/runs/run.ts";
+import { fromLoggedLimits } from "../../../src/core/policy/retention-limits.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { readJournal } from "../../../src/journal/reader.ts";
 import { runLogPath } from "../../../src/output/run-log-paths.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { KronProcess, kronAsync } from "../../bin/kron-process.ts";
@@ -12,6 +16,8 @@ import { allocatePeers, createNode, deploy, skipReasonOf, stopAll } from "../../
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { Kron, type KronOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
+import { releasesPath } from "../../upgrade/frozen-data.ts";
+import { loadDirectory } from "../../upgrade/frozen-files.ts";
 
 const test = suite("stored retention");
 test.after(removeDirectories);
@@ -123,8 +129,12 @@ test("a server keeps its --audit-size", async () => {
     }
   }
 
-  const { limits } = JSON.parse(readFileSync(join(dataDir, "history", "dropped.json"), "utf8"));
-  assert.deepEqual(limits, { auditBytes: 2 ** 31 });
+  const logged: number[] = [];
+  readJournal(dataDir, nodeDisk, (_index, _term, [, ...records]) => {
+    for (const record of records)
+      if (record[0] === Kind.RETENTION_SET) logged.push(fromLoggedLimits(record[1]).auditBytes);
+  });
+  assert.deepEqual(logged, [2 ** 31]);
 });
 
 test("every node of a cluster keeps its limits", async () => {
@@ -138,6 +148,55 @@ test("every node of a cluster keeps its limits", async () => {
     } finally {
       await stopAll(nodes);
     }
+  }
+});
+
+test("a node that never had the limits gets them from the cluster", async () => {
+  const peers = await allocatePeers("n1", "n2", "n3");
+  const members = Object.keys(peers).map((id) => ({ id, dataDir: freshDirectory() }));
+  const nodes = members.map(({ id, dataDir }) => createNode(id, peers, { dataDir, ...(id === "n1" && options) }));
+  try {
+    await Promise.all(nodes.map((node) => node.start()));
+    await stopAll(nodes.splice(0, 1));
+    await nodes[0]?.enqueue("bill", null);
+    for (const { dataDir } of members.slice(1)) assert.deepEqual(await retentionOf(["--data-dir", dataDir]), raised);
+  } finally {
+    await stopAll(nodes);
+  }
+});
+
+test("the limits are on disk when start() resolves, and outlive a damaged prune record", async () => {
+  const [dataDir, copy] = [freshDirectory(), freshDirectory()];
+  await using app = createKron({ dataDir, ...options });
+  await app.start();
+  cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock)$/.test(path) });
+  await app.shutdown();
+  mkdirSync(join(copy, "history"), { recursive: true });
+  writeFileSync(join(copy, "history", "dropped.json"), "{");
+
+  await using script = createKron({ dataDir: copy });
+  await script.start();
+  assert.deepEqual(await retentionOf(["--data-dir", copy]), raised);
+});
+
+test("the defaults delete none of rc.2's history until the data is upgraded", async () => {
+  const tenYears = { history: { age: "3650d" } } as const;
+  let count: number | undefined;
+  for (const given of [tenYears, {}]) {
+    const dataDir = freshDirectory();
+    loadDirectory(join(releasesPath, "1.0.0-rc.2", "directory-file"), dataDir);
+    const clock = new VirtualClock(Date.UTC(2030, 0));
+    const countAfter = async (duration: "5s" | "2h", limits: KronOptions = {}): Promise<number> => {
+      await using kron = createKron({ dataDir, clock, ...limits });
+      await kron.start();
+      await clock.advance(duration);
+      return await kron.jobs.count({ state: "completed" });
+    };
+
+    count ??= await countAfter("5s", tenYears);
+    assert.equal(await countAfter("5s"), count);
+    await countAfter("2h", given);
+    assert.equal((await countAfter("5s")) >= count, given === tenYears);
   }
 });
 
