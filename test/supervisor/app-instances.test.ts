@@ -93,6 +93,22 @@ test("counts crashes until a process stays ready for a minute, or a reload succe
   assert.is(crashes(), 0);
 });
 
+test("exit code 0 counts as a crash only if the process keeps exiting right away", async () => {
+  const rig = await Rig.ready(1, { restart: "always" });
+  const crashesAfterExits = async (uptimeMs: number) => {
+    for (let exits = 0; exits < 3; exits++) {
+      await rig.clock.advance(uptimeMs);
+      await rig.exit(0, { code: 0, signal: undefined, isFailure: false });
+      await rig.clock.advance(4_000);
+      await rig.ready(0);
+    }
+    return rig.instances.views()[0]?.crashes;
+  };
+
+  assert.is(await crashesAfterExits(defaultChildPolicy.stableMs), 0);
+  assert.is(await crashesAfterExits(0), 3);
+});
+
 test("reloads requested during a reload are coalesced into one more", async () => {
   const rig = await Rig.ready(1);
   const all = [rig.instances.reload(), rig.instances.reload(), rig.instances.reload()];

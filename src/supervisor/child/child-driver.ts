@@ -305,7 +305,10 @@ export class ChildDriver {
   #recordExit(report: ChildReport): void {
     const event = report.kind === "reload-failed" ? report.reason : report;
     if (event.kind === "exited") this.#lastExit = event.exit;
-    if (event.kind === "restarting" && this.#lastExit?.isFailure === true) this.#crashCount += 1;
+    if (event.kind !== "restarting") return;
+
+    // With `--restart always`, a process that keeps exiting at once is down, even if its exit code is 0.
+    if (this.#lastExit?.isFailure === true || event.failures > 1) this.#crashCount += 1;
   }
 
   #rejectReloads(report: ChildReport): void {
