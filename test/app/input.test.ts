@@ -54,7 +54,9 @@ for (const role of ["leader", "attached"] as const) {
     await instances.attached.start({ attach: true });
     const common = { unique: "waiting", after: "1h" } as const;
     const enqueue = (id: string, options: JobOptions) => kron.enqueue("sync", 1, { ...common, ...options, id });
-    const optionsOf = async (id: string) => (await storedView(kron, id))?.options;
+    // A job only stores its due time, so `after` is whatever was left of the delay at the last call.
+    const optionsOf = async (id: string) => ({ ...(await storedView(kron, id))?.options, after: undefined });
+    const dueTimeOf = async (id: string) => Number((await storedView(kron, id))?.nextRunAtMs);
 
     const calls: JobOptions[] = [
       { group: "acme", timeout: "1m", retry: { base: "5s" }, priority: 7 },
@@ -63,7 +65,10 @@ for (const role of ["leader", "attached"] as const) {
       {},
     ];
     await enqueue("expected", Object.assign({}, ...calls));
-    for (const options of calls) await enqueue("sequential", options);
+    const dueTimes: number[] = [];
+    for (const options of calls) dueTimes.push(await dueTimeOf((await enqueue("sequential", options)).id));
+    for (const dueMs of dueTimes) is(dueMs, dueTimes[0]);
+
     await Promise.all(calls.map((options) => enqueue("concurrent", options)));
     for (const options of calls) {
       const job = { ...common, ...options, task: "sync", payload: 1, id: "batch" };
