@@ -124,6 +124,20 @@ class Deployment {
     return !leader.hasDownloaded;
   }
 
+  /** Fails over to the replica without an outage, so the lease doesn't expire. */
+  async switchOver(): Promise<void> {
+    const primary = this.server;
+    ok(this.#replica);
+    this.server = this.#replica;
+    await this.server.promote();
+
+    for (const worker of this.workers) {
+      worker.disconnect();
+      worker.reconnect(this.server);
+    }
+    await primary.remove();
+  }
+
   /** Saves the leader's state, and checks what a new process makes of that. */
   async verify(worker: Worker): Promise<void> {
     await this.park(worker, "after");
@@ -225,6 +239,13 @@ scenario("reloads when a failover loses only history and a snapshot", async (dep
   await deployment.addReplica();
   await kron.checkpoint();
   is(await deployment.outage(), false);
+});
+
+scenario("reloads when a failover loses only history, within the lease", async (deployment, leader) => {
+  await deployment.addReplica();
+  await leader.kron.checkpoint();
+  await deployment.switchOver();
+  await until(() => leader.hasDownloaded && leader.terms.length > 1, "the leader has reloaded");
 });
 
 for (const [problem, damage] of Object.entries({

@@ -64,25 +64,31 @@ export class HistoryTable implements Archive {
   }
 
   /** Rejects with `KRON_NOT_LEADER` if the block is refused, so that the caller keeps its rows readable in memory. */
-  async append({ header, bytes }: Block): Promise<void> {
+  async append(block: Block): Promise<void> {
+    const { header, bytes } = block;
     const { schema, confirmedSeq } = this.#table;
     const { series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
-    // After a database failover, the new primary may be missing the entries that these rows came from.
+    const hasHistory = this.#table.hasHistorySql(this.#epoch);
+    // After a database failover, the new primary may be missing the entries that these rows came from, or an earlier
+    // block. No replay would fill a gap before this one.
     const text = `insert into "${schema}".history
         (series, first_seq, last_seq, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
       select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
       where ${this.#isLeaderSql} and not exists (select ${this.#fromSql} where series = $1 and last_seq >= $3)
-        and (select last from "${schema}".log order by position desc limit 1) >= $13
+        and (select last from "${schema}".log order by position desc limit 1) >= $13 and ${hasHistory}
       on conflict do nothing`;
 
     const terms = bloomFilterOf(termsOf(bytes, header));
     const summary = [series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
     const { rowCount } = await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
-    if (rowCount === 1) return;
 
     const storedSql = `select last_seq ${this.#fromSql} where series = $1 and last_seq >= $2 limit 1`;
-    const stored = await this.#query(storedSql, [series, lastSeq]);
-    if (stored.rows.length === 0) throw notLeaderError();
+    const isStored = rowCount === 1 || (await this.#query(storedSql, [series, lastSeq])).rows.length > 0;
+    if (isStored) return this.#table.recordHistory(this.#epoch, series, lastSeq);
+
+    // We may have pruned the missing block ourselves in the meantime.
+    if (hasHistory !== this.#table.hasHistorySql(this.#epoch)) return this.append(block);
+    throw notLeaderError();
   }
 
   /** The next synchronous commit flushes these rows too. */
@@ -109,6 +115,7 @@ export class HistoryTable implements Archive {
   }
 
   async drop({ series, firstSeq, lastSeq }: Summary): Promise<void> {
+    this.#table.forgetHistory(this.#epoch, series, lastSeq);
     const text = `delete ${this.#fromSql} where series = $1 and first_seq >= $2 and last_seq <= $3 and ${this.#isLeaderSql}`;
     await this.#query(text, [series, firstSeq, lastSeq]);
   }

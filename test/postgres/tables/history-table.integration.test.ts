@@ -1,11 +1,14 @@
+import { fileURLToPath } from "node:url";
 import { equal, is, match, ok } from "uvu/assert";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { type HistoryFilter, unlimitedRetention } from "../../../src/core/model/runs/history.ts";
 import { inspectHistory } from "../../../src/history/archive.ts";
 import { History } from "../../../src/history/history.ts";
 import { HistoryWriter } from "../../../src/history/history-writer.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { HistoryTable, readLastSeqs } from "../../../src/postgres/tables/history-table.ts";
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
+import { uploadSnapshot } from "../../../src/postgres/tables/snapshots.ts";
 import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -83,6 +86,33 @@ test("a deposed leader stores nothing, and still finds the rows that it couldn't
   is((await readLastSeqs(table)).get("jobs"), 10);
   equal(toExpectedRows(await readAll(history)), lab.rows);
   is(code, "KRON_NOT_LEADER");
+  await table.database.close();
+});
+
+test("a leader whose last block is lost can't write past it, replace its entries, or renew its lease", async () => {
+  const table = await freshLogTable(server);
+  const { epoch, write } = await createLeader(table);
+  await write(2, 10);
+  await table.database.query(`delete from "${table.schema}".history where last_seq = 20`);
+
+  const snapshot = { epoch, number: 1, seq: 0, kind: "file" } as const;
+  const upload = () => uploadSnapshot(table, snapshot, nodeDisk, fileURLToPath(import.meta.url), () => true);
+  equal(
+    [await table.renew(epoch, 0), await codeOf(upload), await codeOf(() => write(1, 10))],
+    [false, "KRON_NOT_LEADER", "KRON_NOT_LEADER"],
+  );
+  await table.database.close();
+});
+
+test("a leader that prunes its last block carries on", async () => {
+  const table = await freshLogTable(server);
+  const { epoch, lab, writer, write } = await createLeader(table, undefined, { ...unlimitedRetention, ageMs: monthMs });
+  await write(2, 10);
+  await writer.prune(lab.atMs + 2 * monthMs, synced);
+  is((await readLastSeqs(table)).get("jobs"), 0);
+
+  is(await table.renew(epoch, 0), true);
+  await write(1, 10);
   await table.database.close();
 });
 
