@@ -1,12 +1,15 @@
 /** Which problems with the database a start waits out, and which it reports. */
 
 import { rejects } from "node:assert/strict";
-import { is, match } from "uvu/assert";
+import { mock } from "node:test";
+import { is, match, ok } from "uvu/assert";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { StoreElection } from "../../src/app/election/store-election.ts";
 import { parseStore } from "../../src/config/store-options.ts";
-import type { KronError, KronOptions } from "../../src/index.ts";
+import { type LeadOptions, StoreEngine } from "../../src/host/nodes/store-engine.ts";
+import { Kron, type KronError, type KronOptions } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -69,6 +72,39 @@ test("start() outwaits a leader that's loading, and says why", async () => {
   await kron.start().finally(() => leader.close());
   await kron.shutdown();
   is(warningCount, 2);
+});
+
+test("start() outlasts its own slow load, even if that costs it the lease", async () => {
+  const store = { url: stores.url, schema: "slow", lease: "4s" };
+  const rival = await StoreNode.open(parseStore(store), { clock: systemClock(), random: systemRandom() });
+
+  // The first timeout has already passed when the load ends.
+  const { join } = StoreElection.prototype;
+  mock.method(StoreElection.prototype, "join", function (this: StoreElection, signal: AbortSignal) {
+    const { callTimeoutMs } = this;
+    const joined = join.call(Object.assign(this, { callTimeoutMs: 0 }), signal);
+    Object.assign(this, { callTimeoutMs });
+    return joined;
+  });
+
+  const { lead } = StoreEngine.prototype;
+  const { mock: leads } = mock.method(StoreEngine.prototype, "lead");
+  leads.mockImplementationOnce(async function (this: StoreEngine, options: LeadOptions) {
+    const isNewTerm = await lead.call(this, options);
+    await rival.table.acquire((await rival.table.head()).epoch);
+    await this.standDown();
+    return isNewTerm;
+  });
+
+  // With `disk`, the engine stays in this thread.
+  const kron = new Kron({ store, logger: quiet, disk: nodeDisk } as KronOptions);
+  try {
+    await kron.start();
+    ok(leads.callCount() > 1);
+  } finally {
+    mock.restoreAll();
+    await Promise.all([kron.shutdown(), rival.close()]);
+  }
 });
 
 test("an outbox in another database doesn't hold up the start, and is read once it's up", async () => {
