@@ -71,6 +71,16 @@ test("accepts declarations and changes that add nothing, even over the limit", a
   assert.ok((await rig.settle(rig.commands.cancel("job", false))).changed);
 });
 
+test("a backlog that's full of similar jobs still lets one change its options", async () => {
+  const backlogLimits = { ...noBacklogLimits, heap: 1_000_000 };
+  const service = new ServiceRig({ backlogLimits });
+  await service.call("job.enqueue", { jobs: ["urgent", "other"].map((id) => ({ id, task: "mail", after: "1h" })) });
+  backlogLimits.memory = 1;
+
+  for (const options of [{ priority: 5 }, { group: "vip" }, { task: "renamed" }])
+    assert.is(await codeOf(() => service.call("job.update", { id: "urgent", options })), "none");
+});
+
 test("a write that fails gives its room back", async () => {
   const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, payloads: 1_500 } });
   await rig.add("first", { after: "1h" });
