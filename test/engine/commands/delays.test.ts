@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { timerLine } from "../../../src/admin/export.ts";
+import { SnoozeError } from "../../../src/core/model/timers/retry.ts";
 import { parseDependsOn } from "../../../src/core/options/depends-on.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import type { Registration } from "../../../src/engine/commands/registration.ts";
@@ -77,6 +78,29 @@ test("correcting the clock doesn't cut short the delay of a dependent that was r
   await rig.clock.advance("3m");
   await enqueue(rig, "other", "5h");
   rig.clock.stepWallClock("-10m");
+  await enqueue(rig, "another", "5h");
+
+  await assertStartsIn(rig, work, 55);
+});
+
+test("correcting the clock doesn't cut short a snooze that a request inherits from a running job", async () => {
+  const rig = new EngineRig();
+  await rig.clock.advance("2m");
+  const work = new Work(rig, 10_000);
+  rig.task("remind", async (context) => {
+    await work.run(context);
+    if (work.startedAt.length === 1) throw new SnoozeError("1h");
+  });
+
+  await enqueue(rig, "job", "1s", { intent: "coalesce" });
+  await rig.clock.advance("5s");
+  await enqueue(rig, "job", "30m", { intent: "coalesce" });
+  await rig.clock.advance("2m");
+  rig.clock.stepWallClock("10m");
+  await rig.clock.advance("3m");
+  await enqueue(rig, "other", "5h");
+  rig.clock.stepWallClock("-10m");
+  await enqueue(rig, "another", "5h");
 
   await assertStartsIn(rig, work, 55);
 });
