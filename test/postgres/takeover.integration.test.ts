@@ -3,12 +3,13 @@
 import { copyFileSync, existsSync, readdirSync, rmSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { equal, is, ok } from "uvu/assert";
+import { equal, is, match, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
 import { snapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { Relay } from "../support/link.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -263,19 +264,15 @@ for (const [problem, damage] of Object.entries({
 
 scenario("a kept state adopts the retention that another leader has stored", async (deployment, leader) => {
   const { server } = deployment;
-  const readLimits = () => server.sql("select dropped::jsonb -> 'limits' from kron.head");
-  let limits = "";
   const raiseLimits = async (): Promise<void> => {
     const other = createKron({ dataDir: undefined, store: server.url, history: { age: "900d" } });
     await other.start();
-    await until(async () => (await readLimits()).includes("historyAgeMs"), "the limit is stored");
-    limits = await readLimits();
     await other.shutdown();
   };
 
   is(await deployment.outage(raiseLimits), true);
   await leader.kron.checkpoint();
-  is(await readLimits(), limits);
+  match((await kronAsync(["status", "--store", server.url])).stdout, "900d");
 });
 
 scenario("a standby that's left behind by a snapshot loads again, and reports it", async (deployment, leader) => {
