@@ -354,8 +354,6 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
   const isShared = operations[name].kind === "change" && /^(?:all|queue)\./.test(name);
   if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : noTenant);
 
-  // `isDeclared` skips the check that the queue exists, so it's reserved for processes that define the queue.
-  if ("isDeclared" in properties) input.isDeclared = undefined;
   // Other options could point a job at another task.
   if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload", "group"]));
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
