@@ -366,7 +366,7 @@ export class ClusterLog implements Log, ClusterControl {
       retryDelayMs,
       addressOf: () => this.#addressOf(this.membership.status.lead),
       send: (address) => this.#call(address, method, params, signal),
-      shouldRetry: (error) => isSafeToRetry(error) && clock.monotonicMs() < deadlineMs,
+      shouldRetry: (error) => isSafeToRetry(error) && signal?.aborted !== true && clock.monotonicMs() < deadlineMs,
     });
   }
 

@@ -9,12 +9,14 @@ import { waitForQuorum } from "../../cluster/discovery.ts";
 import type { ClusterSettings } from "../../cluster/membership.ts";
 import { openNode } from "../../cluster/open-node.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
+import { pickRaisedLimits } from "../../core/policy/retention-limits.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
 import { toKronError } from "../../ipc/protocol.ts";
 import type { IpcServer } from "../../ipc/server.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { sleep } from "../../system/waiting.ts";
 import { systemZones } from "../../system/zone-source.ts";
 import { EngineHost } from "../engine-host.ts";
 import { createLocalService, createOutputEmitter, type LocalServiceOptions } from "../local-service.ts";
@@ -30,6 +32,8 @@ export interface EngineNodeDeps extends Omit<LocalServiceOptions, "disk"> {
   /** Whether the node holds back runs if it becomes the leader now. */
   readonly startsPaused?: () => boolean;
 }
+
+const leaderRetryMs = 1_000;
 
 /** An open node. Closing `host` closes all of it. */
 export class EngineNode {
@@ -81,6 +85,7 @@ export class EngineNode {
 
     log?.acceptApps((app) => socket.admit(app));
     log?.handleRequests("app.alive", async (appId) => host.engine.apps.onThreadHeartbeat(String(appId)) ?? null);
+    log?.handleRequests("retention.raise", (limits) => host.raiseRetention(pickRaisedLimits(limits)));
 
     if (log !== undefined && cluster?.peers !== undefined) {
       const { signal } = closing;
@@ -91,6 +96,23 @@ export class EngineNode {
       );
     }
 
+    if (log !== undefined) void this.#shareRetention(log, closing.signal);
     return socket;
+  }
+
+  /** Gives the leader this node's higher limits, as an attached app does. Otherwise, it would prune by the defaults. */
+  async #shareRetention(log: ClusterLog, signal: AbortSignal): Promise<void> {
+    const { givenLimits, clock } = this.#deps.settings;
+    const limits = pickRaisedLimits(givenLimits);
+    if (Object.keys(limits).length === 0) return;
+
+    while (!signal.aborted) {
+      try {
+        await log.request("retention.raise", limits, signal);
+        return;
+      } catch {
+        await sleep(clock, leaderRetryMs, signal);
+      }
+    }
   }
 }

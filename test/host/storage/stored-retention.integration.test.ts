@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readdirSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { freePort } from "../../../scripts/harness/free-port.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
@@ -162,6 +163,31 @@ test("a node that never had the limits gets them from the cluster", async () => 
     for (const { dataDir } of members.slice(1)) assert.deepEqual(await retentionOf(["--data-dir", dataDir]), raised);
   } finally {
     await stopAll(nodes);
+  }
+});
+
+test("a server that follows gives its limits to the leader", async () => {
+  const servers: KronProcess[] = [];
+  const start = async (...flags: string[]) => {
+    const [dataDir, http, raft] = [freshDirectory(), `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+    const location = ["--data-dir", dataDir, "--http", http, "--raft", raft];
+    servers.push(new KronProcess(["server", "start", ...location, "--cluster-token", "t".repeat(32), ...flags]));
+    await until(() => fetch(`http://${http}`, { method: "HEAD" }).then(Boolean, () => false), "it's listening");
+    return { dataDir, raft };
+  };
+  const config = `${freshDirectory()}.json`;
+  writeFileSync(config, JSON.stringify(options));
+
+  try {
+    const leader = await start("--bootstrap");
+    await start("--join", leader.raft, "--config", config);
+    await until(
+      async () => isDeepStrictEqual(await retentionOf(["--data-dir", leader.dataDir]), raised),
+      "the leader has the follower's limits",
+    );
+  } finally {
+    for (const { child } of servers) child.kill("SIGKILL");
+    await Promise.all(servers.map((server) => server.exited()));
   }
 });
 
