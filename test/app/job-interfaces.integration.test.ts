@@ -75,6 +75,10 @@ test("the CLI coalesces, promotes, exports and removes jobs", async () => {
   const cli = async (...args: string[]): Promise<string> => (await kronAsync([...args, ...cliFlags])).stdout;
   await cli("enqueue", "index", "1", "--id", "page", "--after", "1h");
   await cli("enqueue", "index", "2", "--id", "page", "--unique", "waiting");
+  is(
+    JSON.parse(await cli("enqueue", "index", "3", "--id", "page", "--unique", "unfinished", "--json")).isDuplicate,
+    true,
+  );
   is((await kron.jobs.get("page"))?.payload, 2);
   is(JSON.parse(await cli("job", "promote", "page", "--json")).changedCount, 1);
   const [file, otherDir] = [join(scratchDirectory(), "export.jsonl"), freshDirectory()];

@@ -26,7 +26,7 @@ test("a short sequence of each kind agrees with its model", async () => {
 
 /** Each seed is a test of its own, so that a full run doesn't have to fit in one deadline. */
 function testSeeds(title: string, count: number, run: (seed: number) => Promise<void>): void {
-  for (let round = 0; round < roundsOf(count); round++) {
+  for (let round = 0; round < Number(process.env.KRON_ROUNDS ?? roundsOf(count)); round++) {
     const seed = seedFromEnvironment() + round;
     test.slow(`${title} (seed ${seed})`, () => run(seed));
   }

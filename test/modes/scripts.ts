@@ -96,6 +96,17 @@ export const scripts: Readonly<Record<string, Script>> = {
       );
   },
 
+  async "a job that's unique while unfinished ignores requests until then"({ writer, kron }) {
+    const options = { id: "a", unique: "unfinished", after: "1h" } as const;
+    for (const first of [10, 20]) {
+      await writer.enqueueMany([first, first + 1].map((payload) => ({ task: "mirror", payload, ...options })));
+      const ignored = await writer.enqueue("mirror", first + 2, options);
+
+      await kron.jobs.promote("a");
+      assert.strictEqual(await ignored.result(), first);
+    }
+  },
+
   async "a duplicate changes neither the payload nor the due time"({ writer, kron, note }) {
     for (const day of [1, 2]) await note("enqueue", writer.enqueue("mirror", day, { id: "a", at: futureDate(day) }));
     await note("get", kron.jobs.get("a"));

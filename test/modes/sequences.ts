@@ -30,6 +30,8 @@ const writes: Operations = {
   delay: ({ writer, task, payload, id, at, options }) => writer.enqueue(task, payload, { id, at, ...options }),
   merge: ({ writer, task, payload, id, options }) =>
     writer.enqueue(task, payload, { id, unique: "waiting", ...options }),
+  rerun: ({ writer, task, payload, id, options }) =>
+    writer.enqueue(task, payload, { id, unique: "unfinished", ...options }),
   debounce: ({ writer, task, payload, id }) => writer.enqueue(task, payload, { id, debounce: "1h" }),
   throttle: ({ writer, task, payload, id }) => writer.enqueue(task, payload, { id, throttle: "1h" }),
 
@@ -38,7 +40,7 @@ const writes: Operations = {
     writer.enqueue(task, payload, task === "ordered" ? {} : { id: `job-${payload.number}` }),
 
   enqueueMany({ writer, task, payload, random }) {
-    const unique = random.pick([undefined, "waiting"] as const);
+    const unique = random.pick([undefined, "unfinished", "waiting"] as const);
     const orders = [1, 2, 3].map((offset) => createOrder(payload.number + offset));
     return writer.enqueueMany(orders.map((order) => ({ task, payload: order, id: random.pick(ids), unique })));
   },

@@ -96,6 +96,11 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "state and history disagree": [enqueue, call("cancel"), final(2, id, "cancelled")],
   "result without an attempt": [enqueue, attempt(2), final(3)],
   "more runs than requests": [enqueue, final(2, id, "completed", ["run", "other"])],
+  "accepted request merged or replaced": [
+    call("enqueue", "exclusive:1"),
+    send([request("enqueue", "exclusive:1", "later")]),
+    final(2, "exclusive:1"),
+  ],
   "run not recorded once": [enqueue, attempt(2, { runId: "other" }), final(2)],
   "key changed": [enqueue, attempt(2, { key: "other" }, "failed"), attempt(3), final(3)],
   "cursor lost": [enqueue, attempt(2, {}, "failed"), { kind: "saved", token: 2 }, attempt(3), final(3)],

@@ -31,6 +31,8 @@ export type JobKind =
   | "contested"
   /** Every app enqueues it with `unique: "waiting"`. */
   | "unique"
+  /** Every app enqueues it with `unique: "unfinished"`. */
+  | "exclusive"
   /** Enqueued once, with `dependsOn`, and left alone. */
   | "dependent"
   /** Enqueued once, with `expireAfter`, and left alone. */

@@ -191,6 +191,7 @@ export class Racer {
       () =>
         this.#contest("contested", [...edits, "enqueue", "enqueue", "enqueue", "cancel", "cancel", "retry", "retry"]),
       () => this.#contest("unique", ["enqueue"]),
+      () => this.#contest("exclusive", ["enqueue"]),
       () => this.#contest("future", ["enqueue", "enqueue", "update", "cancel", "pause", "resume", "status"]),
     ];
     const rare = [
@@ -219,7 +220,7 @@ export class Racer {
       const operation = random.pick(operations);
       if (operation !== "enqueue") this.#change(operation, id, group);
       else if (kind === "future") this.#enqueue(id, "idle", futureMs);
-      else this.#enqueue(id, queue, kind === "unique" ? 0 : this.#randomDelayMs(), group);
+      else this.#enqueue(id, queue, kind === "unique" || kind === "exclusive" ? 0 : this.#randomDelayMs(), group);
     }
   }
 
@@ -237,6 +238,7 @@ export class Racer {
       ...(["grouped", "ordered", "paced"].includes(queue) && { group: group ?? this.#randomGroup() }),
       ...(id.startsWith("expiring:") && { expireAfter: limits.expireAfterMs }),
       ...(id.startsWith("unique:") && { unique: "waiting" as const }),
+      ...(id.startsWith("exclusive:") && { unique: "unfinished" as const }),
     };
     this.#call([{ operation: "enqueue", id, script, delayMs }], () => this.#tenant.enqueue(queue, script, options));
   }

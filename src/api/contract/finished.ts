@@ -35,8 +35,10 @@ export interface EnqueueResult {
   /** The job's ID. */
   readonly id: string;
   /**
-   * Whether a job with this ID already existed, so the call was ignored or merged into it, as `unique` says. It's
-   * undefined from a transaction, or a producer with an outbox, because the leader only decides after the commit.
+   * Whether a job with this ID already existed, so the call was ignored or merged into it, as `unique` says. With
+   * `unique: "unfinished"`, it's only true if the call was ignored.
+   *
+   * It's undefined from a transaction, or a producer with an outbox, because the leader only decides after the commit.
    */
   readonly isDuplicate: boolean | undefined;
 }

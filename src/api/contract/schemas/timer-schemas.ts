@@ -236,7 +236,7 @@ export const timerRouteSchemas = {
       requestId,
       traceparent,
     }),
-    response: array(object({ id: string(), isDuplicate: boolean("Whether a job with this ID already existed") })),
+    response: array(object({ id: string(), isDuplicate: boolean("Whether the request was ignored or merged") })),
   },
   "timer.list": {
     id: "listTimers",

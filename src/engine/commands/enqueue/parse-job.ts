@@ -25,7 +25,8 @@ export function parseJobRegistration(
   const { task, payload, tags, group, at, unique, isValidated, dependsOn: dependencies } = options as RawOptions;
   const dependsOn = dependencies === undefined ? undefined : parseDependsOn(dependencies);
   const { waitMs, pacing } = parsePacing(options as RawOptions) ?? {};
-  const intent = unique === "waiting" || pacing !== undefined ? "coalesce" : undefined;
+  const skipsUnfinished = unique === "unfinished";
+  const intent = unique === "waiting" || skipsUnfinished || pacing !== undefined ? "coalesce" : undefined;
 
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
@@ -39,7 +40,7 @@ export function parseJobRegistration(
 
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return { ...registration, definition, key, intent, pacing, dependsOn };
+    return { ...registration, definition, key, intent, skipsUnfinished, pacing, dependsOn };
   }
 
   const { definition, key } = cached;
@@ -56,6 +57,7 @@ export function parseJobRegistration(
     requestedMonotonicMs: undefined,
     isDeclared: false,
     intent,
+    skipsUnfinished,
     pacing,
     dependsOn,
   };

@@ -47,10 +47,11 @@ export function planBatch(
     const { id } = job;
     const exists = changes.has(id) || isDuplicate(job);
     if (exists && job.intent !== "coalesce") return { id, action: "unchanged" };
+    if (job.skipsUnfinished && (changes.has(id) || isUnfinished(engine, id))) return { id, action: "unchanged" };
 
     // A repeated ID has the same options, so its last request takes the place of the first.
     changes.set(id, planJob(engine, exists ? withPendingOptions(engine, job) : job));
-    return { id, action: exists ? "updated" : "created" };
+    return { id, action: exists && !job.skipsUnfinished ? "updated" : "created" };
   });
 
   return { changes: [...changes.values()], results };
@@ -58,6 +59,12 @@ export function planBatch(
 
 export function isMerge({ record }: PlannedJob): boolean {
   return record[0] === Kind.TIMER_UPDATED;
+}
+
+/** A cancelled job counts as finished, even while its last attempt is still running. */
+function isUnfinished({ state }: Engine, id: string): boolean {
+  const timerIndex = state.timers.indexOf(id);
+  return timerIndex !== undefined && !state.isIdFree(timerIndex) && !state.evictable.has(timerIndex);
 }
 
 function planJob(engine: Engine, job: Registration): PlannedJob {

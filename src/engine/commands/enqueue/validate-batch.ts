@@ -63,8 +63,10 @@ function validateRepeat(first: Registration, repeat: Registration): void {
   });
 }
 
-function optionsKeyOf({ definition, intent, atMs, pacing, group, tags, dependsOn }: Registration): string {
+function optionsKeyOf(job: Registration): string {
+  const { definition, intent, skipsUnfinished, atMs, pacing, group, tags, dependsOn } = job;
+
   // These two describe the payload.
   const { cost, isValidated, ...options } = definition;
-  return JSON.stringify([definitionKey(options), intent, atMs, pacing, group, tags, dependsOn]);
+  return JSON.stringify([definitionKey(options), intent, skipsUnfinished, atMs, pacing, group, tags, dependsOn]);
 }
