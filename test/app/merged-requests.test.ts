@@ -40,6 +40,29 @@ test("a waiter still gets its own run's result if its one-time timer starts to r
   assert.strictEqual(await result, "new");
 });
 
+test.slow("an evicted job has its latest payload, even if a superseded attempt finished last", async () => {
+  await using kron = await start();
+  const first = await kron.enqueue("collect");
+  await kron.enqueue("slow", "superseded", waiting);
+  await kron.clock.advance("1s");
+  await kron.enqueue("slow", "latest", { ...waiting, dependsOn: [first] });
+  await kron.jobs.cancel("job");
+  await kron.clock.advance("2m");
+
+  const read = async () => ({
+    job: await kron.jobs.get("job"),
+    listed: (await kron.jobs.list({ task: "slow" })).items,
+    matches: await Promise.all(["latest", "superseded"].map((query) => kron.jobs.count({ task: "slow", query }))),
+  });
+  const inMemory = await read();
+  assert.deepEqual([inMemory.job?.payload, inMemory.listed.length, inMemory.matches], ["latest", 1, [1, 0]]);
+
+  // Payloads this large push older jobs out of memory.
+  for (let count = 0; count < 4; count++) await (await kron.enqueue("collect", Buffer.alloc(3 << 20))).finished();
+  await kron.clock.settle();
+  assert.deepEqual(await read(), inMemory);
+});
+
 test("two tasks can't both take a completed job's ID at once", async () => {
   await using kron = await start();
   await (await kron.enqueue("collect", null, waiting)).finished();

@@ -36,14 +36,8 @@ export async function readEvictedTimer(
   const tombstone = state.tombstones.get(id);
   if (tombstone === undefined) return undefined;
 
-  const { lastRow, rowCount } = tombstone;
-  const rows: FinishedRun[] = [];
-  for await (const batch of history.read({ timerId: id, below: lastRow + 1, above: rowCount > 1 ? 0 : lastRow - 1 })) {
-    rows.push(...batch.rows.slice(0, rowCount - rows.length));
-    if (rows.length === rowCount) break;
-  }
-
-  if (rows[0]?.seq === lastRow) return evictedTimerOf(tombstone, rows);
+  const rows = await readRows(history, id, tombstone);
+  if (rows[0]?.seq === tombstone.lastRow) return evictedTimerOf(tombstone, rows);
   if (!(await history.gaps()).isDamaged) return undefined;
   throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished job ${quote(id)} may be damaged`, {
     hint: "Run `kron doctor`. To run the job again, use a different ID",
@@ -59,8 +53,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
   const { target } = definition;
 
   const lastRun = rows.find(({ run }) => run !== 0);
-  // A superseded run may finish after the run that replaced it.
-  const current = rows.find(({ hasOwnPayload }) => !hasOwnPayload) ?? last;
+  const current = findCurrentRow(rows) ?? last;
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
   const errorRow = rows.find(({ outcome, detail }) => outcome === "SUCCEEDED" || detail?.failures !== undefined);
 
@@ -128,6 +121,37 @@ export async function lastRowOf(
 ): Promise<FinishedRun | undefined> {
   const seq = tombstones.get(timerId)?.lastRow;
   return seq === undefined ? undefined : newestRun(history, { timerId, below: seq + 1, above: seq - 1 });
+}
+
+/**
+ * Given a finished job's last row, returns the one that has its payload and dependencies. They only differ if a
+ * superseded run finished last.
+ */
+export async function currentRowOf(state: State, history: HistorySource, last: FinishedRun): Promise<FinishedRun> {
+  if (!last.isOneShot || !last.hasOwnPayload) return last;
+
+  const tombstone = state.tombstones.get(last.timerId);
+  if (tombstone?.lastRow !== last.seq) return last;
+  return findCurrentRow(await readRows(history, last.timerId, tombstone)) ?? last;
+}
+
+/** A superseded run may finish after the run that replaced it. */
+function findCurrentRow(rows: readonly FinishedRun[]): FinishedRun | undefined {
+  return rows.find(({ hasOwnPayload }) => !hasOwnPayload);
+}
+
+/** Reads an evicted job's rows, newest first. */
+async function readRows(
+  history: HistorySource,
+  timerId: string,
+  { lastRow, rowCount }: Tombstone,
+): Promise<FinishedRun[]> {
+  const rows: FinishedRun[] = [];
+  for await (const batch of history.read({ timerId, below: lastRow + 1, above: rowCount > 1 ? 0 : lastRow - 1 })) {
+    rows.push(...batch.rows.slice(0, rowCount - rows.length));
+    if (rows.length === rowCount) break;
+  }
+  return rows;
 }
 
 /** An evicted timer's last row. */
