@@ -346,7 +346,12 @@ test("a leader whose clock is ahead or gets stepped uses the database's time and
 });
 
 test("a declared job doesn't expire after failover to a process that also declared it", async () => {
-  const options = { history: { age: 1 } };
+  // Both times move, or the store would notice the skew, and use the database's time.
+  let skippedMs = 0;
+  const real = systemClock();
+  const clock = { ...real, nowMs: () => real.nowMs() + skippedMs, monotonicMs: () => real.monotonicMs() + skippedMs };
+
+  const options = { clock, history: { age: "1m" } };
   const [first, second] = [node("declared", {}, options), node("declared", {}, options)];
   for (const kron of [first, second]) {
     await kron.schedule("migrate", { task: "echo", after: 0 });
@@ -355,6 +360,9 @@ test("a declared job doesn't expire after failover to a process that also declar
   await first.enqueue("echo", 1, { id: "job" });
   await until(async () => (await first.status("migrate"))?.state === "completed", "the task has run");
   await first.shutdown();
+  await second.jobs.finished("job");
+
+  skippedMs = 120_000;
   await until(async () => {
     await second.checkpoint().catch(() => undefined);
     return (await second.jobs.get("job")) === undefined;

@@ -23,6 +23,8 @@ export const maxDurationMs = 36_525 * 86_400_000;
 export interface DurationLimits {
   /** Defaults to 0. */
   readonly minMs?: number;
+  /** The error's hint for a duration below `minMs`. */
+  readonly minHint?: string;
   /** Defaults to `maxDurationMs`. */
   readonly maxMs?: number;
 }
@@ -60,7 +62,7 @@ export function parseDuration(value: unknown, label: string, limits: DurationLim
   const ms = exactMs > 0 ? Math.max(1, Math.round(exactMs)) : 0;
 
   const { minMs = 0, maxMs = maxDurationMs } = limits;
-  if (ms < minMs) throw outOfRange(value, label, `at least ${formatDuration(minMs)}`);
+  if (ms < minMs) throw outOfRange(value, label, `at least ${formatDuration(minMs)}`, limits.minHint);
   if (ms > maxMs) throw outOfRange(value, label, `at most ${formatDuration(maxMs)}`);
   return ms;
 }
@@ -163,8 +165,9 @@ function invalid(value: unknown, label: string, reason: string): KronError {
   );
 }
 
-function outOfRange(value: unknown, label: string, range: string): KronError {
+function outOfRange(value: unknown, label: string, range: string, hint?: string): KronError {
   return new KronError("KRON_DURATION_INVALID", `Expected ${label} to be ${range}, got ${describe(value)}`, {
+    hint,
     details: { option: label },
   });
 }

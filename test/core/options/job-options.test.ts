@@ -58,6 +58,7 @@ test("rejects unsupported options and malformed jobs instead of ignoring them", 
   assertRejects(() => parseJobs([5], random), /a job to be a plain object, got 5/);
   assertRejects(() => parseJobs("mail", random), /an array of jobs, got "mail"/);
   assertRejects(() => parseJobs(Array(10_001), random), /at most 10000 jobs in one call, got 10001/);
+  assertRejects(() => parseTaskOptions({ history: { count: 2 } }), /history\.count/);
   assertRejects(() => parseTaskOptions({ id: "a" }), /Unknown option: "id"/);
 });
 

@@ -5,7 +5,7 @@
 
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import type { TenantScope } from "../ids.ts";
-import type { Retention } from "../timers/definition.ts";
+import { minHistoryAgeMs, type Retention } from "../timers/definition.ts";
 import type { TimerDefinition } from "../timers/timer-definition.ts";
 import type { AttemptRecord } from "./failures.ts";
 import type { RunOutcome, Termination } from "./outcome.ts";
@@ -201,7 +201,7 @@ export const defaultRetention: Retention = {
  * successes, because any other run is work that wasn't done, and someone may still want to retry it.
  */
 export function retentionMsOf(isSuccess: boolean, ownAgeMs: number | undefined, schedulerAgeMs: number): number {
-  if (isSuccess) return ownAgeMs ?? schedulerAgeMs;
+  if (isSuccess) return Math.max(ownAgeMs ?? schedulerAgeMs, minHistoryAgeMs);
   return Math.max(ownAgeMs ?? 0, schedulerAgeMs, defaultRetention.ageMs);
 }
 
