@@ -38,7 +38,7 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
     if (payload.number % 16 === 0 && attempt === 1) throw new Error("503 Service Unavailable");
   });
 
-  // Batches: each page view is a job, and one call stores up to five of them.
+  // Batches: each page view is a job, and one call stores up to five of them. To fail one, return an Error for it.
   kron.task(
     "page-view",
     batch({ size: 5, wait: "15s" }, async (views, { signal }) => {

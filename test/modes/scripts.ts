@@ -187,6 +187,15 @@ export const scripts: Readonly<Record<string, Script>> = {
     await note("released", held.result());
   },
 
+  async "a failed call is retried whole under a rate"({ writer, kron }) {
+    const jobs = await writer.enqueueMany([{ task: "flaky-pair" }, { task: "flaky-pair" }]);
+    for (const job of jobs) {
+      await until(async () => (await job.get())?.state === "retrying", "the first call has failed");
+      await kron.jobs.retry(job.id);
+    }
+    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [2, 2]);
+  },
+
   async "a retry resumes from its cursor"({ writer, kron, note }) {
     const job = await writer.enqueue("resume");
     await until(async () => (await job.get())?.state === "retrying", "the first attempt has failed");

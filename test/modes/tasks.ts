@@ -31,6 +31,14 @@ export function defineTasks(kron: Kron): void {
     { groupRate: "2/1d" },
     batch({ size: 2, wait: "1h" }, (jobs) => jobs.map(() => jobs.map(({ payload }) => payload).sort())),
   );
+  kron.task(
+    "flaky-pair",
+    { groupRate: "2/1d", retry: { maxAttempts: 2, backoff: "fixed", base: "1h" } },
+    batch({ size: 2, wait: "1h" }, (jobs) => {
+      if (jobs.some(({ attempt }) => attempt === 1)) throw new Error("Service unavailable");
+      return jobs.map(() => jobs.length);
+    }),
+  );
   kron.task("metered", { groupRate: "10/1d" }, fulfill);
 
   const defaults = { maxAttempts: 7, priority: 4, tags: ["default"], expireAfter: "1h" };

@@ -177,6 +177,41 @@ test("a retry with a deadline runs alone, without waiting for others", async () 
   assert.deepEqual(await app.states(), ["completed", "dead", "completed"]);
 });
 
+for (const limit of ["rate", "groupRate"]) {
+  test(`under a ${limit} that counts calls, a failed call is retried whole`, async () => {
+    const options = { [limit]: "1/1m", expireAfter: "150s" };
+    await using app = await start(4, ([first]) => assert.strictEqual(first?.attempt, 3), options);
+    await app.kron.clock.advance("3m");
+    assert.deepEqual([app.calls.length, await app.states()], [3, Array(4).fill("completed")]);
+  });
+
+  test(`under a ${limit} that counts costs, a last retry runs alone`, async () => {
+    const options = { [limit]: "100/1m", cost: () => 1 };
+    await using app = await start(3, (jobs) => assert.ok(jobs.every(({ payload }) => payload !== 1)), options);
+    await app.kron.clock.advance("5m");
+    assert.deepEqual(await app.states(), ["completed", "dead", "completed"]);
+  });
+}
+
+test("a shutdown doesn't split up a call whose jobs have a deadline", async () => {
+  const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+  const sizes: number[] = [];
+  const handler = batch<number>({ size: 3 }, (jobs, call) => {
+    sizes.push(jobs.length);
+    return untilAborted(jobs, call);
+  });
+
+  for (const payloads of [[1, 2, 3], []]) {
+    const kron = createKron({ clock, dataDir });
+    const task = kron.task("track", { expireAfter: "1h" }, handler);
+    await kron.start();
+    await task.enqueueMany(payloads.map((payload) => ({ payload })));
+    await clock.advance(0);
+    await kron.shutdown({ drain: 0 });
+  }
+  assert.deepEqual(sizes, [3, 3]);
+});
+
 test("without retries, a throw ends the whole call", async () => {
   await using app = await start(4, () => assert.fail(), { retry: false });
   assert.deepEqual(await app.states(), ["dead", "dead", "dead", "dead"]);
