@@ -35,17 +35,22 @@ async function checkHeldUntilRaised(caller: Caller): Promise<void> {
   assert.strictEqual((await caller.jobs.finished("held")).state, "completed");
 }
 
-test("a cluster's next leader picks up the costs", async () => {
+test("a cluster's next leader picks up the costs and debts", async () => {
   const peers = await allocatePeers("n1", "n2", "n3");
   const nodes = Object.keys(peers).map((id) => createNode(id, peers));
   for (const node of nodes) node.task(ask, limits, noop);
   try {
     await Promise.all(nodes.map((node) => node.start()));
     await useUpRate(nodes[0] as Kron);
+    await (await (nodes[0] as Kron).enqueue(ask, 50, { group: "globex" })).result();
 
     const leading = await Promise.all(nodes.map(isLeader));
     await (nodes[leading.indexOf(true)] as Kron).shutdown();
-    await checkHeldUntilRaised(nodes[leading.indexOf(false)] as Kron);
+    const survivor = nodes[leading.indexOf(false)] as Kron;
+    await checkHeldUntilRaised(survivor);
+
+    const job = await survivor.enqueue(ask, 1, { group: "globex" });
+    await until(async () => /cost of 50 until/.test((await job.get())?.delayedBy ?? ""), "the debt holds the job");
   } finally {
     await stopAll(nodes);
   }

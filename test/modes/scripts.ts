@@ -196,6 +196,16 @@ export const scripts: Readonly<Record<string, Script>> = {
     assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [2, 2]);
   },
 
+  async "a group pays off a job that costs more than its rate"({ writer }) {
+    await (await writer.enqueue("metered", createOrder(1), { cost: 50 })).result();
+    const held = await writer.enqueue("metered", createOrder(2));
+    await until(
+      async () => /cost of 50 until/.test((await held.get())?.delayedBy ?? ""),
+      "the debt holds the next job",
+    );
+    await held.cancel();
+  },
+
   async "a retry resumes from its cursor"({ writer, kron, note }) {
     const job = await writer.enqueue("resume");
     await until(async () => (await job.get())?.state === "retrying", "the first attempt has failed");
