@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { until } from "../../scripts/harness/deadline.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import { type Kron, type KronOptions, NonRetriableError, type RunContext } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -134,6 +135,24 @@ test("an annotation gives the cursor a type", async () => {
     return payload + cursor;
   });
   assert.strictEqual(await (await task.enqueue(2)).result(), 3);
+});
+
+test("a snapshot in the middle of an attempt remembers the cursor that it started with", async () => {
+  const [dataDir, crashed] = [freshDirectory(), freshDirectory()];
+  const before = await start({ dataDir });
+  const task = before.task("scan", { retry: { maxAttempts: 2, base: 1 } }, async ({ attempt, saveCursor }) => {
+    await saveCursor(1);
+    await before.checkpoint();
+    await saveCursor(2);
+    if (attempt === 1) throw new Error("Failed");
+    copyDirectory(dataDir, crashed);
+  });
+  await (await task.enqueue(null, { id: "scan" })).result();
+
+  // The crash earns it a third attempt, but its failure still counts.
+  const after = await start({ dataDir: crashed });
+  after.task("scan", { retry: { maxAttempts: 2, base: 1 } }, ({ attempt, maxAttempts }) => [attempt, maxAttempts]);
+  assert.deepEqual((await after.jobs.finished("scan")).result, [3, 3]);
 });
 
 test.run();

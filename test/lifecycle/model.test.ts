@@ -107,6 +107,14 @@ test("a run with a cursor is followed, whether the request comes before or after
   await check(calls(scheduleNow), save, end("snooze"), request, calls({ id, op: "promote" }), ...rest);
 });
 
+test("an attempt that's back at its first cursor excuses nothing", async () => {
+  const saves = [1, 2].map((cursor): Step => ({ op: "saveCursors", cursor }));
+  for (const ending of [end("fail"), { op: "crash" }] as const) {
+    const attempt = [...saves, ending, { op: "advance" }] as const;
+    await check(calls(scheduleNow), ...attempt, ...attempt, ...attempt, ...attempt);
+  }
+});
+
 test("finished is answered by the first success of the newest run, or of a later one", async () => {
   await check(calls(scheduleNow), { op: "finished", id }, request, end("succeed"), end("fail"));
   await check(calls(scheduleNow), request, { op: "finished", id }, end("succeed"), request, end("succeed"));

@@ -206,6 +206,15 @@ export const scripts: Readonly<Record<string, Script>> = {
     await held.cancel();
   },
 
+  async "repeating the same cursors earns no more attempts"({ writer, kron }) {
+    const job = await writer.enqueue("start-over");
+    await until(async () => (await job.get())?.state === "retrying", "the first attempt has failed");
+    await kron.jobs.retry(job.id);
+
+    const { state } = await job.finished();
+    assert.deepEqual([state, (await job.get())?.attempts], ["dead", 2]);
+  },
+
   async "a retry resumes from its cursor"({ writer, kron, note }) {
     const job = await writer.enqueue("resume");
     await until(async () => (await job.get())?.state === "retrying", "the first attempt has failed");

@@ -46,6 +46,11 @@ export function defineTasks(kron: Kron): void {
     return { task, jobId, attempt, maxAttempts, group, isManual };
   });
 
+  kron.task("start-over", { retry: { maxAttempts: 2, backoff: "fixed", base: "1h" } }, async ({ saveCursor }) => {
+    for (const step of ["downloading", "parsing"]) await saveCursor(step);
+    throw new Error("Malformed");
+  });
+
   kron.task("resume", { retry: { backoff: "fixed", base: "1h" } }, async ({ cursor, saveCursor }) => {
     if (cursor !== undefined) return cursor;
     await saveCursor({ since: new Date(5), id: 7n });

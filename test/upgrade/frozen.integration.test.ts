@@ -44,6 +44,18 @@ for (const version of versions) {
   });
 }
 
+// With a `maxAttempts` of 2, this job saved the same two cursors in each attempt, and succeeded in its fifth.
+test("a job that 1.0.0-rc.2 kept retrying for its cursors still replays as completed", async () => {
+  const dataDir = freshDirectory();
+  loadDirectory(join(releasesPath, "1.0.0-rc.2", "repeated-cursors"), dataDir);
+  await runCli("doctor", "--data-dir", dataDir);
+
+  await using kron = new Kron({ ...frozenOptions, dataDir });
+  await kron.start();
+  const job = await kron.jobs.get("import");
+  assert.deepEqual([job?.state, job?.attempts, job?.result], ["completed", 5, "imported"]);
+});
+
 const unsupportedPath = join(releasesPath, "..", "unsupported");
 const upgradeAdvice = /1\.0\.0-rc\.2/;
 const unsupported = [

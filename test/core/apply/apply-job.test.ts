@@ -7,6 +7,7 @@ import { encodePayload } from "../../../src/core/model/payload.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
 import {
+  chargedAttemptsOf,
   chargedInterruptionsOf,
   idempotencyKeyOf,
   isBackingOff,
@@ -37,6 +38,17 @@ class JobLab extends StateLab {
 
   update(dueMs: number, intent: JobIntent): LogRecord {
     return [Kind.TIMER_UPDATED, this.timer, encodeDefinition(onceOf()), dueMs, dueMs, encodeTrusted("new"), intent];
+  }
+
+  saveCursors(run: Run, ...pages: number[]): void {
+    for (const page of pages) this.do([Kind.RUN_CURSOR_SAVED, run.id, run.token, Buffer.of(page)]);
+  }
+
+  /** Ends the attempt, and starts the next one. */
+  retryAfter(ending: "failure" | "crash", run: Run): void {
+    if (ending === "crash") this.run([Kind.RUN_LOST, run.id, run.token, 5, 10_000, 0, boom, null, 1]);
+    else this.run([Kind.RUN_FAILED, run.id, run.token, 5, 10_000, 0, boom]);
+    this.run([Kind.RUN_STARTED, run.id, run.attempt + 1]);
   }
 
   /** Oldest first. */
@@ -192,6 +204,42 @@ test("a delayed or stale save can't replace a cursor, and only a new cursor excu
   assert.is(chargedInterruptionsOf(run), 1);
   lab.do(save(30, 2));
   assert.is(chargedInterruptionsOf(run), 0);
+});
+
+test("an attempt that's back at its first cursor takes back only its own excuses", () => {
+  const lab = new JobLab();
+  const run = lab.start();
+  const chargesAfter = (...pages: number[]): number[] => {
+    lab.saveCursors(run, ...pages);
+    return [chargedAttemptsOf(run), chargedInterruptionsOf(run)];
+  };
+
+  for (const ending of ["failure", "crash"] as const) lab.retryAfter(ending, run);
+  assert.equal(chargesAfter(1, 2), [1, 0]);
+
+  for (const ending of ["failure", "crash"] as const) lab.retryAfter(ending, run);
+  assert.equal(chargesAfter(1), [1, 0]);
+  assert.equal(chargesAfter(2), [2, 1]);
+  assert.equal(chargesAfter(3, 3), [1, 0]);
+  assert.equal(run.metadata?.resumedFrom, [0x070c6045, 1, 1], "snapshots store this, so it's part of the format");
+
+  lab.succeed(run);
+  assert.is(run.metadata?.resumedFrom, undefined);
+});
+
+test("repeated cursors excuse failures in format 4, and in the attempt that spans the upgrade", () => {
+  const lab = new JobLab();
+  lab.state.format = 4;
+  const run = lab.start();
+
+  const charges = [1, 2, 3, 4, 5].map((attempt) => {
+    if (attempt > 1) lab.retryAfter("failure", run);
+    lab.saveCursors(run, 1);
+    if (attempt === 3) lab.do([Kind.FORMAT_RAISED, 5]);
+    lab.saveCursors(run, 2);
+    return chargedAttemptsOf(run);
+  });
+  assert.equal(charges, [1, 1, 1, 2, 3]);
 });
 
 test("reopening a cancelled follow-up doesn't borrow the key of the run it superseded", () => {
