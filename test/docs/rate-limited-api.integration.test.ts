@@ -83,6 +83,18 @@ test("customers who together want more than the limit never get a 429", async ()
   equal([await countPages("completed"), server.rejectedCount], [customers.length * pageCount, 0]);
 });
 
+for (const [limit, payload, perMinute] of [
+  ["request", "A note", 69],
+  ["token", page, 36],
+] as const) {
+  test(`one cost keeps jobs under the ${limit} limit`, async () => {
+    await kron.enqueueMany(Array.from({ length: 75 }, () => ({ task: "summarize-note", payload })));
+    await kron.runJobs();
+    await kron.clock.advance("59s");
+    equal([server.charges.length, server.rejectedCount], [perMinute, 0]);
+  });
+}
+
 test("a change of plan applies to one customer's waiting jobs", async () => {
   const completed = () => Promise.all(["acme", "globex"].map((group) => countPages("completed", { group })));
   await Promise.all(["acme", "globex"].map(addDocument));
