@@ -1,0 +1,109 @@
+/** Calendar intervals, and intervals that count from `starts`. */
+
+import assert from "node:assert/strict";
+import type { Kron, ScheduleOptions } from "../../src/index.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { checkDirectory } from "../lifecycle/deployments.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("calendar timers");
+
+const monthly = { every: "1mo", starts: "2027-01-31T09:00", timezone: "Europe/Rome" };
+const shorten = (date: Date): string => date.toISOString().slice(5, 16);
+
+/** An app with one timer. */
+class App {
+  readonly clock = new VirtualClock("2027-01-01T00:00:00Z");
+  readonly dataDir = freshDirectory();
+  readonly runs: string[] = [];
+
+  /** Boots at `time`, runs whatever is due, and leaves a snapshot. */
+  async runAt(time: string, options: ScheduleOptions, use?: (kron: Kron) => Promise<unknown>): Promise<void> {
+    await this.clock.advanceTo(`2027-${time}Z`);
+    await using kron = createKron({ clock: this.clock, dataDir: this.dataDir, timezone: "Asia/Tokyo" });
+    await kron.schedule("t", options, ({ scheduledAt }) => void this.runs.push(shorten(scheduledAt)));
+    await kron.start();
+    await this.clock.advance("2m");
+    await use?.(kron);
+    await kron.checkpoint();
+  }
+}
+
+test("a monthly timer catches up through its end, which survives snapshots and isn't a health issue", async () => {
+  const app = new App();
+  const options = { ...monthly, ends: "2027-03-31T09:00", misfire: { mode: "all", within: "365d" } } as const;
+  await app.runAt("01-01T00:00", options);
+  await app.runAt("01-31T07:59", options);
+  await app.runAt("06-15T00:00", options);
+  await app.runAt("09-15T00:00", options, async (kron) => {
+    assert.deepEqual([(await kron.timers.get("t"))?.state, (await kron.health()).issues], ["completed", []]);
+    assert.strictEqual((await kron.timers.remove({ state: "completed" })).changedCount, 1);
+  });
+  assert.deepEqual([app.runs, await checkDirectory(app.dataDir)], [["01-31T08:00", "02-28T08:00", "03-31T07:00"], []]);
+});
+
+test("a new zone keeps the local start time, and the instant of the end", async () => {
+  const options = { ...monthly, starts: new Date("2027-01-31T08:00:00.500Z"), ends: "2027-02-28T09:00" };
+  await new App().runAt("01-01T00:00", options, async ({ timers }) => {
+    await timers.update("t", { timezone: "America/New_York" });
+    assert.deepEqual((await timers.nextRuns("t")).map(shorten), ["01-31T14:00"]);
+    await timers.update("t", { every: "2mo", ends: null });
+    assert.deepEqual((await timers.nextRuns("t", 2)).map(shorten), ["01-31T14:00", "03-31T13:00"]);
+  });
+});
+
+test("the scheduler's zone doesn't make an interval follow the calendar", async () => {
+  await new App().runAt("01-01T00:00", { every: "2w", starts: "2027-01-08T09:00Z" }, async (kron) => {
+    const { timezone, overlap } = (await kron.timers.get("t"))?.options ?? {};
+    assert.deepEqual([timezone, overlap], [undefined, "skip"]);
+    await assert.rejects(kron.schedule("u", { ...monthly, timezone: undefined }, noop), {
+      code: "KRON_OPTION_INVALID",
+    });
+  });
+});
+
+test("a timer that had drifted returns to its original times without losing a run", async () => {
+  const options = { every: "1d", starts: "2027-01-01T09:00Z" };
+  for (const deployTime of ["01-02T08:59", "01-02T10:00"]) {
+    const app = new App();
+    await app.runAt("01-01T00:00", { ...options, overlap: "delay" });
+    await app.runAt("01-01T12:00", { ...options, overlap: "delay" });
+    await app.runAt(deployTime, options);
+    await app.runAt("01-03T08:59", options);
+    assert.deepEqual(
+      [app.runs, await checkDirectory(app.dataDir)],
+      [["01-01T09:00", "01-02T09:00", "01-03T09:00"], []],
+    );
+  }
+});
+
+test("a rejected combination shows what to write instead", async () => {
+  const ends = "2027-06-30T23:59Z";
+  const hints: readonly (readonly [ScheduleOptions, RegExp])[] = [
+    [{ ...monthly, every: "24h" }, /"1d"/],
+    [{ ...monthly, every: "1.5d" }, /remove timezone/],
+    [{ ...monthly, every: "1m" }, /"1mo"/],
+    [{ ...monthly, starts: undefined }, /starts "2027/],
+    [{ ...monthly, timezone: undefined }, /timezone "Europe/],
+    [{ ...monthly, dst: "skip" }, /Remove dst/],
+    [{ ...monthly, dayMatch: "and" }, /Remove dayMatch/],
+    [{ ...monthly, starts: "2027-05-31" }, /"2027-05-31T09:00"/],
+    [{ cron: "0 9 * * *", ends: "2027-06-30" }, /"2027-06-30T23:59"/],
+    [{ every: "1h", ends: "2027-06-30T23:59" }, /offset/],
+    [{ at: ends, ends }, /expireAfter/],
+    [{ after: "1h", ends }, /expireAfter/],
+    [{ cron: "@reboot", ends }, /times/],
+    [{ ...monthly, jitter: "29d" }, /out of order/],
+    [{ ...monthly, every: "2d", jitter: "49h" }, /out of order/],
+    [{ ...monthly, starts: 1_900_000_000 }, /1,?000|milliseconds/],
+    [{ ...monthly, ends: 1_900_000_000 }, /1,?000|milliseconds/],
+  ];
+
+  await new App().runAt("01-01T00:00", { ...monthly, jitter: "28d", ends: "9999-12-31T23:59" }, async (kron) => {
+    for (const [options, hint] of hints)
+      await assert.rejects(kron.schedule("bad", options, noop), { code: "KRON_OPTION_INVALID", hint });
+  });
+});
+
+test.run();
