@@ -44,7 +44,7 @@ export function statusOf(state: State, timerIndex: number, nowMs: number): Timer
   if (nextAtMs !== 0) return occurrenceStatusOf(state, timerIndex, nowMs);
   if (isReboot(state.definitionOf(timerIndex)) && state.runsLeftOf(timerIndex) > 0) return ["scheduled", 0];
 
-  // A cron schedule with no occurrences left, or a timer that has run its `times`.
+  // A schedule with no occurrences left, or a timer that has run its `times`.
   const wasMissed = outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED";
   return [wasMissed ? "missed" : "completed", finishedAtMsOf(state, timerIndex)];
 }

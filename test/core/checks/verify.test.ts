@@ -1,6 +1,8 @@
 import * as assert from "uvu/assert";
+import { checkState } from "../../../src/core/checks/invariants.ts";
 import { LogVerifier, RunVerifier } from "../../../src/core/checks/verify.ts";
 import { Findings, maxFindings, type RecurrenceOf, TimerVerifier } from "../../../src/core/checks/verify-timers.ts";
+import { maxFormat } from "../../../src/core/model/format.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import type { Run } from "../../../src/core/model/runs/run.ts";
@@ -370,6 +372,31 @@ test("reports timers that will never be due again", () => {
     findings.problems.map(({ code, timerId }) => `${code} ${timerId}`),
     ["timer-stuck once", "timer-stuck cron", "timer-stuck delay"],
   );
+});
+
+test("tells a timer that has ended from one that's stuck, or due after its end", () => {
+  const lab = new StateLab();
+  lab.state.format = maxFormat;
+  lab.atMs = hourMs;
+  for (const [id, endsMs] of Object.entries({ stuck: dayMs, ended: hourMs })) {
+    lab.create(id, { ...fixedDelay, endsMs }, hourMs);
+    lab.state.timers.nextAtMs.set(lab.timerIndex(id), 0);
+  }
+
+  // Its end was moved to a time that had also passed.
+  lab.create("renewed", { ...everyMinute, endsMs: 5 * minuteMs }, 0);
+  lab.state.timers.lastScheduledAtMs.set(lab.timerIndex("renewed"), minuteMs);
+  lab.state.timers.anchorMs.set(lab.timerIndex("renewed"), hourMs);
+
+  const findings = new Findings();
+  new TimerVerifier(lab.state, findings, recurrenceOf).finish();
+  assert.equal(
+    findings.problems.map(({ timerId }) => timerId),
+    ["stuck"],
+  );
+
+  lab.state.timers.nextAtMs.set(lab.timerIndex("ended"), dayMs);
+  assert.match(checkState(lab.state).join(), "after its end");
 });
 
 test("caps the findings it stores, but counts them all", () => {
