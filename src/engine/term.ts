@@ -33,7 +33,7 @@ import type { Scheduler } from "./scheduling/scheduler.ts";
  * How long a new leader waits before upgrading the data format, so that other processes can connect and report which
  * formats they can read.
  */
-const formatUpgradeDelayMs = 60_000;
+export const formatUpgradeDelayMs = 60_000;
 const lostRecordBytes = 512;
 
 interface EngineView {
@@ -84,6 +84,7 @@ export class Term {
   readonly #misfires: MisfireLog;
   readonly #chores: readonly Chore[];
   #upgradeFormatAtMonotonicMs: number;
+  #upgrading: Promise<void> | undefined;
 
   /** Declares the notification rules, so that they apply to the runs that `start` records as lost. */
   constructor(engine: EngineView, alertDeps: AlertSchedulerDeps) {
@@ -139,7 +140,7 @@ export class Term {
         run: (now) => scheduler.timeline.expireOrphanDeadlines(now.monotonicMs),
         dueInMs: (now) => orphanDeadlines.nextDeadlineMs() - now.monotonicMs,
       },
-      { run: (now) => this.#upgradeFormat(now.monotonicMs), isEnabled: isInService },
+      { run: (now) => this.#upgradeFormatIfDue(now.monotonicMs), isEnabled: isInService },
       { run: () => finishedTimers.syncWithHistory(), isEnabled: isInService },
       {
         run: (now) => workerRegistry.expire(now.monotonicMs),
@@ -209,20 +210,33 @@ export class Term {
     return { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() };
   }
 
-  /** Upgrades the log to the newest format that all of its readers support. */
-  #upgradeFormat(monotonicMs: number): void {
-    const { state, logWriter, logger } = this.#engine;
+  #upgradeFormatIfDue(monotonicMs: number): void {
+    const { state } = this.#engine;
     if (state.format === maxFormat || monotonicMs < this.#upgradeFormatAtMonotonicMs) return;
-
-    const format = this.#engine.readableFormat();
-    if (format <= state.format) return;
+    if (this.#engine.readableFormat() <= state.format) return;
 
     this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
-    logWriter.propose([Kind.FORMAT_RAISED, format], (outcome) => {
-      if (outcome === undefined) return;
-      this.#engine.declaredTimers.onFormatRaised();
-      logger.info({ format }, "Upgraded the data format; older versions of Kron can no longer open it");
+    // The log writer reports a failure, and we try again after the delay.
+    this.upgradeFormat().catch(() => undefined);
+  }
+
+  /** Upgrades the log to the newest format that all of its readers support. Rejects if that isn't written. */
+  upgradeFormat(): Promise<void> {
+    const { logWriter, logger, declaredTimers } = this.#engine;
+    const format = this.#engine.readableFormat();
+
+    this.#upgrading ??= new Promise<void>((resolve, reject) => {
+      logWriter.propose([Kind.FORMAT_RAISED, format], (outcome, error) => {
+        if (outcome === undefined) return reject(error);
+
+        declaredTimers.onFormatRaised();
+        logger.info({ format }, "Upgraded the data format; older versions of Kron can no longer open it");
+        resolve();
+      });
+    }).finally(() => {
+      this.#upgrading = undefined;
     });
+    return this.#upgrading;
   }
 
   // Acting on an entry, in the order that `Engine.applied` calls these

@@ -20,7 +20,7 @@ const nextFormat = maxFormat + 1;
 const writeRecord = `
   if (state.format >= ${nextFormat} && !(this.notedAtMs > monotonicMs - 1000)) {
     this.notedAtMs = monotonicMs;
-    logWriter.propose([Kind.${newRecord}]);
+    this.#engine.logWriter.propose([Kind.${newRecord}]);
   }`;
 const optionRow = `{ type: integer(1, 9), help: "", field: "${newOption}", logIndex: ${optionalPolicies.length + 3}, sinceFormat: ${nextFormat} }`;
 const patches: readonly Patch[] = [

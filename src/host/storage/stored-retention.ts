@@ -7,6 +7,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { KronSettings } from "../../config/kron-options.ts";
+import { noFormat } from "../../core/model/format.ts";
 import { Kind } from "../../core/model/record.ts";
 import {
   type AllLimits,
@@ -19,6 +20,7 @@ import {
   toLoggedLimits,
 } from "../../core/policy/retention-limits.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { formatUpgradeDelayMs } from "../../engine/term.ts";
 
 export class StoredRetention {
   /** The settings to prune by. Their `retention` and `outputLimits` follow `enforced`. */
@@ -33,6 +35,8 @@ export class StoredRetention {
   #logged: LoggedLimits | null = null;
   /** What attached apps have asked for, until it's in the log. */
   #requested: RetentionLimits = {};
+  /** Set while other apps may have yet to report limits that the log's previous format couldn't hold. */
+  #awaitsAppsUntilMonotonicMs: number | undefined;
   #isCaughtUp = false;
   #isStored = false;
   #storing: Promise<void> | undefined;
@@ -52,6 +56,10 @@ export class StoredRetention {
   /** Starts following the engine's log. Resolves like `raise`. */
   start(engine: Engine, onChanged: () => void): Promise<void> {
     this.#engine = engine;
+    const { format } = engine.state;
+    if (format !== noFormat && format < retentionSinceFormat)
+      this.#awaitsAppsUntilMonotonicMs = engine.clock.monotonicMs() + formatUpgradeDelayMs;
+
     const stored = this.raise({});
     this.#onChanged = onChanged;
     return stored;
@@ -75,7 +83,11 @@ export class StoredRetention {
     this.#isCaughtUp ||= isInService || state.atMs >= this.#openedAtMs;
     if (!this.#isCaughtUp || logWriter.formatToWrite() < retentionSinceFormat) return;
 
-    if (state.retention !== this.#logged) {
+    const untilMs = this.#awaitsAppsUntilMonotonicMs;
+    const isWaitOver = untilMs !== undefined && engine.clock.monotonicMs() >= untilMs;
+    if (isWaitOver) this.#awaitsAppsUntilMonotonicMs = undefined;
+
+    if (isWaitOver || state.retention !== this.#logged) {
       this.#logged = state.retention;
       this.#enforce();
     }
@@ -90,8 +102,8 @@ export class StoredRetention {
 
   #enforce(): void {
     const before = this.enforced;
-    this.enforced =
-      this.#logged === null ? mapLimits((name) => this.#given.givenLimits[name] ?? Infinity) : this.#limits;
+    const isUnknown = this.#logged === null || this.#awaitsAppsUntilMonotonicMs !== undefined;
+    this.enforced = isUnknown ? mapLimits((name) => this.#given.givenLimits[name] ?? Infinity) : this.#limits;
     this.#isStored = false;
 
     const { retention, outputLimits } = withLimits(this.#given, this.enforced);

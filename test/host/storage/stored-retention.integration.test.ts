@@ -226,6 +226,27 @@ test("the defaults delete none of rc.2's history until the data is upgraded", as
   }
 });
 
+test("a timer that needs the new format upgrades rc.2's data at once, but pruning still waits for other apps", async () => {
+  const monthly = { task: "bill", every: "1mo", starts: "2030-01-31T09:00", timezone: "UTC" };
+  for (const isDeclared of [true, false]) {
+    const dataDir = freshDirectory();
+    loadDirectory(join(releasesPath, "1.0.0-rc.2", "directory-file"), dataDir);
+    const clock = new VirtualClock(Date.UTC(2030, 0));
+    await using kron = createKron({ dataDir, clock });
+    if (isDeclared) await kron.schedule("new", monthly);
+    await kron.start();
+    if (!isDeclared) await kron.schedule("new", { task: "bill", cron: "0 9 31 * *", ends: "2031-01-01T00:00" });
+    assert.deepEqual(await kron.timers.nextRuns("new", 1), [new Date("2030-01-31T09:00Z")]);
+
+    await clock.advance("30s");
+    const count = await kron.jobs.count({ state: "completed" });
+    await clock.advance("1m");
+    await kron.enqueue("bill", null);
+    await clock.advance("2h");
+    assert.ok((await kron.jobs.count({ state: "completed" })) < count);
+  }
+});
+
 for (const mode of ["supervised", "server"] as const) {
   test(`${mode}: adopts an attached app's limits`, async () => {
     const { cliFlags, close } = await deploy(mode, options);
