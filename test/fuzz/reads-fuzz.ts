@@ -114,6 +114,9 @@ async function createFixture(name: string, step: Step): Promise<Fixture> {
       every: "1h",
       misfire: { mode: "all", within: "36500d", max: 1_000 },
     });
+    const monthly = { task: "idle", every: "1mo", starts: "1960-01-31T00:30", timezone: "America/Santiago" };
+    await kron.schedule("monthly", { ...monthly, ends: "2100-01-01T00:00" });
+    await kron.schedule("ended", { task: "idle", every: "1h", ends: "2020-01-01T00:00Z" });
     await kron.schedule("later", { task: "idle", at: "9999-12-31T00:00:00Z" });
     await kron.schedule("cancelled", { task: "idle", after: "1d" });
     await kron.timers.cancel("cancelled");

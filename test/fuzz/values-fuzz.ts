@@ -65,7 +65,9 @@ const repeatedUnits = [
   "(",
 ];
 const optionNames =
-  "cron every at after timezone timeout jitter misfire retry expect tags http command module heartbeat".split(" ");
+  "cron every at after starts ends timezone timeout jitter misfire retry expect tags http command module heartbeat".split(
+    " ",
+  );
 
 /** Responds with the JSON in the request's query. */
 const echoServer = createServer((request, response) => {
@@ -117,6 +119,26 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
     await api.schedule(id, { ...schedule, ...target, [name]: option } as Parameters<Api["schedule"]>[1] & {
       task: string;
     });
+    await api.timers.cancel(id);
+  },
+  async calendar({ api, id, random }, value, text) {
+    const times = [
+      "0000-01-01T00:00",
+      "1969-12-31T23:59:59",
+      "2011-12-30T12:00",
+      "2096-02-29T02:30",
+      "9999-12-31T23:59",
+    ];
+    const odd = { [random.pick(["every", "starts", "ends"])]: random.pick([text, hugeString(random), value]) };
+    await api.schedule(id, {
+      task: "echo",
+      every: random.pick(["1d", "9999w", "1mo", "9999y"]),
+      timezone: random.pick(["UTC", "Pacific/Apia", "America/Adak"]),
+      starts: random.pick(times),
+      ends: random.pick([undefined, ...times]),
+      ...(random.chance(0.3) && odd),
+    });
+    await api.timers.nextRuns(id);
     await api.timers.cancel(id);
   },
   async update({ api, id }, value) {

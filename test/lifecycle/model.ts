@@ -128,7 +128,10 @@ export class Model {
 
   #apply(call: BoundCall, settingsAtEnd?: Settings): Result {
     const timer = this.timer(call.id);
-    const absolute = (when: When): When => ("at" in when ? { at: this.world.now + when.at } : when);
+    const absolute = (when: When): When => {
+      if ("ends" in when) return { ...when, ends: this.world.now + when.ends };
+      return "at" in when ? { at: this.world.now + when.at } : when;
+    };
     switch (call.op) {
       case "enqueue":
         return (timer as JobModel).enqueue(absolute(call.when), call.settings, call.unique);

@@ -18,6 +18,8 @@ export class RecurringModel extends TimerModel {
   protected nextAt: number | undefined;
   /** When the last occurrence's run finished. A cron timer skips the occurrences that fell due before then. */
   protected busyUntil = 0;
+  /** Whether the latest outcome was a miss, which decides the state of a timer that has ended. */
+  protected wasMissed = false;
   /** They outlive the timer. */
   protected readonly finishedJobs: { readonly work?: Work; state: JobState; readonly outcome: RunOutcome }[] = [];
   /** The key of the job that the latest `finished` call is for. */
@@ -28,6 +30,7 @@ export class RecurringModel extends TimerModel {
     if (this.active !== undefined) return "running";
     if (this.isCancelled) return "cancelled";
     if (this.queue[0] !== undefined) return this.pendingState(this.queue[0]);
+    if (!this.#hasDueTime) return this.wasMissed ? "missed" : "completed";
     return this.#dueCount > 0 ? "waiting" : "scheduled";
   }
 
@@ -48,8 +51,17 @@ export class RecurringModel extends TimerModel {
   /** The number of occurrences that are due but haven't become runs. */
   get #dueCount(): number {
     const { nextAt, world } = this;
-    if (nextAt === undefined || nextAt > world.now) return 0;
-    return this.#interval === undefined ? world.now - nextAt + 1 : 1;
+    const until = Math.min(world.now, this.#ends);
+    if (nextAt === undefined || nextAt > until) return 0;
+    return this.#interval === undefined ? until - nextAt + 1 : 1;
+  }
+
+  get #ends(): number {
+    return endOf(this.when);
+  }
+
+  get #hasDueTime(): boolean {
+    return this.nextAt !== undefined && this.nextAt <= this.#ends;
   }
 
   get #interval(): number | undefined {
@@ -57,6 +69,7 @@ export class RecurringModel extends TimerModel {
   }
 
   schedule(when: When, settings: Settings): Result {
+    if (this.settings === undefined) this.wasMissed = false;
     if (this.isCancelled) this.when = undefined;
     this.isCancelled = false;
     if (isSame([when, settings], [this.when, this.settings])) return "unchanged";
@@ -164,11 +177,15 @@ export class RecurringModel extends TimerModel {
     const { queue, world } = this;
     if (queue[0] !== undefined) return queue[0].dueAt <= world.now ? queue.shift() : undefined;
     if (this.isPaused || this.nextAt === undefined) return undefined;
-    if (this.#interval === undefined) for (; this.nextAt <= this.busyUntil; this.nextAt++) this.history.push("MISSED");
+    for (; this.#interval === undefined && this.nextAt <= Math.min(this.busyUntil, this.#ends); this.nextAt++) {
+      this.history.push("MISSED");
+      this.wasMissed = false;
+    }
+
     const { nextAt } = this;
-    if (nextAt > world.now) return undefined;
+    if (this.#dueCount === 0) return undefined;
     this.#skipDue(this.#dueCount - 1);
-    if (this.#interval === undefined) return this.createRun(world.now, true);
+    if (this.#interval === undefined) return this.createRun(Math.min(world.now, this.#ends), true);
     this.nextAt = undefined;
     return this.createRun(nextAt, true);
   }
@@ -177,6 +194,7 @@ export class RecurringModel extends TimerModel {
     if (run.isScheduled && !this.isCancelled && this.nextAt === undefined) this.#skipDue(0);
     if (run.isScheduled) this.busyUntil = this.world.now;
     super.finish(run, outcome);
+    this.wasMissed = false;
 
     this.finishedJobs.push({ work: run.work, state: finishedStates[outcome] ?? "cancelled", outcome });
     if (this.finished === "pending" && run.work.key === this.awaitedKey)
@@ -185,6 +203,13 @@ export class RecurringModel extends TimerModel {
 
   #reschedule(when: When): void {
     if (isSame(when, this.when)) return;
+
+    const movesOnlyEnd = isSame({ ...when, ends: 0 }, { ...this.when, ends: 0 });
+    if (movesOnlyEnd && this.#hasDueTime && (this.nextAt as number) <= endOf(when)) {
+      this.when = when;
+      return;
+    }
+
     this.#skipDue(this.#dueCount);
     this.when = when;
     const hasRun = [this.active?.run, ...this.queue].some((run) => run?.isScheduled && !run.isCancelled);
@@ -195,6 +220,11 @@ export class RecurringModel extends TimerModel {
   /** Records `missedCount` occurrences as missed, and moves on to the first one in the future. */
   #skipDue(missedCount: number): void {
     for (let count = 0; count < missedCount; count++) this.history.push("MISSED");
+    this.wasMissed ||= missedCount > 0;
     this.nextAt = this.world.now + (this.#interval ?? 1);
   }
+}
+
+function endOf(when: When | undefined): number {
+  return when !== undefined && "ends" in when ? when.ends : Number.POSITIVE_INFINITY;
 }

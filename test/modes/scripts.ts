@@ -248,6 +248,24 @@ export const scripts: Readonly<Record<string, Script>> = {
     }
   },
 
+  async "a calendar interval stops at its end, which can move"({ writer, kron, note }) {
+    const options = { task: "mirror", every: "1mo", starts: "2096-01-31T09:00", timezone: "Europe/Rome" };
+    const times = ["2096-01-31T08:00Z", "2096-02-29T08:00Z", "2096-03-31T07:00Z"].map((time) => new Date(time));
+
+    for (const [ends, count] of [
+      ["2096-02-29T09:00", 2],
+      [new Date("2020-01-01"), 0],
+    ] as const) {
+      await note("schedule", writer.schedule("bill", { ...options, ends }).then(withoutTimer));
+      await note("get", kron.timers.get("bill"));
+      assert.deepEqual(await kron.timers.nextRuns("bill"), times.slice(0, count));
+    }
+
+    await kron.timers.update("bill", { ends: null });
+    assert.deepEqual(await kron.timers.nextRuns("bill", 3), times);
+    assert.strictEqual(await codeOf(() => writer.schedule("bill", { ...options, every: "1m" })), "KRON_OPTION_INVALID");
+  },
+
   async "a bulk change by ID finds a job that has just been enqueued"({ writer, kron }) {
     for (const action of ["cancel", "pause", "promote", "remove"] as const) {
       const { id } = await writer.enqueue("mirror", null, { at });

@@ -48,6 +48,11 @@ const writes: Operations = {
   scheduleOnce: ({ writer, task, payload, id, at }) => writer.schedule(id, { task, payload, at }).then(withoutTimer),
   schedule: ({ writer, task, payload, random }) =>
     writer.schedule("timer", { task, payload, every: random.pick(["30d", "60d"]) }).then(withoutTimer),
+  scheduleByCalendar({ writer, task, payload, random }) {
+    const calendar = { every: random.pick(["2w", "1mo"]), starts: "2096-01-31T09:00", timezone: "Europe/Rome" };
+    const ends = random.pick([undefined, "2020-01-01T00:00", "2096-06-30T23:59"]);
+    return writer.schedule("timer", { task, payload, ...calendar, ends }).then(withoutTimer);
+  },
 };
 
 /** The calls that could overtake a write. */

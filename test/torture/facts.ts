@@ -14,6 +14,8 @@ export type Rule =
   | { readonly kind: "grid"; readonly key: string; readonly stepMs: number; readonly isAligned: boolean }
   /** Due some time after each run finishes, or at each startup, so the due times can't be predicted. */
   | { readonly kind: "free"; readonly key: string; readonly isReboot: boolean }
+  /** Recurs until its `ends`. Only `kron doctor` checks the due times. */
+  | { readonly kind: "bounded"; readonly key: string }
   | { readonly kind: "once"; readonly key: string };
 
 /** The kinds of request that a process makes. */

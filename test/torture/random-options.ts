@@ -60,7 +60,7 @@ function randomMisfire(random: Seeded): Options["misfire"] {
 }
 
 function randomSchedule(random: Seeded, overlap: string, earliestMs: number): { schedule: Options; rule: Rule } {
-  switch (random.int(0, 6)) {
+  switch (random.int(0, 7)) {
     case 0: {
       const after = random.int(0, 150);
       return { schedule: { after }, rule: { kind: "once", key: `after ${after}` } };
@@ -71,6 +71,8 @@ function randomSchedule(random: Seeded, overlap: string, earliestMs: number): { 
     }
     case 2:
       return randomCron(random);
+    case 3:
+      return randomBounded(random, earliestMs);
     default: {
       const every = random.chance(0.8) ? random.int(10, 60) : random.int(60, 400);
       const schedule: Options = { every: random.chance(0.5) ? every : `${every}ms` };
@@ -79,6 +81,15 @@ function randomSchedule(random: Seeded, overlap: string, earliestMs: number): { 
       return { schedule, rule: { kind: "grid", key: `every ${every}`, stepMs: every, isAligned: false } };
     }
   }
+}
+
+function randomBounded(random: Seeded, earliestMs: number): { schedule: Options; rule: Rule } {
+  const schedule: Options = {
+    ...random.pick<Options>([{ every: random.int(10, 60) }, { every: "1mo", timezone: "Europe/Riga" }]),
+    starts: earliestMs + random.int(0, 1_000),
+    ends: earliestMs + random.int(0, 2_000),
+  };
+  return { schedule, rule: { kind: "bounded", key: JSON.stringify(schedule) } };
 }
 
 function randomCron(random: Seeded): { schedule: Options; rule: Rule } {

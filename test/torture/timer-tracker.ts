@@ -164,7 +164,9 @@ export class TimerTracker {
       if (!this.#statuses.has("absent")) this.#report(`is missing, but should be ${[...this.#statuses].join(" or ")}`);
       return;
     }
-    const status = statusByState[surveyed.state];
+    // Unlike a finished job, a timer that has ended can still be paused or cancelled.
+    const hasEnded = surveyed.rule.kind === "bounded" && statusByState[surveyed.state] === "done";
+    const status = hasEnded ? "active" : statusByState[surveyed.state];
     const markBefore = this.#mark;
     // A timer with a run in progress could be in any underlying state.
     if (status !== undefined) {
@@ -203,7 +205,9 @@ export class TimerTracker {
     for (const problem of this.occurrences.check(nextMs, jitterMs)) this.#report(problem);
     const isDone = ["cancelled", "completed", "dead", "missed"].includes(state);
     const isReboot = surveyed.rule.kind === "free" && surveyed.rule.isReboot;
-    if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} but has no next due time`);
+    const mayHaveEnded = surveyed.rule.kind === "bounded" && state === "paused";
+    if (!isDone && nextMs === undefined && !isReboot && !mayHaveEnded)
+      this.#report(`is ${state} but has no next due time`);
     return this.occurrences.checked;
   }
 
