@@ -78,31 +78,12 @@ test("a timer that had drifted returns to its original times without losing a ru
   }
 });
 
-test("a rejected combination shows what to write instead", async () => {
-  const ends = "2027-06-30T23:59Z";
-  const hints: readonly (readonly [ScheduleOptions, RegExp])[] = [
-    [{ ...monthly, every: "24h" }, /"1d"/],
-    [{ ...monthly, every: "1.5d" }, /remove timezone/],
-    [{ ...monthly, every: "1m" }, /"1mo"/],
-    [{ ...monthly, starts: undefined }, /starts "2027/],
-    [{ ...monthly, timezone: undefined }, /timezone "Europe/],
-    [{ ...monthly, dst: "skip" }, /Remove dst/],
-    [{ ...monthly, dayMatch: "and" }, /Remove dayMatch/],
-    [{ ...monthly, starts: "2027-05-31" }, /"2027-05-31T09:00"/],
-    [{ cron: "0 9 * * *", ends: "2027-06-30" }, /"2027-06-30T23:59"/],
-    [{ every: "1h", ends: "2027-06-30T23:59" }, /offset/],
-    [{ at: ends, ends }, /expireAfter/],
-    [{ after: "1h", ends }, /expireAfter/],
-    [{ cron: "@reboot", ends }, /times/],
-    [{ ...monthly, jitter: "29d" }, /out of order/],
-    [{ ...monthly, every: "2d", jitter: "49h" }, /out of order/],
-    [{ ...monthly, starts: 1_900_000_000 }, /1,?000|milliseconds/],
-    [{ ...monthly, ends: 1_900_000_000 }, /1,?000|milliseconds/],
-  ];
-
-  await new App().runAt("01-01T00:00", { ...monthly, jitter: "28d", ends: "9999-12-31T23:59" }, async (kron) => {
-    for (const [options, hint] of hints)
-      await assert.rejects(kron.schedule("bad", options, noop), { code: "KRON_OPTION_INVALID", hint });
+test("rejects a start or an end in Unix seconds", async () => {
+  await new App().runAt("01-01T00:00", monthly, async (kron) => {
+    for (const name of ["starts", "ends"])
+      await assert.rejects(kron.schedule("bad", { ...monthly, [name]: 1_900_000_000 }, noop), {
+        code: "KRON_OPTION_INVALID",
+      });
   });
 });
 

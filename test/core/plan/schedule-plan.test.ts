@@ -116,4 +116,19 @@ test("a finished job runs again only for a new time, whatever the payload", () =
   }
 });
 
+test("a fixed delay that becomes a fixed rate keeps the time that its next run has drifted from", () => {
+  const delay = definitionOf({ schedule: { kind: "every", everyMs: 60_000 }, overlap: "delay", startsMs: 60_000 });
+  const dueAfterChange = (atMs: number, startsMs = 60_000): number => {
+    const lab = new Lab();
+    const timer = lab.create("a", delay, 60_000);
+    lab.atMs = 90_000;
+    lab.succeed(lab.due(timer, 60_000, 0), 150_000);
+    lab.atMs = atMs;
+    return lab.schedule({ ...delay, overlap: "skip", startsMs });
+  };
+
+  assert.equal([dueAfterChange(110_000), dueAfterChange(130_000)], [120_000, 120_000]);
+  assert.is(dueAfterChange(130_000, 61_000), 181_000, "a different schedule starts from now");
+});
+
 test.run();
