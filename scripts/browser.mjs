@@ -24,15 +24,16 @@ const compiledCommonJs = {
  */
 const stubs = {
   CronDate: "exports.DAYS_IN_MONTH = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];",
-  CronFileParser: "",
   // This formats expressions and checks fields against each other, but Kron parses one field at a time.
   CronFieldCollection: "exports.CronFieldCollection = class { constructor(fields) { return fields; } };",
   CronExpression: "exports.CronExpression = class { constructor(fields) { this.fields = fields; } };",
+  // Kron resolves `H` itself.
+  random: "exports.seededRandom = () => () => 0;",
 };
 const parserOnly = {
   name: "parser-only",
   setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^\.\.?\/Cron(Date|FileParser|FieldCollection|Expression)$/ }, ({ path }) => ({
+    onResolve({ filter: /^\.\.?\/(Cron(Date|FieldCollection|Expression)|utils\/random)$/ }, ({ path }) => ({
       path: basename(path),
       namespace: "stub",
     }));
@@ -48,6 +49,14 @@ const { outputFiles, metafile } = await build({
   metafile: true,
   bundle: true,
   minify: true,
+  charset: "utf8",
+  // cronstrue has a method for each phrase, such as `commaOnlyOnX0`.
+  mangleProps: /[a-z]X0/,
+  // These entry points are smaller than the packages' main ones.
+  alias: {
+    "cron-parser": "./node_modules/cron-parser/dist/CronExpressionParser.js",
+    cronstrue: "./node_modules/cronstrue/dist/cronstrue.min.js",
+  },
   format: "esm",
   target: ["chrome123", "firefox121", "safari17.5"],
   logLevel: "warning",
