@@ -101,6 +101,33 @@ test("each job that expires is missed, gets its own onDead, and makes way for th
   for (const state of ["dead", "cancelled"] as const) assert.strictEqual(await report.task.jobs.count({ state }), 0);
 });
 
+for (const [scope, byDefault, withAll] of [
+  ["the timer", [4], [4]],
+  ["the timer with catchUp", [3, 4], [1, 2, 3, 4]],
+  ["its queue", [1, 4], [1, 2, 3, 4]],
+  ["everything", [3, 4], [1, 2, 3, 4]],
+] as const) {
+  test(`resuming ${scope} at 03:30 runs hours ${byDefault}, or ${withAll} with misfire: "all"`, async () => {
+    for (const misfire of [undefined, "all"] as const) {
+      await using report = await createPausedReport({ misfire });
+      const { kron, clock, task } = report;
+      await task.queue.resume();
+      const [pause, resume] = {
+        "the timer": [() => kron.timers.pause("t"), () => kron.timers.resume("t")],
+        "the timer with catchUp": [() => kron.timers.pause("t"), () => kron.timers.resume("t", { catchUp: true })],
+        "its queue": [() => task.queue.pause(), () => task.queue.resume()],
+        everything: [() => kron.pauseAll(), () => kron.resumeAll()],
+      }[scope];
+
+      await pause?.();
+      await clock.advance("3h30m");
+      await resume?.();
+      await clock.advance("30m");
+      assert.deepEqual(await report.resume(), misfire === "all" ? withAll : byDefault);
+    }
+  });
+}
+
 test("pauseAll is still downtime", async () => {
   await using report = await createPausedReport({});
   await report.kron.pauseAll();
