@@ -31,11 +31,13 @@ export function fromPython({
   ...body
 }: RouteInput<"timer.create">): RouteInput<"timer.define"> {
   if (id === undefined || (name !== undefined && name !== id)) throw missingIdError();
+
+  // Kron for Python sends `name` and never `starts`. It always sends a time zone, but only means it with `cron`.
+  const hasOwnZone = name === undefined || body.cron !== undefined || body.starts !== undefined;
   return {
     ...body,
     id,
-    // Kron for Python always sends a time zone, but it's valid only with `cron`.
-    ...(body.cron !== undefined && { timezone }),
+    ...(hasOwnZone && { timezone }),
     // In Kron for Python, zero attempts means one.
     ...(body.maxAttempts === 0 && { maxAttempts: 1 }),
   };

@@ -47,6 +47,30 @@ test("PATCH changes only the given options: null clears one, and a new schedule 
   assert.is(await statusOf("PATCH", "/v1/timers/none", { token: "operator", body: {} }), 404);
 });
 
+test("POST and PUT take a calendar interval, and PATCH moves or clears its end", async () => {
+  const calendar = { every: "2w", starts: "2097-01-04T09:00:00", timezone: "Asia/Tokyo" };
+  const send = async (method: string, path: string, body: object) => {
+    const { status, json, text } = await rig.send(method, `/v1/timers${path}`, { token: "operator", body });
+    assert.ok(status < 300, text);
+    const { options, next_run_at } = json as { options: Record<string, unknown>; next_run_at: string };
+    assert.equal([options.every, options.starts, options.timezone], Object.values(calendar));
+    assert.is(Date.parse(next_run_at), Date.UTC(2097, 0, 4));
+    return options.ends;
+  };
+
+  await send("POST", "", { ...calendar, id: "payroll", task: "work", starts: "2097-01-04T00:00:00Z" });
+  await send("POST", "", { ...calendar, name: "payroll", task: "work" });
+  assert.is(
+    await send("PUT", "/payroll", { ...calendar, task: "work", ends: "2097-06-01T09:00" }),
+    "2097-06-01T00:00:00.000Z",
+  );
+  assert.is(await send("PATCH", "/payroll", { ends: "2097-07-01T09:00" }), "2097-07-01T00:00:00.000Z");
+  assert.is(await send("PATCH", "/payroll", { ends: null }), undefined);
+
+  const body = { ...calendar, id: "payroll", task: "work", starts: undefined };
+  assert.is(await statusOf("POST", "/v1/timers", { token: "operator", body }), 400);
+});
+
 test("concurrent updates to different options both take effect", async () => {
   await put("operator", "twice", {});
   await Promise.all(
