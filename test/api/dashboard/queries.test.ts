@@ -280,6 +280,22 @@ test("the timeline marks a row as needing attention once its jobs have waited ov
   }
 });
 
+test("the timeline counts no due time after a timer's end", async () => {
+  const ends = startMs + 62 * minute;
+  for (const [options, count] of [
+    [{ cron: "* * * * *" }, 62],
+    [{ cron: "* * * * * *" }, 3_720],
+    [{ every: "1s", overlap: "skip" }, 3_720],
+    [{ every: "1s", starts: ends - 9_000 }, 10],
+    [{ every: "31m", overlap: "skip" }, 2],
+    [{ every: "1d", starts: ends, timezone: "Europe/Rome" }, 1],
+  ] as const) {
+    const shop = new Shop();
+    await shop.add("promo", { ...options, ends });
+    assert.equal(sums((await shop.query("timeline")).all), { due: count }, JSON.stringify(options));
+  }
+});
+
 test("the timeline counts each run and due time once, by row and step", async () => {
   const shop = new Shop();
   for (let n = 0; n < 50; n++) await shop.add(`renew:${n}`, { cron: "0 3 * * *", tags: ["billing"] });
