@@ -154,6 +154,21 @@ test("timers run their own task, unless they're disabled", async () => {
   await app.close();
 });
 
+test("@Interval follows the calendar until it ends", async () => {
+  const clock = new VirtualClock("2027-01-31T00:00:00Z");
+  const runs: Date[] = [];
+  const options = { name: "bill", starts: "2027-01-31T09:00", ends: "2027-03-31T09:00", timezone: "Europe/Rome" };
+  const { app, kron } = await boot({
+    imports: [KronModule.forTest({ clock })],
+    providers: [service(({ scheduledAt }: RunContext) => runs.push(scheduledAt), Interval("1mo", options))],
+  });
+
+  await clock.advance("1d");
+  assert.equal(runs, [new Date("2027-01-31T08:00Z")]);
+  assert.equal(await kron.timers.nextRuns("bill", 5), [new Date("2027-02-28T08:00Z"), new Date("2027-03-31T07:00Z")]);
+  await app.close();
+});
+
 test("an inherited, aliased, request-scoped handler gets an instance per attempt", async () => {
   class Scoped extends service(noop, Task("work")) {
     readonly context: RunContext;

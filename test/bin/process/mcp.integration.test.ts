@@ -72,6 +72,16 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
   is((await call("timer_get", { id: "b" })).options.task, "mail", "from the files");
 });
 
+test("schedules a calendar interval, and clears its end", async () => {
+  await using agent = await connectAgent(freshDirectory(), "--allow-changes");
+  const options = { every: "1mo", starts: "2097-01-31T09:00", ends: "2097-02-28T09:00", timezone: "Asia/Tokyo" };
+  await agent.call("timer_schedule", { id: "bill", options: { ...options, task: "bill" } });
+  is((await agent.call("timer_next", { id: "bill", count: 3 })).length, 2);
+
+  await agent.call("timer_update", { id: "bill", options: { ends: null } });
+  is((await agent.call("timer_next", { id: "bill", count: 3 })).length, 3);
+});
+
 test("with --allow-changes, schedules timers even while Kron is stopped, but only with allowed targets", async () => {
   const dataDir = freshDirectory();
   await using agent = await connectAgent(dataDir, "--allow-changes", "--allow", "http");
