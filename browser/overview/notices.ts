@@ -1,7 +1,7 @@
 /** Finds what's unusual about the next 24 hours: many timers due in the same minute, or a daylight saving change. */
 
 import type { Overview } from "../../src/api/dashboard/responses.ts";
-import { resolveDstPolicy, zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { isBeforeEnd, resolveDstPolicy, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { bidiIsolate, formatList, sentences, shortId } from "../../src/text/prose.ts";
@@ -39,10 +39,11 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
 
     // Timers that run throughout the day aren't worth mentioning.
     const affected = timers
-      .filter(({ schedule }) => schedule.kind === "cron" && resolveDstPolicy(schedule.expression, "vixie") === "fixed")
-      .map(({ id, schedule }) => ({
+      .filter(({ schedule }) => schedule.kind !== "cron" || resolveDstPolicy(schedule.expression, "vixie") === "fixed")
+      .map(({ id, schedule, endsMs }) => ({
         id,
-        effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
+        effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs).find((each) => isBeforeEnd(each, endsMs))
+          ?.effect,
       }));
 
     const effectSentences = (["run once", "shifted", "skipped", "run twice"] as const).map((effect) => {

@@ -86,7 +86,7 @@ function Timer(data: TimerData): VNode {
   const isFinished = ["completed", "dead", "missed", "dismissed", "cancelled"].includes(state);
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
-  const canReopen = state === "dead" || state === "missed" || state === "dismissed";
+  const canReopen = isJob && (state === "dead" || state === "missed" || state === "dismissed");
   const canRun =
     state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
   const runLabel = canReopen ? "Retry" : "Run now";
@@ -154,7 +154,7 @@ function Timer(data: TimerData): VNode {
             </ul>
           </Section>
           {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && !isFinished ? (
-            <SchedulePreview schedule={schedule} id={id} dueMs={dueMs} />
+            <SchedulePreview definition={definition} schedule={schedule} id={id} dueMs={dueMs} />
           ) : (
             !isFinished && (
               <Section
@@ -172,7 +172,7 @@ function Timer(data: TimerData): VNode {
         </div>
         <div>
           <Section name="Policies">
-            <DescriptionList items={describePolicies(definition)} />
+            <DescriptionList items={describePolicies(definition, times)} />
           </Section>
           <Section name="Details">
             <DescriptionList
@@ -257,10 +257,12 @@ function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
 }
 
 function SchedulePreview({
+  definition: { startsMs = 0, endsMs = Number.POSITIVE_INFINITY },
   schedule,
   id,
   dueMs,
 }: {
+  readonly definition: TimerRow["definition"];
   readonly schedule: CronSpec;
   readonly id: string;
   readonly dueMs: readonly number[];
@@ -270,6 +272,7 @@ function SchedulePreview({
   const preview = { ...schedule, expression };
   const { cron, problem } = tryParseCron(preview, id);
   const isUnchanged = expression === schedule.expression;
+  const fromMs = Math.max(times.nowMs, startsMs - 1);
 
   return (
     <>
@@ -303,7 +306,12 @@ function SchedulePreview({
         {isUnchanged || cron === undefined ? (
           <NextRuns dueMs={dueMs} schedule={schedule} id={id} times={times} />
         ) : (
-          <NextRuns dueMs={nextDueTimes(cron, times.nowMs, nextRunCount)} schedule={preview} id={id} times={times} />
+          <NextRuns
+            dueMs={nextDueTimes(cron, fromMs, nextRunCount).filter((atMs) => atMs <= endsMs)}
+            schedule={preview}
+            id={id}
+            times={times}
+          />
         )}
       </Section>
     </>

@@ -5,6 +5,7 @@
 
 import type { VNode } from "preact";
 import type { TimelineView } from "../../src/api/dashboard/responses.ts";
+import { isZoned } from "../../src/core/model/timers/definition.ts";
 import { type ZoneChange, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import type { Zone } from "../../src/core/time/zone.ts";
@@ -124,7 +125,7 @@ export function zoneChangesInView(
   fromMs: number,
   toMs: number,
 ): (ZoneChange & { readonly zone: Zone })[] {
-  const names = new Set(view.rows.flatMap(({ schedule }) => (schedule?.kind === "cron" ? schedule.timezone : [])));
+  const names = new Set(view.rows.flatMap(({ schedule }) => (schedule && isZoned(schedule) ? schedule.timezone : [])));
   return [displayZone, ...[...names].flatMap((name) => findZone(name) ?? [])]
     .flatMap((zone) => zoneChanges(zone, fromMs, toMs).map((change) => ({ ...change, zone })))
     .filter(({ atMs }, index, all) => all.findIndex((other) => other.atMs === atMs) === index);

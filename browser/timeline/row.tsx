@@ -236,9 +236,15 @@ function drawDueTimes(drawing: Drawing): void {
     hotspots.push(tick);
   }
 
-  for (const { effect, firstLocalMs, offsetAfterMs } of clockChangesFor(schedule, id, times.nowMs, scale.toMs)) {
+  for (const { effect, firstLocalMs, offsetBeforeMs, offsetAfterMs } of clockChangesFor(
+    schedule,
+    id,
+    times.nowMs,
+    scale.toMs,
+  )) {
     const repeatedAtMs = firstLocalMs - offsetAfterMs;
-    if (effect !== "run once" || !scale.isVisible(repeatedAtMs)) continue;
+    const hasEnded = (row.dueTimes?.at(-1) ?? 0) < firstLocalMs - offsetBeforeMs;
+    if (effect !== "run once" || hasEnded || !scale.isVisible(repeatedAtMs)) continue;
     const x = scale.x(repeatedAtMs) + 1;
     shapes.push(<circle class="once" cx={x} cy={rowMiddle} r={3} />);
     hotspots.push({

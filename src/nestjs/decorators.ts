@@ -86,7 +86,8 @@ export function Cron(cron: string, options: DecoratedTimerOptions = {}): Handler
 
 /**
  * Like `@Cron`, at a fixed rate, such as `"5m"` or a number of milliseconds. `overlap` defaults to `"skip"`. Pass
- * `"delay"` to count from the end of each run instead.
+ * `"delay"` to count from the end of each run instead. With `starts` and `timezone`, it's a calendar interval, such as
+ * `"2w"` or `"1mo"`.
  */
 export function Interval(
   every: DurationInput,

@@ -11,6 +11,7 @@ import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import type { JobSummary, TableTimer } from "../../../src/api/dashboard/responses.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
+import { describeCalendar } from "../../../src/core/time/calendar.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
 import type { EventType } from "../../../src/engine/events/event-types.ts";
@@ -36,6 +37,7 @@ import type {
   TimerInfo,
 } from "../../../src/tui/source.ts";
 import type { CommandContext } from "../../context.ts";
+import { describeClockChanges } from "../../format/clock-change-text.ts";
 import { formatJson } from "../../format/output.ts";
 import { printable, truncateText } from "../../format/printable.ts";
 import {
@@ -392,9 +394,11 @@ function errorLines(error: ErrorInfo | undefined): string[] {
 
 /** The labeled lines on a timer's detail view. */
 function definitionLines(
-  { definition, anchorMs, timer }: TimerRow,
+  { id, definition, anchorMs, timer }: TimerRow,
   zone: DisplayZone,
 ): (readonly [name: string, value: string])[] {
+  const { endsMs, ...withoutEnd } = definition;
+  const { schedule } = definition;
   const { payload, lastError } = timer;
   const counts = [
     `${timer.succeededCount} succeeded`,
@@ -406,11 +410,14 @@ function definitionLines(
 
   return [
     ["schedule", formatSchedule(definition, anchorMs, zone)],
+    ...(schedule.kind === "calendar" ? [["", describeCalendar(schedule)] as const] : []),
+    ...describeClockChanges(id, definition, timer.nextRunAtMs).map((text) => ["DST", text] as const),
+    ...(endsMs === undefined ? [] : [["ends", formatLocalTime(endsMs, zone)] as const]),
     ["target", formatTarget(definition.target) ?? "app callback"],
     ...(timer.tags.length === 0 ? [] : [["tags", printable(timer.tags.join(", "))] as const]),
     ["totals", counts.join(", ")],
     ...(lastError === undefined ? [] : [["last error", errorSummary(lastError, maxNoteLength)] as const]),
-    ...formatPolicies(definition)
+    ...formatPolicies(withoutEnd)
       .split("; ")
       .map((part, at) => [at === 0 ? "policy" : "", part] as const),
     ...(payload === null || payload === undefined

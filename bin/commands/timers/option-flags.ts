@@ -3,6 +3,8 @@
 import { Option } from "commander";
 import { jobOptions, timerOptions } from "../../../src/core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../../src/core/options/option-types.ts";
+import { parseCalendarInterval } from "../../../src/core/time/calendar.ts";
+import { parseLocalSecond } from "../../../src/core/time/instant.ts";
 import { unreachable } from "../../../src/primitives/assert.ts";
 import type { RawOptions } from "../../../src/primitives/guards.ts";
 import { capitalize } from "../../../src/text/prose.ts";
@@ -50,7 +52,17 @@ export function optionsFromFlags(values: FlagValues): RawOptions {
 
 /** Names an option in error messages: `retry.base` is `--retry-base`. */
 export function flagForOption(path: string): string {
+  if (path === "timezone") return "--tz";
   return path === "command" ? "a command" : (flagsByPath.get(path) ?? defaultFlag(path));
+}
+
+/** Whether `--tz` is an interval's own zone. Otherwise, it only says how to display times. */
+export function isCalendarInterval({ every, starts }: RawOptions): boolean {
+  // A local time needs the zone, and the parser can then catch `1m` that was meant as a month.
+  if (every !== undefined && parseLocalSecond(starts, "--starts") !== undefined) return true;
+
+  const interval = parseCalendarInterval(every);
+  return interval !== undefined && (starts !== undefined || interval.unit === "month");
 }
 
 function flagsFor(spec: OptionSpec, option: string, property?: string): Flag[] {

@@ -231,8 +231,8 @@ function statusLines(
 }
 
 /**
- * Describes a cron schedule in English. Resolves to undefined for other schedules, or if this machine doesn't know the
- * time zone.
+ * Describes a cron schedule or calendar interval in English. Resolves to undefined for other schedules, or if this
+ * machine doesn't know the time zone.
  */
 async function describeSchedule({ id, definition, anchorMs }: TimerRow): Promise<string | undefined> {
   const { createRecurrences } = await import("../../connect/recurrences.ts");

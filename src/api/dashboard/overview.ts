@@ -11,11 +11,11 @@ import { getOrCreate } from "../../primitives/maps.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { cachedScan, type Deadline, floorToMultiple, withFirstRequestDeadline } from "./aggregates.ts";
 import { isAlive, overflowGroup, type TimerGrouping } from "./groups.ts";
-import type { CronTimer, GroupKey, Overview } from "./responses.ts";
+import type { GroupKey, Overview, ZonedTimer } from "./responses.ts";
 
 const minPeakSize = 50;
 const maxUpcoming = 5;
-const maxCronTimers = 50;
+const maxZonedTimers = 50;
 
 /** Builds one tenant's overview. */
 export async function overview(context: QueryContext, grouping: TimerGrouping, deadline: Deadline): Promise<Overview> {
@@ -45,12 +45,12 @@ class OverviewScan {
   readonly atMs: number;
   /** Soonest first. */
   readonly upcoming: { readonly timerGroup: GroupKey; atMs: number; count: number }[] = [];
-  readonly zones = new Map<string, CronTimer[]>();
+  readonly zones = new Map<string, ZonedTimer[]>();
   storedCount = 0;
   timerCount = 0;
   readonly #state: State;
   readonly #grouping: TimerGrouping;
-  readonly #crons = new Set<TimerDefinition>();
+  readonly #sampled = new Set<TimerDefinition>();
   /**
    * For each minute of the next 24 hours, the number of timers next due in it, and their group if they all share one.
    */
@@ -73,12 +73,15 @@ class OverviewScan {
     if (dueMs === undefined) return;
 
     const definition = state.definitionOf(timerIndex);
-    const { schedule } = definition;
-    if (schedule.kind === "cron" && this.#crons.size < maxCronTimers && !this.#crons.has(definition)) {
-      this.#crons.add(definition);
+    const { schedule, endsMs } = definition;
+    // Each start date is its own definition, so calendar intervals that aren't due soon would crowd out the rest.
+    const isRelevant = schedule.kind === "cron" || (schedule.kind === "calendar" && dueMs <= this.atMs + dayMs);
+    if (isRelevant && this.#sampled.size < maxZonedTimers && !this.#sampled.has(definition)) {
+      this.#sampled.add(definition);
       getOrCreate(this.zones, schedule.timezone, () => []).push({
         id: this.#grouping.ungroupedKeyOf(timerIndex).id,
         schedule,
+        endsMs,
       });
     }
 

@@ -157,17 +157,15 @@ export interface Overview extends AggregatedResponse {
    * common ID prefix.
    */
   readonly peak?: { readonly atMs: number; readonly count: number; readonly prefix?: string | undefined } | undefined;
-  /**
-   * The time zones that cron timers use, each with sample timers, so the UI can explain upcoming daylight saving
-   * changes.
-   */
-  readonly zones: readonly { readonly timezone: string; readonly timers: readonly CronTimer[] }[];
+  /** The time zones that timers use, each with samples, so the UI can explain upcoming daylight saving changes. */
+  readonly zones: readonly { readonly timezone: string; readonly timers: readonly ZonedTimer[] }[];
 }
 
-/** A sample cron timer. The overview has one per distinct definition, up to 50. */
-export interface CronTimer {
+/** A sample cron or calendar timer. The overview has one per distinct definition, up to 50. */
+export interface ZonedTimer {
   readonly id: string;
   readonly schedule: TimerDefinition["schedule"];
+  readonly endsMs?: number | undefined;
 }
 
 /** Run counts per timeline step. Past runs are bucketed by start time. All-zero arrays are omitted. */

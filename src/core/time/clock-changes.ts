@@ -1,6 +1,8 @@
-/** Finds a time zone's offset changes and their effect on a cron expression, for `kron explain` and the dashboard. */
+/** Finds a time zone's offset changes and their effect on a schedule, for `kron explain` and the dashboard. */
 
-import { type CronOptions, compileCron, type DstPolicy } from "./cron.ts";
+import type { ZonedSpec } from "../model/timers/definition.ts";
+import { compileCalendar } from "./calendar.ts";
+import { compileCron, type DstPolicy } from "./cron.ts";
 import { parseCron } from "./cron-parse.ts";
 import { formatInstant } from "./instant.ts";
 import type { Zone } from "./zone.ts";
@@ -37,22 +39,30 @@ export function zoneChanges(zone: Zone, fromMs: number, untilMs: number): ZoneCh
   return changes;
 }
 
-/** Returns how `change` affects `expression`, or undefined if it doesn't. The zone in `inUtc` must be UTC. */
+/** Returns how `change` affects `schedule`, or undefined if it doesn't. The zone in `inUtc` must be UTC. */
 export function effectOf(
   change: ZoneChange,
-  expression: string,
-  inUtc: Required<CronOptions>,
+  schedule: ZonedSpec,
+  inUtc: { readonly zone: Zone; readonly hashSeed: number },
 ): ClockChange | undefined {
   const { kind, atMs, offsetBeforeMs, offsetAfterMs } = change;
-  const local = compileCron(expression, inUtc);
+  const local =
+    schedule.kind === "cron"
+      ? compileCron(schedule.expression, { ...schedule, ...inUtc })
+      : compileCalendar(schedule, inUtc.zone);
   const beforeMs = atMs + Math.min(offsetBeforeMs, offsetAfterMs) - 1;
   const count = local.count(beforeMs, beforeMs + Math.abs(offsetAfterMs - offsetBeforeMs));
   const firstLocalMs = local.next(beforeMs);
   if (firstLocalMs === undefined || count === 0) return undefined;
 
-  const rule = resolveDstPolicy(expression, inUtc.dst);
+  const rule = dstPolicyOf(schedule);
   if (kind === "gap") return { ...change, count, firstLocalMs, effect: rule === "fixed" ? "shifted" : "skipped" };
   return { ...change, count, firstLocalMs, effect: rule === "wildcard" ? "run twice" : "run once" };
+}
+
+/** Returns the concrete policy that `schedule` follows. */
+export function dstPolicyOf(schedule: ZonedSpec): Exclude<DstPolicy, "vixie"> {
+  return schedule.kind === "cron" ? resolveDstPolicy(schedule.expression, schedule.dst) : "fixed";
 }
 
 /** Resolves `vixie` to the concrete policy that applies to `expression`. */
@@ -60,6 +70,11 @@ export function resolveDstPolicy(expression: string, dst: DstPolicy): Exclude<Ds
   if (dst !== "vixie") return dst;
   const parsed = parseCron(expression, 0);
   return parsed.kind === "fields" && parsed.fields.wildcard ? "wildcard" : "fixed";
+}
+
+/** Whether the first due time that `change` affects is at or before a timer's `ends`. */
+export function isBeforeEnd({ atMs, firstLocalMs, offsetBeforeMs }: ClockChange, endsMs: number | undefined): boolean {
+  return endsMs === undefined || Math.min(atMs, firstLocalMs - offsetBeforeMs) <= endsMs;
 }
 
 /** Describes the effect, as in `02:30:00 occurs twice; it runs the first time only`. */

@@ -150,7 +150,7 @@ function explainInvalidUnit(name: string, digits: string, units: Units): string 
   if (name === "") return `missing unit after ${quote(digits)}; units are ${known}`;
   if (units === isoDateUnits && "HS".includes(name)) return `"${name}" must come after a T`;
   if (units !== isoTimeUnits && /^(y|Y|M|mo|years?|months?)$/.test(name))
-    return "years and months have no fixed length; use days or weeks, or a cron schedule";
+    return 'years and months have no fixed length; use days or weeks, or to repeat, a calendar interval: every "1mo" or "1y", with starts and a time zone';
   return `unknown unit ${quote(name)}; units are ${known}`;
 }
 

@@ -86,10 +86,15 @@ test("parses whole units, and formats them in the largest one", () => {
 
 test("describes itself in words", () => {
   const rule = { count: 1, unit: "month", first: localSecond("2027-01-31T09:00") } as const;
-  is(describeCalendar({ ...rule, count: 14, unit: "day" }), "Every 2 weeks at 09:00 from 2027-01-31");
+  is(describeCalendar({ ...rule, count: 14, unit: "day" }), "Every 2 weeks on Sunday at 09:00 from 2027-01-31");
+  const from = (date: string, count: number) =>
+    describeCalendar({ count, unit: "month", first: Date.parse(date) / 1000 });
+  is(from("2027-01-15", 3), "Every 3 months on day 15 at 00:00 from 2027-01-15");
+  is(from("2027-01-31", 12), "Every year at 00:00 from 2027-01-31");
+  is(from("2028-02-29", 12), "Every year on the last day of February at 00:00 from 2028-02-29");
   is(
     compileCalendar(rule, zones.get("UTC")).describe(),
-    "Every month at 09:00 from 2027-01-31 (or a shorter month's last day), in time zone UTC.",
+    "Every month on day 31 (or the last day) at 09:00 from 2027-01-31, in time zone UTC.",
   );
 });
 

@@ -46,7 +46,7 @@ function optionSchemas(specs: OptionSpecs): Schemas<string> {
 function optionSchema(name: string, { type, help, requires }: OptionSpec): Optional<unknown> {
   const description = [
     capitalize(help),
-    requires !== undefined && `Requires \`${requires}\``,
+    requires !== undefined && name !== "timezone" && `Requires \`${requires}\``,
     privilegedNames.includes(name) && "Requires an admin token that isn't scoped to a tenant",
   ]
     .filter(Boolean)
