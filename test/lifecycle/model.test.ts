@@ -172,9 +172,10 @@ test("a bulk change finds a job that finishes and is evicted after it's selected
   return checkSequence({ seed: 0, hangs: true, evicts: true, steps }, new Embedded());
 });
 
-test("removing by filter covers finished jobs and timers", async () => {
+test("removing by filter covers finished jobs and timers, but not declared jobs", async () => {
   const remove = (id: string) => calls({ id, op: "remove", bulk: "filter" });
   await check(calls(scheduleNow), end("die"), remove(id));
+  await check(calls({ ...scheduleNow, declare: true }), end("succeed"), remove(id));
   await check(calls(scheduleEvery(2)), calls({ id: "timer", op: "cancel" }), remove("timer"));
 });
 

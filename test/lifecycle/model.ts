@@ -155,9 +155,11 @@ export class Model {
           const result = act();
           return isDuplicate && !result.startsWith("KRON_") ? "unchanged" : result;
         }
-        // A filter skips finished jobs, except for `remove` and dead ones for `retry`. It doesn't report the timers
-        // that the action doesn't apply to.
-        const coversFinished = call.op === "remove" || (call.op === "retry" && timer.state === "dead");
+        // A filter skips finished jobs, except undeclared ones for `remove` and dead ones for `retry`. It doesn't
+        // report the timers that the action doesn't apply to.
+        const isDeclaredJob = timer instanceof JobModel && timer.isDeclared;
+        const coversFinished =
+          (call.op === "remove" && !isDeclaredJob) || (call.op === "retry" && timer.state === "dead");
         const isSkipped = timer.settings === undefined || (timer.isFinished && !coversFinished);
         const result = isSkipped ? "unchanged" : act();
         return result.startsWith("KRON_") ? "unchanged" : result;
