@@ -95,21 +95,27 @@ export function preparePeer(id: string): Error | undefined {
   if (packages.length > 0 && Number.parseInt(process.versions.node, 10) < minNodeVersion)
     return new Error(`Comparing with other queues requires Node.js ${minNodeVersion} or later`);
 
-  const directory = directoryOf(packages);
-  const marker = join(directory, "installed");
-  if (packages.length > 0 && !existsSync(marker)) {
-    console.log(`Installing ${packages.join(" ")}`);
-    mkdirSync(directory, { recursive: true });
-    writeFileSync(join(directory, "package.json"), `{ "private": true }`);
-    try {
-      const args = ["install", "--no-audit", "--no-fund", "--loglevel=error", ...packages];
-      execFileSync("npm", args, { cwd: directory, stdio: "inherit" });
-    } catch (cause) {
-      return new Error(`Cannot install ${packages[0]}`, { cause });
-    }
-    writeFileSync(marker, "");
+  try {
+    if (packages.length > 0) installPackages(packages);
+  } catch (cause) {
+    return new Error(`Cannot install ${packages[0]}`, { cause });
   }
   return undefined;
+}
+
+/** Installs packages together unless they're cached, and returns the directory that has their `node_modules`. */
+export function installPackages(packages: readonly string[]): string {
+  const directory = directoryOf(packages);
+  const marker = join(directory, "installed");
+  if (existsSync(marker)) return directory;
+
+  console.log(`Installing ${packages.join(" ")}`);
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, "package.json"), `{ "private": true }`);
+  const args = ["install", "--no-audit", "--no-fund", "--loglevel=error", ...packages];
+  execFileSync("npm", args, { cwd: directory, stdio: "inherit" });
+  writeFileSync(marker, "");
+  return directory;
 }
 
 /** Returns the program that runs a row: Bun if its peer requires it, and otherwise this Node.js. */
