@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { until } from "../../scripts/harness/deadline.ts";
+import { createTestKron } from "../../src/testing.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import { type Kron, type KronOptions, NonRetriableError, type RunContext } from "../support/shipped.ts";
@@ -153,6 +154,22 @@ test("a snapshot in the middle of an attempt remembers the cursor that it starte
   const after = await start({ dataDir: crashed });
   after.task("scan", { retry: { maxAttempts: 2, base: 1 } }, ({ attempt, maxAttempts }) => [attempt, maxAttempts]);
   assert.deepEqual((await after.jobs.finished("scan")).result, [3, 3]);
+});
+
+test("repeating the same cursors doesn't keep a failing job from being late", async () => {
+  for (const isRepeating of [true, false]) {
+    await using kron = await createTestKron({ logger: false });
+    const retry = { maxAttempts: 100, backoff: "fixed", base: "2m" } as const;
+    const task = kron.task("scan", { retry }, async ({ attempt, saveCursor }) => {
+      await saveCursor(0);
+      await saveCursor(isRepeating ? 1 : attempt);
+      throw new Error("Failed");
+    });
+
+    await task.enqueue(null);
+    await kron.clock.advance("15m");
+    assert.strictEqual((await kron.health()).issues.length, isRepeating ? 1 : 0);
+  }
 });
 
 test.run();

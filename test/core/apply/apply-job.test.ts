@@ -216,12 +216,17 @@ test("an attempt that's back at its first cursor takes back only its own excuses
 
   for (const ending of ["failure", "crash"] as const) lab.retryAfter(ending, run);
   assert.equal(chargesAfter(1, 2), [1, 0]);
+  const { progressAtMs } = run;
 
   for (const ending of ["failure", "crash"] as const) lab.retryAfter(ending, run);
   assert.equal(chargesAfter(1), [1, 0]);
   assert.equal(chargesAfter(2), [2, 1]);
   assert.equal(chargesAfter(3, 3), [1, 0]);
-  assert.equal(run.metadata?.resumedFrom, [0x070c6045, 1, 1], "snapshots store this, so it's part of the format");
+  assert.equal(
+    run.metadata?.resumedFrom,
+    [0x070c6045, 1, 1, progressAtMs],
+    "snapshots store this, so it's part of the format",
+  );
 
   lab.succeed(run);
   assert.is(run.metadata?.resumedFrom, undefined);
