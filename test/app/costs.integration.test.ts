@@ -99,6 +99,23 @@ for (const mode of modes) {
   });
 }
 
+test("PostgreSQL's next leader picks up a debt", async () => {
+  const { kron, storage, close } = await deploy("postgres leader");
+  const successor = new Kron({ store: storage.store, logger: false });
+  try {
+    for (const each of [kron, successor]) each.task(ask, limits, noop);
+    await successor.start();
+    await (await kron.enqueue(ask, 50)).result();
+    await kron.shutdown();
+
+    const job = await successor.enqueue(ask, 1);
+    await until(async () => /cost of 50 until/.test((await job.get())?.delayedBy ?? ""), "the debt holds the job");
+  } finally {
+    await successor.shutdown();
+    await close();
+  }
+});
+
 test("a producer's transaction", async () => {
   const { kron, storage, close } = await deploy("postgres leader");
   const producer = new Kron({ store: storage.store, role: "producer", logger: false });
