@@ -9,7 +9,7 @@
 import { inCode, inCodeSinceFormat } from "../../core/apply/define-timer.ts";
 import { Kind } from "../../core/model/record.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import { isOneShot } from "../../core/plan/recurrence.ts";
+import { hasEnded, isOneShot } from "../../core/plan/recurrence.ts";
 import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
@@ -43,8 +43,10 @@ export class DeclaredTimers {
   }
 
   isUndeclared(timerIndex: number): boolean {
-    const { timers } = this.#engine.state;
+    const { state } = this.#engine;
+    const { timers } = state;
     if (timers.declaredTime.get(timerIndex) !== inCode || timers.status.get(timerIndex) !== Status.ACTIVE) return false;
+    if (hasEnded(state, timerIndex) || state.runsLeftOf(timerIndex) === 0) return false;
     return !this.#isDeclared(timers.ids.read(timerIndex));
   }
 

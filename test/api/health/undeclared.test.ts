@@ -48,6 +48,15 @@ test("a renamed timer keeps running, and alerts once across restarts", async () 
   equal(ran.sort(), ["customer", "new", "old"]);
 });
 
+test("a timer that has run out needn't be declared", async () => {
+  const { release } = createApp();
+  await release(async (kron) => {
+    await kron.schedule("ended", { task: "send", every: "1m", ends: "2027-03-01T12:02Z" });
+    await kron.schedule("counted", { task: "send", every: "1m", times: 1 });
+  });
+  equal(await issuesOf(await release()), []);
+});
+
 for (const [name, fix] of Object.entries<(kron: Kron) => Promise<unknown>>({
   cancelling: (kron) => kron.timers.cancel("old"),
   pausing: (kron) => kron.timers.pause("old"),
