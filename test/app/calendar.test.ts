@@ -53,6 +53,34 @@ test("a new zone keeps the local start time, and the instant of the end", async 
   });
 });
 
+test("a new zone neither repeats nor skips a due time, and keeps the count of runs", async () => {
+  const moves = [
+    { time: "01-31T10:00", zones: ["America/New_York"], runs: ["01-31T08:00", "02-28T14:00"] },
+    { time: "01-31T10:00", zones: ["America/New_York", "America/Denver"], runs: ["01-31T08:00", "02-28T16:00"] },
+    { time: "01-31T05:00", zones: ["America/New_York"], runs: ["01-31T14:00", "02-28T14:00"] },
+    { time: "01-31T05:00", zones: ["Asia/Tokyo"], runs: ["01-31T00:00", "02-28T00:00"] },
+  ];
+  for (const { time, zones, runs } of moves) {
+    const app = new App();
+    const options = { ...monthly, times: 2, misfire: { mode: "all", within: "365d" } } as const;
+    await app.runAt("01-01T00:00", options);
+    await app.runAt(time, options, async ({ timers }) => {
+      for (const timezone of zones) await timers.update("t", { timezone });
+    });
+    await app.runAt("06-01T00:00", { ...options, timezone: zones.at(-1) });
+    assert.deepEqual([app.runs, await checkDirectory(app.dataDir)], [runs, []]);
+  }
+});
+
+test("renewing after a change of zone doesn't repeat the last run", async () => {
+  const options = { ...monthly, ends: "2027-01-31T23:59" };
+  await new App().runAt("01-31T07:59", options, async ({ timers }) => {
+    await timers.update("t", { timezone: "America/New_York" });
+    await timers.update("t", { ends: null });
+    assert.deepEqual((await timers.nextRuns("t", 1)).map(shorten), ["02-28T14:00"]);
+  });
+});
+
 test("the scheduler's zone doesn't make an interval follow the calendar", async () => {
   await new App().runAt("01-01T00:00", { every: "2w", starts: "2027-01-08T09:00Z" }, async (kron) => {
     const { timezone, overlap } = (await kron.timers.get("t"))?.options ?? {};
