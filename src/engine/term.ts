@@ -33,7 +33,7 @@ import type { Scheduler } from "./scheduling/scheduler.ts";
  * How long a new leader waits before upgrading the data format, so that other processes can connect and report which
  * formats they can read.
  */
-export const formatUpgradeDelayMs = 60_000;
+const formatUpgradeDelayMs = 60_000;
 const lostRecordBytes = 512;
 
 interface EngineView {
@@ -83,6 +83,7 @@ export class Term {
   readonly #alerts: AlertScheduler;
   readonly #misfires: MisfireLog;
   readonly #chores: readonly Chore[];
+  readonly #startedAtMonotonicMs: number;
   #upgradeFormatAtMonotonicMs: number;
   #upgrading: Promise<void> | undefined;
 
@@ -92,7 +93,12 @@ export class Term {
     this.#alerts = new AlertScheduler(engine.logWriter, alertDeps);
     this.#misfires = new MisfireLog(engine.logger);
     this.#chores = this.#createChores();
-    this.#upgradeFormatAtMonotonicMs = engine.clock.monotonicMs() + formatUpgradeDelayMs;
+    this.#startedAtMonotonicMs = engine.clock.monotonicMs();
+    this.#upgradeFormatAtMonotonicMs = this.#startedAtMonotonicMs + formatUpgradeDelayMs;
+  }
+
+  get hasWaitedForApps(): boolean {
+    return this.#engine.clock.monotonicMs() >= this.#startedAtMonotonicMs + formatUpgradeDelayMs;
   }
 
   /** Rebuilds the leases and lanes from the state, and records the attempts that died with the previous leader. */
@@ -213,17 +219,18 @@ export class Term {
   #upgradeFormatIfDue(monotonicMs: number): void {
     const { state } = this.#engine;
     if (state.format === maxFormat || monotonicMs < this.#upgradeFormatAtMonotonicMs) return;
-    if (this.#engine.readableFormat() <= state.format) return;
+
+    const format = this.#engine.readableFormat();
+    if (format <= state.format) return;
 
     this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
     // The log writer reports a failure, and we try again after the delay.
-    this.upgradeFormat().catch(() => undefined);
+    this.upgradeFormat(format).catch(() => undefined);
   }
 
-  /** Upgrades the log to the newest format that all of its readers support. Rejects if that isn't written. */
-  upgradeFormat(): Promise<void> {
+  /** Upgrades the log to `format`, or joins an upgrade in progress. Rejects if that isn't written. */
+  upgradeFormat(format: number): Promise<void> {
     const { logWriter, logger, declaredTimers } = this.#engine;
-    const format = this.#engine.readableFormat();
 
     this.#upgrading ??= new Promise<void>((resolve, reject) => {
       logWriter.propose([Kind.FORMAT_RAISED, format], (outcome, error) => {

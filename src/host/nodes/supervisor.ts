@@ -158,7 +158,7 @@ export class Supervisor {
       onAwaitedChange: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
     });
 
-    // An upgrade settles the retention limits, so it waits to hear the app's.
+    // Older data has no retention limits, so we wait to hear the app's before settling them.
     host.engine.readerFormats.push(() => (this.#wasReady || host.hasHadApp ? [] : [0]));
     this.#watcher = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
   }

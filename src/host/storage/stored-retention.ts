@@ -7,7 +7,6 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { noFormat } from "../../core/model/format.ts";
 import { Kind } from "../../core/model/record.ts";
 import {
   type AllLimits,
@@ -20,7 +19,6 @@ import {
   toLoggedLimits,
 } from "../../core/policy/retention-limits.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { formatUpgradeDelayMs } from "../../engine/term.ts";
 
 export class StoredRetention {
   /** The settings to prune by. Their `retention` and `outputLimits` follow `enforced`. */
@@ -35,8 +33,6 @@ export class StoredRetention {
   #logged: LoggedLimits | null = null;
   /** What attached apps have asked for, until it's in the log. */
   #requested: RetentionLimits = {};
-  /** Set while other apps may have yet to report limits that the log's previous format couldn't hold. */
-  #awaitsAppsUntilMonotonicMs: number | undefined;
   #isCaughtUp = false;
   #isStored = false;
   #storing: Promise<void> | undefined;
@@ -56,10 +52,6 @@ export class StoredRetention {
   /** Starts following the engine's log. Resolves like `raise`. */
   start(engine: Engine, onChanged: () => void): Promise<void> {
     this.#engine = engine;
-    const { format } = engine.state;
-    if (format !== noFormat && format < retentionSinceFormat)
-      this.#awaitsAppsUntilMonotonicMs = engine.clock.monotonicMs() + formatUpgradeDelayMs;
-
     const stored = this.raise({});
     this.#onChanged = onChanged;
     return stored;
@@ -73,7 +65,7 @@ export class StoredRetention {
     while (this.#storing !== undefined) await this.#storing;
   }
 
-  /** Call after each batch of entries. */
+  /** Call after each batch of entries, and when the engine wakes. */
   sync(): void {
     const engine = this.#engine;
     if (engine === undefined) return;
@@ -83,15 +75,13 @@ export class StoredRetention {
     this.#isCaughtUp ||= isInService || state.atMs >= this.#openedAtMs;
     if (!this.#isCaughtUp || logWriter.formatToWrite() < retentionSinceFormat) return;
 
-    const untilMs = this.#awaitsAppsUntilMonotonicMs;
-    const isWaitOver = untilMs !== undefined && engine.clock.monotonicMs() >= untilMs;
-    if (isWaitOver) this.#awaitsAppsUntilMonotonicMs = undefined;
-
-    if (isWaitOver || state.retention !== this.#logged) {
+    if (state.retention !== this.#logged) {
       this.#logged = state.retention;
       this.#enforce();
     }
 
+    // After an upgrade, the first limits to be logged let everyone prune, so they must include every app's.
+    if (this.#logged === null && !engine.hasHeardFromEveryone()) return;
     if (!this.#isStored && this.#storing === undefined && isInService && logWriter.isWritable) this.#store(engine);
   }
 
@@ -102,8 +92,8 @@ export class StoredRetention {
 
   #enforce(): void {
     const before = this.enforced;
-    const isUnknown = this.#logged === null || this.#awaitsAppsUntilMonotonicMs !== undefined;
-    this.enforced = isUnknown ? mapLimits((name) => this.#given.givenLimits[name] ?? Infinity) : this.#limits;
+    this.enforced =
+      this.#logged === null ? mapLimits((name) => this.#given.givenLimits[name] ?? Infinity) : this.#limits;
     this.#isStored = false;
 
     const { retention, outputLimits } = withLimits(this.#given, this.enforced);

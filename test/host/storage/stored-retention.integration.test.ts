@@ -247,6 +247,30 @@ test("a timer that needs the new format upgrades rc.2's data at once, but prunin
   }
 });
 
+test("a script that upgrades rc.2's data leaves the limits for the app to settle", async () => {
+  for (const isUpdate of [false, true]) {
+    const dataDir = freshDirectory();
+    loadDirectory(join(releasesPath, "1.0.0-rc.2", "directory-file"), dataDir);
+    const clock = new VirtualClock(Date.UTC(2100, 0));
+    const ends = "2101-01-01T00:00Z";
+    const countAfter = async (use: (kron: Kron) => Promise<unknown>, limits: KronOptions = {}): Promise<number> => {
+      await using kron = createKron({ dataDir, clock, ...limits });
+      await kron.start();
+      await use(kron);
+      return await kron.jobs.count({ state: "completed" });
+    };
+
+    const count = await countAfter(async (kron) => {
+      await kron.schedule("new", { task: "bill", every: "1d", ends: isUpdate ? undefined : ends });
+      if (isUpdate) await kron.timers.update("new", { ends });
+    });
+    assert.ok((await countAfter(() => clock.advance("5s"))) >= count);
+
+    await countAfter(() => clock.advance("3m"), { history: { age: "36000d" } });
+    assert.ok((await countAfter(() => clock.advance("3m"))) >= count);
+  }
+});
+
 for (const mode of ["supervised", "server"] as const) {
   test(`${mode}: adopts an attached app's limits`, async () => {
     const { cliFlags, close } = await deploy(mode, options);
