@@ -24,6 +24,10 @@ const slotNames = ["a", "b", "c"];
 const minProgress = 20;
 /** Audits overlap by this much, because a row's time is set before it's committed. */
 const auditOverlapMs = 15_000;
+/** Set `TEST_BUN` to the path of a Bun executable to run the apps on it. */
+const runtime = process.env.TEST_BUN
+  ? { execPath: process.env.TEST_BUN, execArgv: ["--preload", join(import.meta.dirname, "bun-preload.cjs")] }
+  : { execArgv: ["--expose-gc"] };
 
 /** One app, across restarts of its process. */
 export class App {
@@ -51,7 +55,7 @@ export class App {
     const seed = this.#fleet.seed + this.#startCount * 256 + this.#slot.charCodeAt(0);
     const plan: AppPlan = { name: this.name, seed, library, options: this.options };
     const child = fork(new URL("./app.js", import.meta.url), [JSON.stringify(plan)], {
-      execArgv: ["--expose-gc"],
+      ...runtime,
       env: { ...process.env, KRON_LOG_LEVEL: "info" },
       stdio: ["ignore", "ignore", "pipe", "pipe", "ipc"],
     });

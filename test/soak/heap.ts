@@ -7,13 +7,20 @@
 import { once } from "node:events";
 import { Session } from "node:inspector/promises";
 import { runInThisContext } from "node:vm";
+import { BroadcastChannel, type Worker } from "node:worker_threads";
 
 /** Dead buffers are freed in the background, and count as `external` until the next collection. */
 const expression = "gc(), gc(), process.memoryUsage().heapUsed + process.memoryUsage().external";
 const timeoutMs = 60_000;
 
+const threads = new Set<Worker & { readonly threadName?: string }>();
+process.on("worker", (thread) => threads.add(thread.once("exit", () => threads.delete(thread))));
+
 /** Returns the live bytes of the main thread, and of the engine's thread or 0. Needs `--expose-gc`. */
 export async function measureHeaps(): Promise<{ heapBytes: number; engineHeapBytes: number }> {
+  if ("bun" in process.versions)
+    return { engineHeapBytes: await measureEngineHeapOnBun(), heapBytes: runInThisContext("Bun.gc(true)") };
+
   return { engineHeapBytes: await measureEngineHeap(), heapBytes: runInThisContext(expression) };
 }
 
@@ -36,5 +43,20 @@ async function measureEngineHeap(): Promise<number> {
     return JSON.parse(params.message).result.result.value;
   } finally {
     session.disconnect();
+  }
+}
+
+/** Needs `bun-preload.cts`. */
+async function measureEngineHeapOnBun(): Promise<number> {
+  if (![...threads].some(({ threadName }) => threadName === "kron-node")) return 0;
+
+  const channel = new BroadcastChannel("engine-heap");
+  try {
+    channel.postMessage(null);
+    const signal = AbortSignal.timeout(timeoutMs);
+    const [{ data }] = await once(channel as unknown as EventTarget, "message", { signal });
+    return data;
+  } finally {
+    channel.close();
   }
 }
