@@ -10,6 +10,7 @@ import {
 } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
 import { isPlainObject } from "../primitives/guards.ts";
+import { requireClusterSupport } from "../system/process/bun.ts";
 
 /** Makes this process one node of a Raft cluster. Pass the same options on every node, apart from `id`. */
 export interface ClusterOptions {
@@ -47,8 +48,10 @@ const names: ReadonlySet<string> = new Set(["id", "peers", "secret", "listen"]);
 const minSecretLength = 32;
 const addressHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
-/** Parses the `cluster` option. Throws `KRON_OPTION_INVALID`. */
+/** Parses the `cluster` option. Throws `KRON_OPTION_INVALID` or `KRON_PLATFORM_UNSUPPORTED`. */
 export function parseCluster(value: unknown): EmbeddedNodeSettings {
+  requireClusterSupport();
+
   const { id, peers, secret, listen } = validateOptions(value, "cluster", "cluster.", names);
   const list = parsePeerList(id, "cluster.id", peers, "cluster.peers");
 

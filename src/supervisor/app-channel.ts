@@ -16,6 +16,7 @@ import { join } from "node:path";
 import type { Clock, Random } from "../ports.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
+import { isBun } from "../system/process/bun.ts";
 import { randomId } from "../system/system.ts";
 
 /** The environment variable that holds the `ChannelSettings`. */
@@ -25,8 +26,7 @@ export const channelVariable = "KRON_APP_CHANNEL";
  * Whether the channel can only carry messages. Sharing sockets and delaying SIGTERM rely on Node's internals on Unix,
  * so on Windows, Bun and Deno each app process binds its own sockets.
  */
-export const lacksSocketPassing =
-  process.platform === "win32" || "bun" in process.versions || "deno" in process.versions;
+export const lacksSocketPassing = process.platform === "win32" || isBun || "deno" in process.versions;
 
 /** When a process automatically counts as ready. `kron.start()` and `process.send("ready")` always count. */
 export interface ReadyRule {

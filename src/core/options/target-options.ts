@@ -58,7 +58,7 @@ export interface TargetOptions {
    * programs that a module starts. Only with `module`.
    */
   readonly isolate?: Isolation | undefined;
-  /** The thread's heap limit, at least 16 MiB. Defaults to Node's own limit. Only with `module`. */
+  /** The thread's heap limit, at least 16 MiB. Defaults to Node's own limit. Only with `module`, and not on Bun. */
   readonly maxHeap?: SizeInput | undefined;
   /** Replaces the thread after this many attempts. No limit by default. Only with `module`. */
   readonly maxRunsPerThread?: number | undefined;

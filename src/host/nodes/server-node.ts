@@ -33,6 +33,7 @@ import { HttpServer } from "../../server/http/http-server.ts";
 import { readCredentials, watchCredentials } from "../../server/http/tls-credentials.ts";
 import { UnavailableServer } from "../../server/http/unavailable-server.ts";
 import { resolveListenHost } from "../../system/net/listen-host.ts";
+import { requireClusterSupport } from "../../system/process/bun.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { packageVersion } from "../../system/version.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
@@ -354,6 +355,8 @@ function clusterSettings(
   { disk = nodeDisk, profile, logger }: KronSettings,
 ): ClusterSettings | undefined {
   if (!node.isClustered && !disk.exists(join(dataDir, voteName))) return undefined;
+
+  requireClusterSupport();
   if (node.clusterToken === undefined) {
     const message = "A cluster node requires a cluster token";
     throw optionError("--cluster-token", message, "Set KRON_CLUSTER_TOKEN to the same value on every node");

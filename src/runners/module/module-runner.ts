@@ -23,6 +23,7 @@ import type {
 } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
+import { unsupportedTargetError } from "../../system/process/bun.ts";
 import type { OutputSink } from "../callback-context.ts";
 import type { DependencyReader } from "../dependencies.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
@@ -101,7 +102,9 @@ export class ModuleRunner implements TargetRunner {
     const attempt: Attempt = { spec, file, done, execution: undefined, lostThreadCount: 0 };
     this.activeCount += 1;
 
-    const earlyError = this.#isClosed ? attemptStopped() : file.cachedError(this.#deps.clock);
+    const earlyError = this.#isClosed
+      ? attemptStopped()
+      : (unsupportedTargetError(file.target) ?? file.cachedError(this.#deps.clock));
     if (earlyError !== undefined) this.#finish(attempt, { kind: "failed", error: earlyError });
     else {
       this.#waiting.set(file, (this.#waiting.get(file) ?? new Set<Attempt>()).add(attempt));
