@@ -84,6 +84,8 @@ test("only the listed files use Node.js internals", () => {
     // These two share listening sockets across a reload.
     "src/supervisor/app-channel.ts",
     "src/supervisor/app-preload.cts",
+    // Bun has no public clock that its threads share.
+    "src/system/system.ts",
     // The virtual clock has to tell whether a callback is waiting for real I/O. It only runs in tests.
     "src/testing.ts",
   ]);

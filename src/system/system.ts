@@ -11,6 +11,7 @@ import timers from "node:timers";
 import type { CancelWait, Clock, Random } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
+import { isBun } from "./process/bun.ts";
 
 // On riscv64, V8's baseline compiler miscompiles some async functions, so that after a few dozen calls they reject with
 // their own result (seen in Node.js 20.19.2). The interpreter and the optimizing compiler stay on.
@@ -29,7 +30,7 @@ const maxPooledBytes = 12;
 const poolBytes = 6_000;
 
 /** The machine's monotonic time minus `performance.now()`, whose origin differs per thread. */
-const originMs = readOriginMs();
+const originMs = isBun ? readOriginOnBunMs() : readOriginMs();
 const hasUptime = canReadUptime();
 
 /**
@@ -124,6 +125,25 @@ function readOriginMs(): number {
 
     narrowestMs = elapsedMs;
     origin = machineMs - beforeMs - elapsedMs / 2;
+  }
+  return origin;
+}
+
+/**
+ * Bun's `hrtime` starts from zero in each thread, and only a timeout's start time is on the machine's clock. That's
+ * rounded down to a millisecond, so the best sample is the largest, which comes just after a tick.
+ */
+function readOriginOnBunMs(): number {
+  let origin = Number.NEGATIVE_INFINITY;
+  const ticks = new Set<number>();
+  for (let sample = 0; sample < 20_000 && ticks.size < 4; sample++) {
+    const timeout = setTimeout(() => undefined, 1);
+    const machineMs: unknown = Reflect.get(timeout, "_idleStart");
+    clearTimeout(timeout);
+    assert(typeof machineMs === "number", "Bun's timeouts have a start time");
+
+    ticks.add(machineMs);
+    origin = Math.max(origin, machineMs - performance.now());
   }
   return origin;
 }
