@@ -2,6 +2,7 @@
 
 import { totalmem } from "node:os";
 import type { BacklogLimits } from "../engine/commands/back-pressure.ts";
+import { isBun } from "../system/process/bun.ts";
 import type { DiskBudget } from "./storage/disk-budget.ts";
 
 /** The rest is for the app, running attempts, checkpoints, and garbage. */
@@ -37,6 +38,9 @@ export function createBacklogLimits(budget: DiskBudget, maxBacklogBytes: number)
  * shrink.
  */
 function maxHeapBytes(): number {
+  // Only memory limits Bun's heap. The limit that it reports is a multiple of what it has used so far.
+  if (isBun) return Number.POSITIVE_INFINITY;
+
   const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(" ");
   const [, megabytes] = /.*--max[-_]old[-_]space[-_]size=([1-9]\d*)/.exec(flags) ?? [];
   if (megabytes !== undefined) return Number(megabytes) * 2 ** 20;
