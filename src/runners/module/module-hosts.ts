@@ -298,13 +298,14 @@ class Host implements ExecutionPool {
       if (message?.kronReport !== undefined) this.#onReport(message.kronReport);
     });
 
-    // Only the child process handle should keep us alive, and only while it has attempts. Bun's channel has no `unref`.
+    // Only the child process handle should keep us alive, and only while it has attempts. On Bun, the channel has no
+    // `unref`, and neither do the streams of a process that failed to spawn.
     child.channel?.unref?.();
     for (const stream of [child.stdout, child.stderr] as (Socket | null | undefined)[]) {
       stream
         ?.setEncoding("utf8")
         .on("data", (text: string) => this.#logOutput(text))
-        .unref();
+        .unref?.();
     }
 
     this.#wait(readyTimeoutMs, () => this.#killUnresponsive());

@@ -23,6 +23,7 @@ import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { runInRootContext } from "../../system/async-context.ts";
 import { pathOf } from "../../system/file-path.ts";
+import { isBun } from "../../system/process/bun.ts";
 import { systemClock, toDate, yieldToEventLoop } from "../../system/system.ts";
 import { type Deferred, deferred, isThenable } from "../../system/waiting.ts";
 import {
@@ -349,7 +350,7 @@ function captureOutput(onOutput: (bytes: Uint8Array) => void): void {
   }
 
   // In Bun and Deno, the console doesn't use these streams.
-  if ("bun" in process.versions || "deno" in process.versions) {
+  if (isBun || "deno" in process.versions) {
     const { Console } = process.getBuiltinModule("node:console");
     globalThis.console = new Console({ stdout: process.stdout, stderr: process.stderr, colorMode: false });
   }
@@ -436,6 +437,8 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
  */
 function syntaxErrorLocation(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";
+  // Bun ignores `--check`, and would run the module.
+  if (isBun) return "";
 
   const { stderr } = spawnSync(process.execPath, ["--check", path], {
     encoding: "utf8",
