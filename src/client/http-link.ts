@@ -391,7 +391,7 @@ const untrustedCertificateCodes: ReadonlySet<unknown> = new Set([
 /** Suggests a fix for a connection failure. */
 function hintFor({ message, cause }: ExchangeError, address: string): string {
   const code = codeOf(cause);
-  if (message.includes("wrong version number")) return `The server doesn't use TLS. Connect to http://${address}`;
+  if (/wrong.version.number/i.test(message)) return `The server doesn't use TLS. Connect to http://${address}`;
   if (code === "CERT_HAS_EXPIRED") return "The server's certificate has expired. Renew it on the server";
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
     return "Connect using a hostname or IP address that's listed in the server's certificate";
