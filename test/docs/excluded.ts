@@ -71,6 +71,11 @@ export const excluded: readonly Exclusion[] = [
     reason: "requires a database; examples/deploy/app.js does the same",
   },
   {
+    page: "docs/operations/platforms.md",
+    what: 'import { kron } from "kron-scheduler";',
+    reason: "requires Bun; run by test/platforms/tour.ts",
+  },
+  {
     page: "docs/operations/tui.md",
     what: "kron tui",
     reason: "requires a terminal; covered by test/tui/tui.integration.test.ts",

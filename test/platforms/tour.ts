@@ -9,7 +9,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { text as textOf } from "node:stream/consumers";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
@@ -286,5 +286,96 @@ test("kron supervise recovers a web app from a crash, restarts it, and shuts it 
   await kron("runtime", "shutdown");
   assert.is((await supervisor.succeeds()).match(/got SIGTERM/g)?.length, 2, supervisor.text);
 });
+
+if (basename(program) === "bun") {
+  test("Bun refuses a cluster and maxHeap", async () => {
+    write("job.mjs", "export default () => 1;");
+    await kron(
+      "timer",
+      "add",
+      "stored",
+      "--after",
+      "1ms",
+      "--module",
+      "./job.mjs",
+      "--max-heap",
+      "64MB",
+      "--max-attempts",
+      "1",
+    );
+    const app = `
+      import { Kron, kron } from "kron-scheduler";
+      const report = (name, call) => Promise.try(call).catch((error) => console.log(name, error.code));
+      const limited = { module: "./job.mjs", maxHeap: "64MB" };
+      await report("cluster", () => new Kron({ cluster: { id: "a", peers: { a: "127.0.0.1:1" }, secret: "s".repeat(32) } }));
+      await report("task", () => kron.task("a", limited));
+      await kron.start();
+      await report("timer", () => kron.schedule("a", { every: "1h", ...limited }));
+      console.log("stored", (await kron.jobs.finished("stored")).error?.code);
+      await kron.shutdown();
+    `;
+    const refusals = ["cluster", "task", "timer", "stored"].map((name) => `${name} KRON_PLATFORM_UNSUPPORTED`);
+    await new ScriptProcess(write("app.mjs", app)).prints(...refusals);
+
+    await new ScriptProcess(kronPath, "server", "start", "--raft", "127.0.0.1:1").prints("…can't run on Bun…");
+  });
+
+  test("on Bun, the backlog's heap limit is its memory limit", async () => {
+    const app = `
+      import { kron } from "kron-scheduler";
+      await kron.start();
+      console.log(await kron.metrics());
+      await kron.shutdown();
+    `;
+    const metrics = await new ScriptProcess(write("app.mjs", app)).succeeds();
+    const [heap, memory] = metrics.match(/(?<=^kron_backlog_limit_bytes\{resource="(heap|memory)"\} ).+/gm) ?? [];
+    assert.ok(heap, metrics);
+    assert.is(heap, memory);
+  });
+
+  test("on Bun, a virtual clock waits for a handler's real work", async () => {
+    const app = `
+      import { createTestKron } from "kron-scheduler/testing";
+      const kron = await createTestKron();
+      const job = await kron.task("hash", () => Bun.password.hash("secret")).enqueue(null, { after: "1h" });
+      await kron.clock.advance("2h");
+      console.log((await kron.jobs.get(job.id)).state);
+      await kron.shutdown();
+    `;
+    assert.is(await new ScriptProcess(write("app.mjs", app)).succeeds(), "completed\n");
+  });
+
+  test("Bun doesn't run a module again to locate its syntax error", async () => {
+    write("job.mjs", `import { appendFileSync } from "node:fs"; appendFileSync("loads", "x"); JSON.parse("{");`);
+    const app = `
+      import { kron } from "kron-scheduler";
+      kron.task("broken", { module: "./job.mjs" });
+      await kron.start().catch((error) => console.log(error.code));
+    `;
+    await new ScriptProcess(write("app.mjs", app)).prints("KRON_MODULE_UNUSABLE");
+    assert.is(readFileSync(join(directory, "loads"), "utf8"), "x");
+  });
+
+  test("the Bun.serve recipe finishes a request that's in flight at SIGTERM", async () => {
+    const port = await freePort();
+    const page = readFileSync(repositoryPath("docs/operations/platforms.md"), "utf8");
+    const probes = `console.log("started"); process.on("SIGTERM", () => console.log("stopping"));`;
+    const app = new ScriptProcess(`--port=${port}`, write("app.mjs", [...blocksOf(page, "js"), probes].join("\n")));
+    await app.prints("started");
+    const slow = request(`http://127.0.0.1:${port}`, { method: "POST", headers: { expect: "100-continue" } });
+    await once(slow, "continue");
+
+    app.child.kill("SIGTERM");
+    await app.prints("stopping");
+    // Kron must stay up for as long as the request takes.
+    await kron("enqueue", "welcome", "1");
+    await app.prints("Welcome, 1");
+
+    const [response] = await once(slow.end("Ada"), "response");
+    const { id } = JSON.parse(await textOf(response)) as { id: string };
+    await app.succeeds();
+    assert.match(await kron("job", "status", id, "--json"), "Ada");
+  });
+}
 
 test.run();

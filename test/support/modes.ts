@@ -4,6 +4,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { isBun } from "../../src/system/process/bun.ts";
 import { createTestKron } from "../../src/testing.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
@@ -11,8 +12,7 @@ import { startRequestedPooler } from "./pooler.ts";
 import { createKron, freshDirectory } from "./runtimes.ts";
 import { type ClusterOptions, Kron, type KronOptions } from "./shipped.ts";
 
-/** Where the engine is, relative to the instance under test. */
-export const modes = [
+const allModes = [
   "embedded",
   "attached",
   "supervised",
@@ -23,7 +23,11 @@ export const modes = [
   "postgres follower",
 ] as const;
 
-export type Mode = (typeof modes)[number];
+/** Where the engine is, relative to the instance under test. */
+export type Mode = (typeof allModes)[number];
+
+/** The modes that this runtime supports. */
+export const modes: readonly Mode[] = allModes.filter((mode) => !(isBun && mode.startsWith("cluster")));
 
 /** Embedded mode from `createTestKron`, or with the `outbox` option. */
 export const variants = ["test", "separate outbox"] as const;

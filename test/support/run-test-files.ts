@@ -113,7 +113,7 @@ function spawnTests(files: readonly string[], { root, selectedTiers, title }: Ru
   const [file = ""] = files;
   const paths = files.map((name) => join(root, name));
 
-  return spawn(process.execPath, files.length > 1 ? [sharedProcessPath, ...paths] : paths, {
+  return spawn(process.env.TEST_BUN ?? process.execPath, files.length > 1 ? [sharedProcessPath, ...paths] : paths, {
     detached: true,
     stdio: ["ignore", "pipe", "pipe", "pipe"],
     // `NODE_EXTRA_CA_CERTS` makes every child process load hundreds of certificates, which dominates its startup time.

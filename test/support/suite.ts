@@ -12,6 +12,7 @@ import { inspect } from "node:util";
 import { suite as uvuSuite } from "uvu";
 import { Deadline } from "../../scripts/harness/deadline.ts";
 import type { Tier } from "./find-test-files.ts";
+import { bunSkipReason } from "./not-on-bun.ts";
 import { windowsSkipReason } from "./not-on-windows.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE, TITLE_VARIABLE } from "./report.ts";
 
@@ -82,7 +83,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
     if (!isMatch(title)) return;
     hasMatch = true;
 
-    const reason = restSkipReason ?? (process.platform === "win32" ? windowsSkipReason(title) : undefined);
+    const reason = restSkipReason ?? platformSkipReason(title);
     if (reason !== undefined) {
       skip(title, reason);
       return;
@@ -148,6 +149,11 @@ export function finishFile(): void {
   leakCheck?.clear();
   Object.assign(counts, { registered: 0, passed: 0, failed: 0 });
   skips.length = 0;
+}
+
+function platformSkipReason(title: string): string | undefined {
+  if ("bun" in process.versions) return bunSkipReason(title);
+  return process.platform === "win32" ? windowsSkipReason(title) : undefined;
 }
 
 function createReport(): TestReport {

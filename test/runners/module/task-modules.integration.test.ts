@@ -60,7 +60,7 @@ for (const [isolate, crash] of [
       module,
       export: "crashOrHold",
       isolate,
-      maxHeap: "64MB",
+      maxHeap: crash === "leak" ? "64MB" : undefined,
       concurrency: 2,
       retry: false,
     });
