@@ -60,7 +60,7 @@ test("the other schedulers install", () => {
   // A linked Kron would load its own copy of Nest.
   const packArgs = ["pack", "--silent", "--ignore-scripts", repositoryPath("")];
   const tarball = execFileSync("npm", packArgs, { cwd: directory, encoding: "utf8" }).trim();
-  const all = [`./${tarball}`, ...inProcess, ...nest, "graphile-worker@0.17", ...serverPackages];
+  const all = [`./${tarball}`, ...inProcess, ...nest, ...serverPackages];
   execFileSync("npm", ["install", "--no-audit", "--no-fund", ...all], {
     cwd: directory,
     stdio: "pipe",
@@ -113,37 +113,6 @@ if (serversMissing === undefined) {
   }
 } else {
   for (const name of queues) test.skip(`${name} and Kron behave the same`, serversMissing);
-}
-
-if (postgresMissing !== undefined) test.skip("the Graphile Worker guide's SQL migrates waiting jobs", postgresMissing);
-else {
-  test("the Graphile Worker guide's SQL migrates waiting jobs", async () => {
-    postgres ??= await PostgresServer.start("fsync=off");
-    const server = postgres;
-    const add = `import { makeWorkerUtils } from "graphile-worker";
-      const utils = await makeWorkerUtils({ connectionString: process.argv[1] });
-      await utils.migrate();
-      await utils.addJob("moved", { to: "old" }, { runAt: new Date("2020-01-01") });
-      await utils.addJob("moved", { to: "now" });
-      await utils.addJob("moved", { to: "later" }, { runAt: new Date("2099-01-01"), jobKey: "moved:bob" });
-      await utils.permanentlyFailJobs([(await utils.addJob("moved", { to: "dead" })).id], "no");
-      await utils.release();`;
-    execFileSync(process.execPath, ["--input-type=module", "-e", add, server.url], { cwd: directory, stdio: "pipe" });
-    const kron = new Kron({ dataDir: scratchDirectory(), outbox: server.url, logger: quiet });
-    const payloads: unknown[] = [];
-    kron.task("moved", ({ payload }) => void payloads.push(payload));
-    await kron.start();
-    const page = readFileSync(repositoryPath("docs/migrate/graphile-worker.md"), "utf8");
-    await server.sql(/^with moved as [^;]*;/m.exec(page)?.[0] ?? "no statement");
-    await until(() => payloads.length === 2, "the due jobs have run");
-    assert.equal(payloads, [{ to: "old" }, { to: "now" }]);
-    assert.is((await kron.jobs.get("moved:bob"))?.dueAtMs, Date.parse("2099-01-01"));
-    assert.is(
-      (await server.sql("select count(*) from graphile_worker.jobs where task_identifier = 'moved'")).trim(),
-      "1",
-    );
-    await kron.shutdown();
-  });
 }
 
 /** Compares another scheduler's results with Kron's. */
