@@ -79,11 +79,13 @@ test("rejects invalid options", async () => {
   assert.strictEqual(await codeOf(() => createKron({ cluster }).start({ attach: true })), "KRON_OPTION_INVALID");
 });
 
-test("with keepAlive: false, the process exits once its calls have returned", async () => {
+test("a process whose app never finishes booting exits once its calls have returned", async () => {
   const cluster = { id: "solo", peers: await allocatePeers("solo"), secret };
   const script = `
     const { Kron } = await import(${JSON.stringify(new URL("../support/shipped.js", import.meta.url))});
-    const kron = new Kron(${JSON.stringify({ cluster, dataDir: freshDirectory(), keepAlive: false })});
+    const kron = new Kron(${JSON.stringify({ cluster, dataDir: freshDirectory() })});
+    const { internalsOf } = await import(${JSON.stringify(new URL("../../src/app/kron-internals.js", import.meta.url))});
+    internalsOf(kron).deferKeepAlive();
     await kron.start();
     console.log((await kron.enqueue("later")).isDuplicate);`;
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script]);

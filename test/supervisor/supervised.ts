@@ -8,6 +8,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { internalsOf } from "../../src/app/kron-internals.ts";
 import { programPath, kron as runKron, scratchDirectory } from "../bin/command-line.ts";
 import { runIdOf } from "../support/inspect.ts";
 import { Kron, type RunEvent } from "../support/shipped.ts";
@@ -116,7 +117,8 @@ export class Supervised {
   /** Returns a Kron instance that's attached to the supervisor. */
   async kron(): Promise<Kron> {
     if (this.#kron === undefined) {
-      const attached = new Kron({ dataDir: this.dataDir, logger: quiet, keepAlive: false });
+      const attached = new Kron({ dataDir: this.dataDir, logger: quiet });
+      internalsOf(attached).deferKeepAlive();
       await attached.start({ attach: true });
       this.#kron = attached;
     }
