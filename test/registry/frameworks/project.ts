@@ -30,6 +30,7 @@ export class Project {
     DASHBOARD: "open",
     KRON_HOME: undefined,
     KRON_STORE: undefined,
+    ASTRO_TELEMETRY_DISABLED: "1",
     NEXT_TELEMETRY_DISABLED: "1",
     NUXT_TELEMETRY_DISABLED: "1",
     TZ: "UTC",
@@ -75,6 +76,10 @@ export class Project {
     const { status, stdout, stderr } = spawnSync("/bin/sh", ["-ec", commands], options);
     assert.is(status, 0, `${commands}\n${stdout}${stderr}`);
     return stdout;
+  }
+
+  launch(command: string, env: NodeJS.ProcessEnv = {}): Promise<WebServer> {
+    return WebServer.launch(command, this.directory, { ...this.#env, ...env });
   }
 
   serve(command: string, env: NodeJS.ProcessEnv = {}): Promise<WebServer> {

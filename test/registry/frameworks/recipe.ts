@@ -6,6 +6,7 @@
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import type { JobDetails } from "../../../src/api/contract/job-views.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
@@ -19,6 +20,10 @@ export interface Recipe {
   /** The rest of the app, which has nothing to do with Kron. */
   readonly files?: Readonly<Record<string, string>>;
   readonly tasksFile: string;
+  /** The file that starts Kron. If it's set, recurring timers are added to it, and tested across a deploy. */
+  readonly startFile?: string;
+  /** Runs once, before the build. */
+  readonly prepare?: (project: Project) => void;
   readonly commands: Readonly<Record<"dev" | "build" | "start", string>>;
   /** The framework's exit code after a graceful shutdown. */
   readonly exitCode: number;
@@ -36,9 +41,27 @@ export async function sendEmail(to, subject) {
   return subject;
 }`;
 
-export function testRecipe({ heading, packages, files = {}, tasksFile, commands, exitCode }: Recipe): void {
+/** Only the old version declares "deleted", so its warning shows that Kron has checked the other timer too. */
+const recurringTimers = `
+if (process.env.APP_VERSION === "old") await kron.schedule("deleted", { every: "30d", task: welcome });
+if (process.env.APP_VERSION) {
+  await kron.schedule("tick", { every: "1s" }, async () => {
+    const issues = (await kron.health()).issues.filter(({ kind }) => kind === "undeclared");
+    console.log(issues.length === 0 ? "Tick" : "Undeclared: [" + issues.map(({ timerId }) => timerId) + "]");
+  });
+}
+`;
+
+export function testRecipe(recipe: Recipe): void {
+  const { heading, packages, files = {}, tasksFile, startFile, prepare, commands, exitCode } = recipe;
   const test = suite(heading, 600_000);
   const project = new Project();
+
+  const editSubject = async (server: WebServer, from: string, to: string): Promise<void> => {
+    project.write(tasksFile, project.read(tasksFile).replace(from, to));
+    // A request can fail while the server restarts.
+    await server.until(to, async () => (await runJob(server).catch(() => undefined))?.result === to);
+  };
 
   test.before(() => {
     project.useRecentNode();
@@ -49,14 +72,49 @@ export function testRecipe({ heading, packages, files = {}, tasksFile, commands,
 
   test.beforeEach(() => {
     project.copyFromGuide(heading);
+    if (startFile !== undefined)
+      project.write(startFile, project.read(startFile).replace("await kron.start(", `${recurringTimers}$&`));
     rmSync(releasePath, { force: true });
     rmSync(join(project.directory, ".kron"), { recursive: true, force: true });
   });
 
   test("the build doesn't start Kron", () => {
+    prepare?.(project);
     project.run(commands.build);
     assert.not(existsSync(join(project.directory, ".kron")));
   });
+
+  if (startFile !== undefined) {
+    test("after a deploy, a timer fires with no request, and only a deleted one is undeclared", async () => {
+      const deploy = async (command: string): Promise<WebServer> => {
+        const KRON_HOME = join(scratchDirectory(), "data");
+        await using old = await project.launch(commands.start, { KRON_HOME, APP_VERSION: "old" });
+        await old.printed("Tick");
+        old.child.kill("SIGTERM");
+        await old.exited();
+        return await project.launch(command, { KRON_HOME, APP_VERSION: "new" });
+      };
+
+      await using production = await deploy(commands.start);
+      await production.printed("Tick");
+      await production.serving();
+      await runJob(production);
+
+      await using development = await deploy(commands.dev);
+      await development.serving();
+      await editSubject(development, "Welcome!", "Hello!");
+
+      for (const server of [production, development]) {
+        // The warning takes a minute.
+        await until(
+          () => server.count("Undeclared: [") > 0,
+          () => server.output,
+          180_000,
+        );
+        assert.is(server.count("Undeclared: [deleted]"), server.count("Undeclared: ["), server.output);
+      }
+    });
+  }
 
   for (const storage of ["a directory", "PostgreSQL"]) {
     const hasStore = storage === "PostgreSQL";
@@ -95,17 +153,12 @@ export function testRecipe({ heading, packages, files = {}, tasksFile, commands,
 
     testOnStorage("edits apply in development, even with a job running", async (env) => {
       await using server = await project.serve(commands.dev, env);
-      const editSubject = async (from: string, to: string): Promise<void> => {
-        project.write(tasksFile, project.read(tasksFile).replace(from, to));
-        // A request can fail while the server restarts.
-        await server.until(to, async () => (await runJob(server).catch(() => undefined))?.result === to);
-      };
       await server.printed("Completed test-email");
       assert.is((await runJob(server)).result, "Welcome!");
 
-      await editSubject("Welcome!", "Hello!");
+      await editSubject(server, "Welcome!", "Hello!");
       const id = await startSlowJob(server);
-      await editSubject("Hello!", "Howdy!");
+      await editSubject(server, "Hello!", "Howdy!");
       writeFileSync(releasePath, "");
       await completedJob(server, id);
 

@@ -16,18 +16,19 @@ export class WebServer extends LiveProcess implements AsyncDisposable {
     this.url = `http://localhost:${port}`;
   }
 
-  /** Runs `command` with a free `PORT`, and waits until it serves the dashboard. */
-  static async start(command: string, cwd: string, env: NodeJS.ProcessEnv): Promise<WebServer> {
+  /** Runs `command` with a free `PORT`, and sends it no request. */
+  static async launch(command: string, cwd: string, env: NodeJS.ProcessEnv): Promise<WebServer> {
     const port = await freePort();
     const options = { cwd, env: { ...env, PORT: String(port) }, detached: true };
-    const server = new WebServer(spawn("/bin/sh", ["-c", `exec ${command} 2>&1`], options), port);
+    return new WebServer(spawn("/bin/sh", ["-c", `exec ${command} 2>&1`], options), port);
+  }
+
+  /** Like `launch`, but waits until the app serves the dashboard. */
+  static async start(command: string, cwd: string, env: NodeJS.ProcessEnv): Promise<WebServer> {
+    const server = await WebServer.launch(command, cwd, env);
 
     try {
-      await server.until("the dashboard", async () => {
-        assert.is(server.child.exitCode, null, server.output);
-        const html = await fetch(`${server.url}/kron`).then((response) => response.text(), String);
-        return html.includes("?file=kron.js");
-      });
+      await server.serving();
       return server;
     } catch (error) {
       await server[Symbol.asyncDispose]();
@@ -42,6 +43,14 @@ export class WebServer extends LiveProcess implements AsyncDisposable {
   /** Returns how many times the app has printed `text`. */
   count(text: string): number {
     return this.output.split(text).length - 1;
+  }
+
+  async serving(): Promise<void> {
+    await this.until("the dashboard", async () => {
+      assert.is(this.child.exitCode, null, this.output);
+      const html = await fetch(`${this.url}/kron`).then((response) => response.text(), String);
+      return html.includes("?file=kron.js");
+    });
   }
 
   async printed(text: string): Promise<void> {
