@@ -24,6 +24,14 @@ for (const mode of modes) {
     await kron.jobs.finished("kept").finally(close);
     assert.deepEqual(ran, ["kept"]);
   });
+
+  test("a new @reboot timer runs if it was declared before the start", async () => {
+    const ran = deferred();
+    const define = (kron: Kron) => void kron.schedule("declared", { cron: "@reboot" }, () => ran.resolve());
+
+    const { close } = await deploy(mode, {}, { define, setup: async () => undefined });
+    await ran.promise.finally(close);
+  });
   test.run();
 }
 

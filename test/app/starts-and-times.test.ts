@@ -111,4 +111,17 @@ test("only a recurring timer accepts starts and times, and an update to a one-ti
   await kron.shutdown();
 });
 
+test("a declared @reboot timer runs once on each start, including when it's new, changed, or was cancelled", async () => {
+  const app = new App();
+  const reboot = { cron: "@reboot" };
+  const releases = [reboot, reboot, { cron: "@yearly" }, reboot, { ...reboot, timezone: "Asia/Tokyo" }, reboot];
+  for (const options of releases) {
+    const kron = await app.boot(options);
+    await app.clock.advance("1h");
+    if ("timezone" in options) await kron.timers.cancel("t");
+    await kron.shutdown();
+  }
+  equal([app.hours.map(Math.floor), await checkDirectory(app.dataDir)], [[0, 1, 3, 4, 5], []]);
+});
+
 test.run();

@@ -38,6 +38,21 @@ function start(
 const often = { every: "50ms", overlap: "skip" };
 const ready = /Kron is ready/;
 
+test("runs a new @reboot timer from its config, but not one that's synced later", async () => {
+  const timer = { cron: "@reboot", command: ["true"] };
+  const fixture = createFixture({ timers: { first: timer } });
+  const run = start(fixture, { KRON_LOG_LEVEL: "debug" });
+  await run.waitForStderr(/"timerId":"first".*"RUN_SUCCEEDED"/);
+
+  const marker = { after: "1s", command: ["true"] };
+  writeFileSync(fixture.file, JSON.stringify({ timers: { first: timer, later: timer, marker } }));
+  assert.is((await kronAsync(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir])).exitCode, 0);
+  await run.waitForStderr(/"jobId":"marker".*"RUN_SUCCEEDED"/);
+  run.child.kill("SIGTERM");
+  await run.exited();
+  assert.not.match(run.stderr, /"timerId":"later".*"RUN_/);
+});
+
 test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", async () => {
   const fixture = createFixture({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > out"] } } });
   const run = start(fixture, { KRON_LOG_LEVEL: "debug", NOTIFY_SOCKET: "" });
