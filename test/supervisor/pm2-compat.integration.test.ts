@@ -56,7 +56,7 @@ test("resolves the entry point from a name with no extension, or from a director
   assert.match(await hintOf(() => findEntry(join(directory, "job.py"))), "kron timer add");
 });
 
-test("rejects an ecosystem file, and suggests equivalent commands with secrets redacted", async () => {
+test("rejects an ecosystem file, and suggests commands with secrets redacted", async () => {
   const api = {
     name: "api",
     script: "api.js",
@@ -83,34 +83,44 @@ test("rejects an ecosystem file, and suggests equivalent commands with secrets r
   assert.is(
     await hint("ecosystem.config.cjs"),
     [
-      `Use \`cd ${directory} && kron supervise api.js -i max --watch-path . --max-memory 300M --drain 5000ms --data-dir .kron-api\``,
-      "and `cd /srv/mail && NODE_ENV=production TOKEN=… kron supervise mail.js --restart never --data-dir .kron-mail -- --queue out`;",
-      "for cron_restart, see docs/migrate/pm2.md",
+      "Start with `kron supervise api.js -i max --watch-path . --max-memory 300M --restart always --drain 5000ms --data-dir .kron-api`",
+      "and `cd /srv/mail && NODE_ENV=production TOKEN=… kron supervise mail.js --restart never --data-dir .kron-mail -- --queue out`.",
+      "Left out: cron_restart. Only approximated: watch, max_memory_restart, kill_timeout.",
+      "Kron's restart limit and timeouts differ from pm2's, so see docs/migrate/pm2.md",
     ].join(" "),
   );
-  assert.is(await hint("apps.json"), "Use `kron supervise npm -- start`");
+  assert.match(await hint("apps.json"), "`kron supervise npm --restart always -- start`");
   assert.match(await hint("apps.yml"), /^Pass the app's entry point/);
 });
 
 test("preserves quoted arguments from an ecosystem file, and suggests no command for non-Node.js apps", async () => {
+  const cwd = createDirectoryWith({ tool: "", "bin/www": "#!/usr/bin/env node" });
   const apps = [
-    { name: "web", script: "bin/www", args: `--title "My App" --motto='a b' ""`, cwd: "." },
+    { name: "web", script: "bin/www", args: `--title "My App" --motto='a b' ""`, cwd },
     { name: "api", script: "python", args: "-m server" },
     { name: "job", script: "job.py" },
-    { name: "tool", script: "tool", interpreter: "ruby" },
+    { name: "tool", script: "tool", interpreter: "ruby", cwd },
+    { name: "both", script: "npm run migrate && npm start" },
+    { name: "alias", command: "app.js" },
   ];
   const directory = createDirectoryWith({
     "apps.json": JSON.stringify(apps),
     "py.json": JSON.stringify(apps.slice(1)),
-    tool: "",
-    "bin/www": "#!/usr/bin/env node",
   });
   const hint = await hintOf(() => findEntry(join(directory, "apps.json")));
   assert.equal(hint.match(/kron supervise [^`]*/g), [
-    "kron supervise bin/www --data-dir .kron-web -- --title 'My App' '--motto=a b' ''",
+    "kron supervise bin/www --restart always --data-dir .kron-web -- --title 'My App' '--motto=a b' ''",
   ]);
-  assert.match(hint, "api, job, tool");
+  assert.match(hint, "api, job, tool, both, alias");
   assert.not.match(await hintOf(() => findEntry(join(directory, "py.json"))), "kron supervise");
+});
+
+test("leaves out the ecosystem fields whose flags would mean something else, and says so", async () => {
+  const app = { script: "npm start", args: "ignored", restart_delay: 600_000, max_restarts: 2, listen_timeout: 100 };
+  const directory = createDirectoryWith({ "apps.json": JSON.stringify({ apps: [app], deploy: {} }) });
+  const hint = await hintOf(() => findEntry(join(directory, "apps.json")));
+  assert.match(hint, "`kron supervise npm --restart always -- start`");
+  assert.match(hint, "restart_delay, max_restarts, listen_timeout, deploy");
 });
 
 test("warns about socket.io with multiple instances, in-memory schedulers, and a path after --watch", () => {

@@ -283,41 +283,54 @@ export function compatibilityWarnings(
   return notes;
 }
 
-/** Suggests the equivalent `kron supervise` command for each app in an ecosystem file. */
+/** Suggests a `kron supervise` command for each app in an ecosystem file, and names every field that it doesn't match. */
 async function ecosystemHint(path: string): Promise<string> {
-  const docsHint = "see docs/migrate/pm2.md";
+  const guide = "docs/migrate/pm2.md";
   // If the file can't be loaded, fall back to the generic hint.
   const loaded = await loadConfigFile({ path, directory: process.cwd(), clock: systemClock() }).catch(() => undefined);
-  const apps = [Object(loaded?.exported).apps ?? loaded?.exported]
-    .flat()
-    .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
-  if (apps.length === 0) return `Pass the app's entry point: kron supervise server.js; for pm2's options, ${docsHint}`;
+  const { apps: listed = loaded?.exported, deploy } = Object(loaded?.exported);
+  const apps: Fields[] = [listed].flat().filter(isPlainObject);
+  if (!apps.some(({ script }) => typeof script === "string"))
+    return `Pass the app's entry point: kron supervise server.js; for pm2's options, see ${guide}`;
 
-  const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
-  const commands = nodeApps.map((app) => `\`${toSuperviseCommand(app, dirname(path), apps.length > 1)}\``);
-  const untranslated = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translatedFields.includes(name));
-  const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
+  const nodeApps = apps.filter(isNodeApp);
+  const commands = nodeApps.map((app) => `\`${toSuperviseCommand(app, apps.length > 1)}\``);
+  const fields = new Set([...nodeApps.flatMap(Object.keys), ...(deploy === undefined ? [] : ["deploy"])]);
+  const omitted = [...fields].filter((name) => !translatedFields.includes(name));
+  const approximated = approximateFields.filter((name) => nodeApps.some((app) => app[name]));
+  const unsupported = apps
+    .filter((app) => !nodeApps.includes(app))
+    .map(({ name, script }) => name ?? script ?? "an unnamed app");
 
   return [
-    commands.length > 0 && `Use ${commands.join(" and ")}`,
-    untranslated.length > 0 && `for ${untranslated.join(", ")}, ${docsHint}`,
+    commands.length > 0 && `Start with ${commands.join(" and ")}`,
+    omitted.length > 0 && `Left out: ${omitted.join(", ")}`,
+    approximated.length > 0 && `Only approximated: ${approximated.join(", ")}`,
     unsupported.length > 0 &&
-      `Kron only supervises Node.js apps, so use another process manager for ${unsupported.join(", ")}`,
+      `No command for ${unsupported.join(", ")}: script must be a Node.js app, without shell syntax`,
+    `Kron's restart limit and timeouts differ from pm2's, so see ${guide}`,
   ]
     .filter(Boolean)
-    .join("; ");
+    .join(". ");
 }
 
 /** A script without an extension is either a file, as in `bin/www`, or a program on the PATH, as in `python`. */
-function isNodeApp({ script, cwd = ".", interpreter = "node" }: Fields, directory: string): boolean {
+function isNodeApp({ script, cwd = ".", interpreter = "node" }: Fields): boolean {
+  if (typeof script !== "string" || (isShellCommand(script) && /[&|;<>$`*?~\\(){}#\n]/.test(script))) return false;
+
   const [program = ""] = splitWords(script);
   if (nodeCommands.includes(basename(program)) || /\.[cm]?[jt]s$/.test(program)) return true;
 
-  const entry = resolveEntry(resolve(directory, String(cwd), program));
+  const entry = resolveEntry(resolve(String(cwd), program));
   if (entry === undefined || otherLanguagePattern.test(entry) || basename(String(interpreter)) !== "node") return false;
   // Rules out binaries and the scripts of other interpreters.
   const source = readFileSync(entry, "latin1");
   return !source.includes("\0") && !/^#!(?!.*node)/.test(source);
+}
+
+/** pm2 runs such a script in a shell, and ignores `args` and `node_args`. */
+function isShellCommand(script: unknown): boolean {
+  return String(script).includes(" ");
 }
 
 /** Splits a string into words at whitespace outside of quotes, and removes the quotes. */
@@ -329,33 +342,41 @@ function splitWords(value: unknown): string[] {
 
 const repeatFlag = (option: string, value: unknown): string[] => splitWords(value).flatMap((word) => [option, word]);
 
-/** Translates each field of a pm2 app to Kron's flags. */
+/**
+ * Translates each field of a pm2 app to Kron's flags. `restart_delay`, `max_restarts`, and `listen_timeout` are left
+ * out, because the flags that resemble them mean something else.
+ */
 const pm2Translations: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
   instances: (value) => ["-i", String(value)],
-  watch: (value) => (value === false ? [] : repeatFlag("--watch-path", value === true ? "." : value)),
+  watch: (value) => (value ? repeatFlag("--watch-path", value === true || String(value) === "" ? "." : value) : []),
   ignore_watch: (value, { watch }) => (watch ? repeatFlag("--watch-ignore", value) : []),
   max_memory_restart: (value) => ["--max-memory", String(value)],
-  autorestart: (value) => ["--restart", value === false ? "never" : "always"],
-  max_restarts: (value) => ["--max-restarts", String(value)],
-  restart_delay: (value) => (value ? ["--restart-delay", `${value}ms`] : []),
+  autorestart: (value) => ["--restart", String(value) === "false" ? "never" : "always"],
   wait_ready: (value) => (value ? ["--wait-ready"] : []),
-  listen_timeout: (value) => ["--ready-timeout", `${value}ms`],
   kill_timeout: (value) => ["--drain", `${value}ms`],
-  node_args: (value) => splitWords(value).map((word) => `--node-arg=${word}`),
+  node_args: (value, { script }) =>
+    isShellCommand(script) ? [] : splitWords(value).map((word) => `--node-arg=${word}`),
 };
 const translatedFields = [...Object.keys(pm2Translations), "name", "script", "args", "cwd", "env", "exec_mode"];
+const approximateFields = ["watch", "ignore_watch", "max_memory_restart", "wait_ready", "kill_timeout"];
+const pm2Defaults: Fields = { autorestart: true };
 
-function toSuperviseCommand(app: Fields, directory: string, needsDirectory: boolean): string {
-  const [script = "", ...args] = [...splitWords(app.script), ...splitWords(app.args)];
-  const options = Object.entries(pm2Translations).flatMap(([name, translate]) =>
-    app[name] === undefined ? [] : translate(app[name], app),
-  );
+function toSuperviseCommand(app: Fields, needsDirectory: boolean): string {
+  const [script = "", ...args] = [
+    ...splitWords(app.script),
+    ...(isShellCommand(app.script) ? [] : splitWords(app.args)),
+  ];
+  const options = Object.entries(pm2Translations).flatMap(([name, translate]) => {
+    const value = app[name] ?? pm2Defaults[name];
+    return value === undefined ? [] : translate(value, app);
+  });
   if (needsDirectory) options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
 
   const variables = Object.entries(Object(app.env)).map(
     ([name, value]) => `${name}=${safeVariables.includes(name) ? shellQuote(String(value)) : "…"}`,
   );
-  const cwd = typeof app.cwd === "string" ? app.cwd : directory;
+  // pm2 resolves paths from the current directory, not from the file's.
+  const cwd = typeof app.cwd === "string" ? app.cwd : ".";
   const words = ["kron", "supervise", script, ...options, ...(args.length > 0 ? ["--", ...args] : [])].map(shellQuote);
   return [...(cwd === "." ? [] : ["cd", shellQuote(cwd), "&&"]), ...variables, ...words].join(" ");
 }
