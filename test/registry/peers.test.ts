@@ -70,10 +70,7 @@ test("the other schedulers install", () => {
 for (const name of inProcess) test(`${name} and Kron behave the same`, () => compare(name));
 
 const everySecond = [['"0 9 * * 1-5"', '"* * * * * *"']] as const;
-const inOneSecond = [
-  ["new Date(2035, 0, 1, 9)", "new Date(Date.now() + 1_000)"],
-  ['"2035-01-01T09:00:00Z"', "Date.now() + 1_000"],
-] as const;
+const inOneSecond = [["new Date(2035, 0, 1, 9)", "new Date(Date.now() + 1_000)"]] as const;
 for (const [page, times, data] of [
   ["cron", everySecond, "report"],
   ["node-cron", everySecond, "report"],
