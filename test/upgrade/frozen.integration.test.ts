@@ -16,12 +16,12 @@ import { loadDirectory } from "./frozen-files.ts";
 const test = suite("data from earlier releases");
 const versions = readdirSync(releasesPath);
 
-async function check(flag: "--data-dir" | "--store", location: string): Promise<void> {
+async function check(version: string, flag: "--data-dir" | "--store", location: string): Promise<void> {
   await runCli("doctor", flag, location);
   const kron = new Kron({ ...frozenOptions, [flag === "--store" ? "store" : "dataDir"]: location });
   await kron.start();
   try {
-    await checkFrozenData(kron, flag === "--store" ? undefined : location);
+    await checkFrozenData(kron, version, flag === "--store" ? undefined : location);
   } finally {
     await kron.shutdown();
   }
@@ -33,14 +33,14 @@ for (const version of versions) {
     test(`opens ${name} from ${version}`, async () => {
       const dataDir = freshDirectory();
       loadDirectory(join(releasesPath, version, name), dataDir);
-      await check("--data-dir", dataDir);
+      await check(version, "--data-dir", dataDir);
     });
   }
 
   test(`restores a backup from ${version}`, async () => {
     const dataDir = freshDirectory();
     await runCli("restore", join(releasesPath, version, "backup.kron"), "--data-dir", dataDir);
-    await check("--data-dir", dataDir);
+    await check(version, "--data-dir", dataDir);
   });
 }
 
@@ -125,7 +125,7 @@ for (const version of versions) {
     const server = await PostgresServer.start("fsync=off");
     try {
       await server.restore("kron", readFileSync(join(releasesPath, version, "postgres.sql"), "utf8"));
-      await check("--store", server.url);
+      await check(version, "--store", server.url);
     } finally {
       await server.remove();
     }
