@@ -186,4 +186,23 @@ test("a merged request waits for a snooze, whichever comes first", async () => {
   await check(calls(scheduleNow), merge, snooze, merge, { op: "advance" });
 });
 
+test("a filter skips a timer that has ended", () =>
+  check(
+    calls({ ...scheduleNow, id: "timer", when: { cron: true, ends: 0 } }),
+    calls({ id: "timer", op: "trigger", bulk: "filter" }),
+  ));
+
+test("a timer's retried job goes ahead of a later one, if neither has started", () =>
+  check(
+    calls(scheduleEvery(2)),
+    { op: "advance" },
+    { op: "advance" },
+    calls({ id: "timer", op: "end", ending: "die" }),
+    { op: "advance" },
+    { op: "pauseAll" },
+    calls({ id: "timer", op: "trigger" }),
+    calls({ id: "timer", op: "changeJob", action: "retry", back: 0 }),
+    { op: "resumeAll" },
+  ));
+
 test.run();

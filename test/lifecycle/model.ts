@@ -160,7 +160,7 @@ export class Model {
         const isDeclaredJob = timer instanceof JobModel && timer.isDeclared;
         const coversFinished =
           (call.op === "remove" && !isDeclaredJob) || (call.op === "retry" && timer.state === "dead");
-        const isSkipped = timer.settings === undefined || (timer.isFinished && !coversFinished);
+        const isSkipped = timer.settings === undefined || (timer.hasFinishedState && !coversFinished);
         const result = isSkipped ? "unchanged" : act();
         return result.startsWith("KRON_") ? "unchanged" : result;
       }

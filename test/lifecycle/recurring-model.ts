@@ -110,8 +110,17 @@ export class RecurringModel extends TimerModel {
 
     if (action === "dismiss") job.state = "dismissed";
     else this.finishedJobs.splice(this.finishedJobs.indexOf(job), 1);
-    if (action === "retry") this.queue.push(this.createRun(this.world.now, false, job.work));
+    if (action === "retry") this.#reopen(this.createRun(this.world.now, false, job.work));
     return "changed";
+  }
+
+  /** A reopened run keeps its scheduled time, which decides its place unless it's behind one that has started. */
+  #reopen(run: Run): void {
+    const isFirst = this.#runs.every(
+      ({ attempts, work }) => attempts.length === 0 && work.scheduledAt > run.work.scheduledAt,
+    );
+    if (isFirst) this.queue.unshift(run);
+    else this.queue.push(run);
   }
 
   #changeLiveJob(action: (typeof jobActions)[number], run: Run): Result {
