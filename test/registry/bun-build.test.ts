@@ -37,6 +37,13 @@ for (const flags of [[], ["--minify"]]) {
   });
 }
 
+test("a compiled executable runs a job on its own", () => {
+  const output = scratchDirectory();
+  const executable = join(output, "app");
+  run(project, bun, "build", "app.js", "--compile", `--outfile=${executable}`);
+  assert.is(run(output, executable), "sent");
+});
+
 test.run();
 
 function run(cwd: string, program: string, ...args: string[]): string {
