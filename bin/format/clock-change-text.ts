@@ -1,6 +1,6 @@
 import { isZoned } from "../../src/core/model/timers/definition.ts";
 import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
-import { describeEffect, effectOf, isBeforeEnd, zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { describeEffect, effectsOf, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { ignoreErrors } from "../../src/primitives/errors.ts";
@@ -18,8 +18,7 @@ export function describeClockChanges(
   const zone = ignoreErrors(() => zones.get(schedule.timezone));
   if (zone === undefined) return [];
 
-  return zoneChanges(zone, nextAtMs - 1, nextAtMs + dayMs)
-    .flatMap((change) => effectOf(change, schedule, { zone: zones.get("UTC"), hashSeed: stableHash(id) }) ?? [])
-    .filter((change) => isBeforeEnd(change, endsMs))
-    .map((change) => `${formatInstant(change.firstLocalMs).slice(0, 10)} ${describeEffect(change)}`);
+  const inUtc = { zone: zones.get("UTC"), hashSeed: stableHash(id) };
+  const changes = effectsOf(zoneChanges(zone, nextAtMs - 1, nextAtMs + dayMs), { schedule, endsMs }, inUtc);
+  return changes.map((change) => `${formatInstant(change.firstLocalMs).slice(0, 10)} ${describeEffect(change)}`);
 }

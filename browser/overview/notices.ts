@@ -1,7 +1,7 @@
 /** Finds what's unusual about the next 24 hours: many timers due in the same minute, or a daylight saving change. */
 
 import type { Overview } from "../../src/api/dashboard/responses.ts";
-import { isBeforeEnd, resolveDstPolicy, zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { resolveDstPolicy, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { bidiIsolate, formatList, sentences, shortId } from "../../src/text/prose.ts";
@@ -42,8 +42,7 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
       .filter(({ schedule }) => schedule.kind !== "cron" || resolveDstPolicy(schedule.expression, "vixie") === "fixed")
       .map(({ id, schedule, endsMs }) => ({
         id,
-        effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs).find((each) => isBeforeEnd(each, endsMs))
-          ?.effect,
+        effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs, endsMs)[0]?.effect,
       }));
 
     const effectSentences = (["run once", "shifted", "skipped", "run twice"] as const).map((effect) => {

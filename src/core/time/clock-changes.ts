@@ -39,12 +39,27 @@ export function zoneChanges(zone: Zone, fromMs: number, untilMs: number): ZoneCh
   return changes;
 }
 
-/** Returns how `change` affects `schedule`, or undefined if it doesn't. The zone in `inUtc` must be UTC. */
-export function effectOf(
-  change: ZoneChange,
-  schedule: ZonedSpec,
-  inUtc: { readonly zone: Zone; readonly hashSeed: number },
-): ClockChange | undefined {
+/** What's needed to evaluate a schedule in local time. `zone` must be UTC. */
+interface UtcOptions {
+  readonly zone: Zone;
+  readonly hashSeed: number;
+}
+
+/** Returns those of `changes` that affect a timer's due times before it ends, each with its effect. */
+export function effectsOf(
+  changes: readonly ZoneChange[],
+  {
+    schedule,
+    endsMs = Number.POSITIVE_INFINITY,
+  }: { readonly schedule: ZonedSpec; readonly endsMs?: number | undefined },
+  inUtc: UtcOptions,
+): ClockChange[] {
+  return changes
+    .flatMap((change) => effectOf(change, schedule, inUtc) ?? [])
+    .filter(({ atMs, firstLocalMs, offsetBeforeMs }) => Math.min(atMs, firstLocalMs - offsetBeforeMs) <= endsMs);
+}
+
+function effectOf(change: ZoneChange, schedule: ZonedSpec, inUtc: UtcOptions): ClockChange | undefined {
   const { kind, atMs, offsetBeforeMs, offsetAfterMs } = change;
   const local =
     schedule.kind === "cron"
@@ -70,11 +85,6 @@ export function resolveDstPolicy(expression: string, dst: DstPolicy): Exclude<Ds
   if (dst !== "vixie") return dst;
   const parsed = parseCron(expression, 0);
   return parsed.kind === "fields" && parsed.fields.wildcard ? "wildcard" : "fixed";
-}
-
-/** Whether the first due time that `change` affects is at or before a timer's `ends`. */
-export function isBeforeEnd({ atMs, firstLocalMs, offsetBeforeMs }: ClockChange, endsMs: number | undefined): boolean {
-  return endsMs === undefined || Math.min(atMs, firstLocalMs - offsetBeforeMs) <= endsMs;
 }
 
 /** Describes the effect, as in `02:30:00 occurs twice; it runs the first time only`. */

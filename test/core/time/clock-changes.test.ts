@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { describeEffect, effectOf, isBeforeEnd, zoneChanges } from "../../../src/core/time/clock-changes.ts";
+import { describeEffect, effectsOf, zoneChanges } from "../../../src/core/time/clock-changes.ts";
 import type { DstPolicy } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
@@ -12,7 +12,7 @@ const [springMs, fallMs] = [Date.UTC(2026, 2, 29, 1), Date.UTC(2026, 9, 25, 1)];
 function describeEffects(expression: string, dst: DstPolicy = "vixie"): (string | undefined)[] {
   return zoneChanges(berlin, springMs - 1, fallMs).map((change) => {
     const schedule = { kind: "cron", expression, timezone: berlin.name, dst, dayMatch: "or" } as const;
-    const effect = effectOf(change, schedule, { zone: zones.get("UTC"), hashSeed: 0 });
+    const [effect] = effectsOf([change], { schedule }, { zone: zones.get("UTC"), hashSeed: 0 });
     return effect && describeEffect(effect);
   });
 }
@@ -37,17 +37,17 @@ test("describes the effect of each DST policy", () => {
   assert.is(describeEffects("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is skipped");
 });
 
-test("effectOf() returns undefined for a transition that affects no due time", () => {
+test("effectsOf() omits a transition that affects no due time", () => {
   for (const expression of ["0 3 * * *", "59 1 * * *", "@reboot"])
     assert.equal(describeEffects(expression), [undefined, undefined]);
 });
 
 test("a calendar interval is only affected on its own days, and until it ends", () => {
-  const changesFor = (count: number) => {
+  const changesFor = (count: number, endsMs?: number) => {
     const first = Date.UTC(2026, 2, 29, 2, 30) / 1_000;
     const schedule = { kind: "calendar", count, unit: "day", first, timezone: berlin.name } as const;
     const inUtc = { zone: zones.get("UTC"), hashSeed: 0 };
-    return zoneChanges(berlin, springMs - 1, fallMs).flatMap((change) => effectOf(change, schedule, inUtc) ?? []);
+    return effectsOf(zoneChanges(berlin, springMs - 1, fallMs), { schedule, endsMs }, inUtc);
   };
   assert.equal(
     changesFor(14).map(({ effect }) => effect),
@@ -58,7 +58,7 @@ test("a calendar interval is only affected on its own days, and until it ends", 
     ["shifted"],
   );
 
-  const countUntil = (endsMs?: number) => changesFor(14).filter((change) => isBeforeEnd(change, endsMs)).length;
+  const countUntil = (endsMs?: number) => changesFor(14, endsMs).length;
   const repeatedMs = fallMs - 1_800_000;
   assert.equal([springMs - 1, springMs, repeatedMs - 1, repeatedMs, undefined].map(countUntil), [0, 1, 1, 2, 2]);
 });
