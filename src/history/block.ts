@@ -535,7 +535,7 @@ export interface RowAge {
 
 /** Returns a function that finds a block's matching rows with a sequence number under `below`, oldest first. */
 export function createRowFinder(
-  { timerId, tenant, task, tags, mayContain }: HistoryFilter,
+  { timerId, tenant, task, tags, mayContain, hasTextElsewhere = () => false }: HistoryFilter,
   { outcomes, run, sinceMs, beforeMs, above }: BlockFilter,
   { nowMs, ageMs, corrections = [] }: RowAge,
 ): (rows: BlockRows, below: number) => FinishedRun[] {
@@ -575,7 +575,7 @@ export function createRowFinder(
     }
 
     if (found.length === 0 || mayContain === undefined) return found;
-    return mayContain(texts.used) || mayContain(rows.values().used) ? found : [];
+    return mayContain(texts.used) || mayContain(rows.values().used) ? found : found.filter(hasTextElsewhere);
   };
 }
 

@@ -47,6 +47,8 @@ test.slow("an evicted job has its latest payload, even if a superseded attempt f
   await kron.clock.advance("1s");
   await kron.enqueue("slow", "latest", { ...waiting, dependsOn: [first] });
   await kron.jobs.cancel("job");
+  // This fills a history block, so that the job's two rows are in different ones.
+  await (await kron.enqueue("collect", Buffer.alloc(1 << 20))).finished();
   await kron.clock.advance("2m");
 
   const read = async () => ({

@@ -50,6 +50,15 @@ test("a query for a timer's ID selects that timer's jobs, and no others", async 
   assert.strictEqual((await kron.jobs.dismiss({ query })).changedCount, 1);
 });
 
+test("text matches any part of a finished job's ID", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.task("report", () => undefined).schedule("nightly", { cron: "0 2 * * *" });
+  await kron.clock.advance("2d");
+
+  const queries = ["nightly@", "nightly@20260101T020000.000Z", "20260102", "20260103"];
+  assert.deepEqual(await Promise.all(queries.map((query) => kron.jobs.count({ query }))), [2, 1, 1, 0]);
+});
+
 test("no change to jobs alters a schedule", async () => {
   await using kron = await createTestKron({ logger: false });
   const queue = kron.queue("report");

@@ -115,6 +115,8 @@ export interface HistoryFilter {
    * processes in UTF-8, then with its payloads and details in msgpack. The block is skipped if both calls return false.
    */
   readonly mayContain?: ((bytes: Uint8Array) => boolean) | undefined;
+  /** Selects the rows that `mayContain` can't rule out, because the caller matches text that isn't in their block. */
+  readonly hasTextElsewhere?: ((row: FinishedRun) => boolean) | undefined;
 }
 
 /** A batch of rows, newest first. May be empty. */
