@@ -123,6 +123,13 @@ test("leaves out the ecosystem fields whose flags would mean something else, and
   assert.match(hint, "restart_delay, max_restarts, listen_timeout, deploy");
 });
 
+test("suggests no other data directory for an app that sets KRON_HOME", async () => {
+  const apps = [{ script: "web.js", env: { KRON_HOME: "/var/lib/web" } }, { script: "mail.js" }];
+  const directory = createDirectoryWith({ "apps.json": JSON.stringify(apps) });
+  const hint = await hintOf(() => findEntry(join(directory, "apps.json")));
+  assert.equal(hint.match(/--data-dir [^`]*/g), ["--data-dir .kron-mail"]);
+});
+
 test("warns about socket.io with multiple instances, in-memory schedulers, and a path after --watch", () => {
   const directory = createDirectoryWith({
     "package.json": JSON.stringify({ dependencies: { "socket.io": "4", "node-cron": "4" } }),

@@ -370,7 +370,9 @@ function toSuperviseCommand(app: Fields, needsDirectory: boolean): string {
     const value = app[name] ?? pm2Defaults[name];
     return value === undefined ? [] : translate(value, app);
   });
-  if (needsDirectory) options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
+  // The flag would override KRON_HOME, and leave the app's jobs behind.
+  if (needsDirectory && !Object(app.env).KRON_HOME)
+    options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
 
   const variables = Object.entries(Object(app.env)).map(
     ([name, value]) => `${name}=${safeVariables.includes(name) ? shellQuote(String(value)) : "…"}`,
