@@ -359,7 +359,7 @@ if (basename(program) === "bun") {
   test("the Bun.serve recipe finishes a request that's in flight at SIGTERM", async () => {
     const port = await freePort();
     const page = readFileSync(repositoryPath("docs/operations/platforms.md"), "utf8");
-    const probes = `console.log("started"); process.on("SIGTERM", () => console.log("stopping"));`;
+    const probes = `console.log("started"); process.once("SIGTERM", () => console.log("stopping"));`;
     const app = new ScriptProcess(`--port=${port}`, write("app.mjs", [...blocksOf(page, "js"), probes].join("\n")));
     await app.prints("started");
     const slow = request(`http://127.0.0.1:${port}`, { method: "POST", headers: { expect: "100-continue" } });
@@ -367,7 +367,8 @@ if (basename(program) === "bun") {
 
     app.child.kill("SIGTERM");
     await app.prints("stopping");
-    // Kron must stay up for as long as the request takes.
+    app.child.kill("SIGTERM");
+    // Kron must stay up for as long as the request takes, even if the signal is repeated.
     await kron("enqueue", "welcome", "1");
     await app.prints("Welcome, 1");
 
