@@ -71,7 +71,7 @@ test.scenario("a queue's pause and rate cover all of its job names", {
   quotes: [
     'kron.task("remind", { queue: "app" },',
     'kron.task("report", { queue: "app" },',
-    '| `{ concurrency, limiter: { max: 10, duration: 60_000 } }` | `kron.queue(name, { concurrency, rate: "10/1m" })`. Both limits cover all of your processes |',
+    '| `{ concurrency, limiter: { max: 10, duration: 60_000 } }` | `kron.queue(name, { concurrency, rate: "10/1m" })`. Only `rate` is shared between processes |',
     "| `queue.pause()`, `resume()` | `kron.queue(name)` has `pause()` and `resume()` |",
   ],
   async peer(context) {
@@ -130,7 +130,9 @@ test.scenario("draining keeps delayed jobs and retries", {
 
 for (const options of [{ deduplication: { id: "key" } }, { jobId: "key", removeOnComplete: true }]) {
   test.scenario(`${Object.keys(options)[0]} runs a completed job again, and leaves a backoff alone`, {
-    quotes: ['| `{ jobId, removeOnComplete: true }`, `{ deduplication: { id } }` | `{ id, unique: "unfinished" }` |'],
+    quotes: [
+      '| `{ jobId, removeOnComplete: true }`, `{ deduplication: { id } }` | `{ id, unique: "unfinished" }`. Unlike with `jobId`, a dead job frees its ID |',
+    ],
     async peer(context) {
       const { queue, runJobs } = open(context);
       for (const data of ["first", "bad", "ignored"]) {
@@ -151,6 +153,28 @@ for (const options of [{ deduplication: { id: "key" } }, { jobId: "key", removeO
     both: ["first", "bad"],
   });
 }
+
+test.scenario("a dead job only keeps its jobId in BullMQ", {
+  quotes: ["Unlike with `jobId`, a dead job frees its ID"],
+  async peer(context) {
+    const { queue, runJobs } = open(context);
+    for (const data of ["bad", "next"]) {
+      await queue.add("mail", data, { jobId: "key", removeOnComplete: true });
+      await runJobs();
+    }
+    return runJobs();
+  },
+  async kron({ start, clock }) {
+    const kron = await start();
+    const ran = recordMail(kron, { maxAttempts: 1 });
+    for (const payload of ["bad", "next"]) {
+      await kron.enqueue("mail", payload, { id: "key", unique: "unfinished" });
+      await clock.advance("1s");
+    }
+    return ran;
+  },
+  difference: { peer: ["bad"], kron: ["bad", "next"] },
+});
 
 test.scenario("a job that repeats its steps runs out of attempts", {
   quotes: [
@@ -232,7 +256,7 @@ test.scenario("only BullMQ runs a new interval at once", {
 });
 
 test.scenario("a schedule runs between its start and its end", {
-  quotes: ["| `startDate`, `endDate`, `limit` | `starts`, `ends`, `times` |"],
+  quotes: ["| `startDate`, `endDate`, `limit` | `starts`, `ends`, `times`."],
   async peer(context) {
     const { queue, runJobs } = open(context);
     const dates = { startDate: "2099-01-02T00:00:00Z", endDate: "2099-01-04T00:00:00Z" };
@@ -262,6 +286,43 @@ test.scenario("a schedule runs between its start and its end", {
     return days;
   },
   both: [2, 3],
+});
+
+test.scenario("a limit on runs only starts over in BullMQ", {
+  quotes: ["`times`. Scheduling it again doesn't reset the count"],
+  async peer(context) {
+    const { queue, runJobs } = open(context);
+    for (const count of [1, 2]) {
+      await queue.upsertJobScheduler("report", { pattern: "* * * * * *", limit: 1 });
+      await until(async () => (await runJobs()).length >= count, "the only run");
+    }
+    return (await runJobs()).length;
+  },
+  async kron({ start, clock }) {
+    const kron = await start();
+    const ran = recordMail(kron);
+    for (const _ of [1, 2]) {
+      await kron.schedule("report", { task: "mail", cron: "* * * * * *", times: 1 });
+      await clock.advance("1m");
+    }
+    return ran.length;
+  },
+  difference: { peer: 2, kron: 1 },
+});
+
+test.scenario("a step in the day of the month only narrows the weekday in Kron", {
+  quotes: ["`0 0 */2 * 1` means Mondays that fall on odd days, not odd days plus Mondays"],
+  async peer(context) {
+    const schedule = { pattern: "0 0 */2 * 1", tz: "UTC", startDate: "2099-01-02T00:00:00Z" };
+    const job = await open(context).queue.upsertJobScheduler("report", schedule);
+    return new Date(Number(job.id.split(":").at(-1))).getUTCDate();
+  },
+  async kron({ start }) {
+    const kron = await start();
+    await kron.schedule("report", { task: "mail", cron: "0 0 */2 * 1", starts: "2099-01-02T00:00:00Z" });
+    return (await kron.timers.nextRuns("report", 1))[0]?.getUTCDate();
+  },
+  difference: { peer: 3, kron: 5 },
 });
 
 test.scenario("only BullMQ removes a failed job along with a completed one", {

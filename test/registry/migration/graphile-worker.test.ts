@@ -1,4 +1,4 @@
-import type { EventEmitter } from "node:events";
+import { type EventEmitter, once } from "node:events";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { batch } from "../../../src/index.ts";
 import { guideSuite, importPeer, type PeerContext, readGuide } from "./guide.ts";
@@ -146,6 +146,50 @@ test.scenario("a key with a time moves its job", {
   both: { postponedToMs: farFuture.getTime(), ran: ["now"] },
 });
 
+test.scenario("a finished key with the same time only runs again in Graphile Worker", {
+  quotes: ["**Scheduling a key again with the same `at` doesn't rerun its job.**"],
+  async peer(context) {
+    const { utils, runJobs } = await open(context);
+    for (const payload of ["first", "again"]) {
+      await utils.addJob("mail", payload, { jobKey: "key", runAt: new Date("2026-01-01") });
+      await runJobs();
+    }
+    return runJobs();
+  },
+  async kron({ start, clock }) {
+    const kron = await start();
+    const ran = recordMail(kron);
+    for (const payload of ["first", "again"]) {
+      await kron.schedule("key", { task: "mail", at: new Date("2026-01-01"), payload });
+      await clock.advance("1s");
+    }
+    return ran;
+  },
+  difference: { peer: ["first", "again"], kron: ["first"] },
+});
+
+test.scenario("removing a running job stops its retries", {
+  quotes: ["`remove_job()` | `kron.jobs.update(id, { at })`, `kron.jobs.cancel(id)`"],
+  async peer(context) {
+    const { utils, sql, run } = await open(context);
+    const mail = () => sql("select graphile_worker.remove_job('key')").then(fail);
+    await utils.addJob("mail", {}, { jobKey: "key" });
+    await run({ taskList: { mail } });
+
+    const failed =
+      'select attempts < max_attempts as "willRetry" from graphile_worker.jobs where last_error is not null';
+    return until(async () => (await sql(failed))[0], "the failure");
+  },
+  async kron({ start, clock }) {
+    const kron = await start();
+    kron.task("mail", () => kron.jobs.cancel("key").then(fail));
+    await kron.enqueue("mail", {}, { id: "key" });
+    await clock.advance("1s");
+    return { willRetry: (await kron.jobs.get("key"))?.state !== "cancelled" };
+  },
+  both: { willRetry: false },
+});
+
 test.scenario("preserve_run_at runs the last payload at the first time", {
   quotes: ['| `{ jobKey, runAt, jobKeyMode: "preserve_run_at" }` | `{ id, at, unique: "waiting" }` |'],
   async peer(context) {
@@ -242,6 +286,25 @@ test.scenario("a failing cron job doesn't hold up the next occurrence", {
   both: [0, 1],
 });
 
+test.scenario("every occurrence gets a job while the queue is held up", {
+  quotes: ['To run them all, add `misfire: "all"`'],
+  async peer(context) {
+    const { run, runJobs } = await open(context);
+    const { events } = await run({ taskList: { other: fail }, crontab: "* * * * * mail" });
+    for (const _ of [1, 2, 3]) await once(events, "cron:scheduled");
+    return (await runJobs()).length;
+  },
+  async kron({ start, clock }) {
+    const kron = await start();
+    const ran = recordMail(kron);
+    await kron.queue("mail").pause({ for: "210s" });
+    await kron.schedule("report", { task: "mail", cron: "* * * * *", overlap: "allow", misfire: "all" });
+    await clock.advance("220s");
+    return ran.length;
+  },
+  both: 3,
+});
+
 test.scenario("only Kron emits an event in every instance", {
   quotes: [
     "| `job:success` and `job:error` events | `job:completed` and `job:failed` |",
@@ -263,7 +326,7 @@ test.scenario("only Kron emits an event in every instance", {
 
 test.scenario("only Kron rejects an unknown ID", {
   quotes: [
-    "| `rescheduleJobs`, `remove_job()` | `kron.jobs.update(id, { at })`, `kron.jobs.remove(id)`. They reject an unknown ID |",
+    "| `rescheduleJobs`, `remove_job()` | `kron.jobs.update(id, { at })`, `kron.jobs.cancel(id)`. They reject an unknown ID |",
   ],
   async peer(context) {
     const { utils, sql } = await open(context);
@@ -275,7 +338,7 @@ test.scenario("only Kron rejects an unknown ID", {
   },
   async kron({ start }) {
     const { jobs } = await start();
-    return Promise.all([jobs.update("unknown", { at: farFuture }), jobs.remove("unknown")].map(outcomeOf));
+    return Promise.all([jobs.update("unknown", { at: farFuture }), jobs.cancel("unknown")].map(outcomeOf));
   },
   difference: { peer: ["resolved", "resolved"], kron: ["KRON_JOB_NOT_FOUND", "KRON_JOB_NOT_FOUND"] },
 });

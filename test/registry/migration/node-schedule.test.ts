@@ -11,7 +11,10 @@ interface Job {
 }
 
 const { default: schedule } = await importPeer<{
-  default: { scheduleJob(spec: unknown, handler: (date: Date) => void): Job };
+  default: {
+    scheduleJob(spec: unknown, handler: (date: Date) => void): Job;
+    Range: new (start: number, end: number, step: number) => object;
+  };
 }>(["node-schedule@2.1.2"], "node-schedule");
 
 const daily = ["01-02", "01-03", "01-04"];
@@ -22,6 +25,13 @@ test.scenario("the first Monday of each month", {
   peer: () => [runPeer({ hour: 0, minute: 0, date: [1, 2, 3, 4, 5, 6, 7], dayOfWeek: 1, tz: "UTC" })],
   kron: (context) => kronDays(context, { cron: "0 0 1-7 * 1", dayMatch: "and" }),
   both: [["01-05", "02-02", "03-02"]],
+});
+
+test.scenario("a range with a step stops short of its end", {
+  quotes: ["A `Range` with a step leaves out its end", "Omitted fields other than `second` become `*`"],
+  peer: () => [runPeer({ hour: 0, minute: 0, date: new schedule.Range(2, 6, 2), tz: "UTC" })],
+  kron: (context) => kronDays(context, { cron: "0 0 2-4/2 * *" }),
+  both: [["01-02", "01-04", "02-02"]],
 });
 
 const expressions = ["0 0 1-31 * 1", "0 0 * * 1", "0 0 */2 * 1"];
