@@ -115,4 +115,14 @@ test("rejects a start or an end in Unix seconds", async () => {
   });
 });
 
+test("a timer whose next date is past the last supported year can change its zone", async () => {
+  await using kron = createKron({ clock: new VirtualClock("9999-06-01T00:00:00Z") });
+  await kron.start();
+  await kron.schedule("t", { ...monthly, every: "1y" }, noop);
+
+  const { action } = await kron.schedule("t", { ...monthly, every: "1y", timezone: "UTC" }, noop);
+  assert.strictEqual(action, "updated");
+  assert.deepEqual(await kron.timers.nextRuns("t"), []);
+});
+
 test.run();

@@ -68,4 +68,21 @@ test("doesn't start over after an API's final null token", async () => {
   assert.strictEqual(await job.result(), "last-page");
 });
 
+test("makes progress even if it only saves its first one on a retry", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const sync = kron.task(
+    "sync",
+    { maxAttempts: 2 },
+    async ({ attempt, cursor, saveCursor }: RunContext<void, number>) => {
+      if (attempt === 2) await saveCursor(7);
+      if (attempt < 3) throw new Error("Failed");
+      return cursor;
+    },
+  );
+
+  const job = await sync.enqueue();
+  await kron.clock.advance("1h");
+  assert.strictEqual(await job.result(), 7);
+});
+
 test.run();

@@ -24,4 +24,15 @@ test("shifts only timers scheduled under the distrusted clock, and ignores a rep
   );
 });
 
+test("trusting the clock doesn't give a due time to an interval that has none", () => {
+  const lab = new StateLab();
+  lab.entry([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
+  lab.create("ended", { ...definitionOf(), endsMs: lab.atMs }, 0);
+  const { anchorMs, nextAtMs } = lab.state.timers;
+  const beforeMs = anchorMs.get(0);
+
+  lab.entry([Kind.CLOCK_TRUSTED, 700]);
+  assert.equal([anchorMs.get(0), nextAtMs.get(0)], [beforeMs + 700, 0]);
+});
+
 test.run();

@@ -2,7 +2,8 @@
 
 import * as assert from "uvu/assert";
 import { assessHealth, noTrackedIssues, updateTrackedIssues } from "../../../src/core/health/assess.ts";
-import type { HealthFacts, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
+import { isLeftoverTimer } from "../../../src/core/health/describe.ts";
+import type { HealthFacts, InstanceFacts, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
 import { allowanceMsOf, findOutage } from "../../../src/core/health/judge.ts";
 import { Tally } from "../../../src/core/health/tally.ts";
 import { summarize } from "../../api/health/scenarios.ts";
@@ -106,6 +107,24 @@ test("a distrusted clock is critical", () => {
   assert.equal(summarize(assessHealth(factsOf({}, { isClockBehind: true }), noTrackedIssues)), [
     "critical clock-behind",
   ]);
+});
+
+test("an instance that's down is critical, unless another one is serving", () => {
+  const severitiesOf = (...instances: InstanceFacts[]) =>
+    assessHealth(factsOf({}, { instances }), noTrackedIssues).issues.map(({ severity }) => severity);
+  const failed = { name: "web.0", state: "failed", crashes: 1 };
+  const ready = { name: "web.1", state: "ready", crashes: 2 };
+
+  assert.equal(severitiesOf(failed), ["critical"]);
+  assert.equal(severitiesOf(failed, ready), ["warning"]);
+  assert.equal(severitiesOf({ ...ready, crashes: 3 }), ["critical"]);
+  assert.equal(severitiesOf({ ...ready, state: "stopped", crashes: 3 }), []);
+});
+
+test("a timer that misses runs is only a leftover if its callback is gone", () => {
+  const missed = { check: "progress", kind: "missed", count: 1, sinceMs: 1, tenant: null } as const;
+  assert.not(isLeftoverTimer(missed));
+  assert.ok(isLeftoverTimer({ ...missed, isOrphaned: true }));
 });
 
 test.run();
