@@ -8,6 +8,8 @@
  * registered in binfmt_misc). musl, Alpine's C library, needs x64 and `pip`. A system with a missing prerequisite is
  * skipped.
  *
+ * Run it on an idle machine. Under emulation, a busy one misses Kron's own deadlines, such as for starting a thread.
+ *
  * The first run takes about a minute per system to unpack a minimal Debian, which is cached in KRON_EDGE_DIR (default:
  * `kron-edge` in the temporary directory).
  */

@@ -194,7 +194,13 @@ const encodes = files.write(
 
 async function startEncoder(hosts: ModuleHosts, payload: string) {
   const attempt = startAttempt(hosts, files.spec(encodes, { isolate: "process", payload }));
-  const line = await until(() => files.logged.find(([, runId]) => runId === attempt.runId), "the encoder has started");
+  let result: string | undefined;
+  void attempt.outcome.then((outcome) => (result = formatResult(outcome)));
+
+  const findLine = () => files.logged.find(([, runId]) => runId === attempt.runId);
+  const line = await until(() => findLine() ?? result, "the encoder has started");
+  if (typeof line === "string") throw new Error(`The attempt ended before its encoder started: ${line}`);
+
   return { ...attempt, encoderPid: (line.at(-1) as { pid: number }).pid };
 }
 
