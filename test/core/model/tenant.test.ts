@@ -1,5 +1,7 @@
 import * as assert from "uvu/assert";
 import {
+  decodeTenantScope,
+  encodeTenantScope,
   lookupId,
   parseScopedId,
   parseTimerId,
@@ -52,6 +54,12 @@ test("the ID length limit applies to the tenant and name combined", () => {
 test("withoutTenant() strips the tenant from a result's ID, and passes other values through", () => {
   assert.equal(withoutTenant({ id: "acme\u241fdigest" }), { id: "digest" });
   for (const value of [undefined, null, {}, { id: "digest" }]) assert.is(withoutTenant(value), value);
+});
+
+test("an encoded scope distinguishes the default namespace from every tenant", () => {
+  const scopes = ["acme", null, undefined];
+  assert.equal(scopes.map(encodeTenantScope), ["acme", "", undefined]);
+  assert.equal(scopes.map(encodeTenantScope).map(decodeTenantScope), scopes);
 });
 
 test.run();

@@ -1,4 +1,5 @@
 import { equal, is, match, throws } from "uvu/assert";
+import { withDerivedOptions } from "../../../src/core/options/derived-options.ts";
 import { hasOnlyGeneratedIds, parseJob, parseJobs, parseTaskOptions } from "../../../src/core/options/job-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
@@ -65,6 +66,17 @@ test("rejects unsupported options and malformed jobs instead of ignoring them", 
 test("parses a task's schema, including for workers", () => {
   const schema = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
   for (const isWorker of [false, true]) is(parseTaskOptions({ schema }, isWorker).schema, schema);
+});
+
+test("reports what a group function threw, even if it isn't an Error", () => {
+  const group = () => {
+    // biome-ignore lint/style/useThrowOnlyError: user code can throw anything
+    throw "no customer";
+  };
+  throws(
+    () => withDerivedOptions({ task: "mail" }, { schema: undefined, group }),
+    (error: unknown) => isKronError(error, "KRON_PAYLOAD_INVALID") && error.message.includes("no customer"),
+  );
 });
 
 test.run();

@@ -35,6 +35,7 @@ test("explains an invalid rule without revealing its URL", () => {
     [[{ http, on: [] }], /notify\[0\].on to be an array of 1/],
     [[{ http, format: "xml" }], /notify\[0\].format to be one of/],
     [[{ http, dashboardUrl: "example.com/kron" }], /notify\[0\].dashboardUrl to start with http/],
+    [[{ http, dashboardUrl: http.padEnd(201, "x") }], /notify\[0\].dashboardUrl to have at most 200 characters/],
     [[{ http, batchWindow: "2d" }], /notify\[0\].batchWindow/],
     [[{ task: "a", format: "slack" }], /format requires http, and can't be used with task/],
     [[{ command: `curl ${http}` }], /notify\[0\].command to be an array of 1 to 100 items, got a string/],

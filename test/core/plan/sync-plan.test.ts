@@ -232,4 +232,11 @@ test("detects changed tags", () => {
   );
 });
 
+test("detects a changed group", () => {
+  const before = { ...recorded("a", every), group: "acme" };
+  const after = { ...declare("a", every), group: "globex" };
+  assert.equal(optionChanges(before, after), [{ option: "group", before: "acme", after: "globex" }]);
+  assert.is(plan({ declared: [after], existing: [before] })[0]?.kind, "update");
+});
+
 test.run();

@@ -1,4 +1,7 @@
-import { is } from "uvu/assert";
+import { is, throws } from "uvu/assert";
+import { parseScheduleOptions } from "../../../src/core/options/options.ts";
+import { checkMayDefine } from "../../../src/core/policy/privileges.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -13,6 +16,14 @@ test("setting a heartbeat takes the same grant as an HTTP target", async () => {
   for (const name of ["timer.schedule", "timer.update"])
     is(await codeOf(() => service.call(name, { ...input, targets: ["task"] })), "KRON_FORBIDDEN", name);
   is(await codeOf(() => service.call("timer.update", { ...input, targets: ["task", "http"] })), "none");
+});
+
+test("refusing a callback timer doesn't suggest --allow, which can't grant it", () => {
+  const { definition } = parseScheduleOptions("daily", { every: "1d" }, () => undefined);
+  throws(
+    () => checkMayDefine(definition, ["task"]),
+    (error: unknown) => isKronError(error, "KRON_FORBIDDEN") && error.hint?.includes("--allow") === false,
+  );
 });
 
 test.run();

@@ -1,12 +1,28 @@
 import { equal, is, throws } from "uvu/assert";
-import { formatQueueLimits, parseQueueChanges, parseQueueLimits } from "../../../src/core/options/queue-options.ts";
-import { DeclaredQueues, isQueueDeclaration, queueKey, resolveQueue } from "../../../src/core/policy/queue.ts";
-import { encodeChanges } from "../../../src/core/policy/queue-limits.ts";
+import {
+  formatQueueLimits,
+  parseQueueChanges,
+  parseQueueLimits,
+  parseQueueOptions,
+  QueueDefinitions,
+} from "../../../src/core/options/queue-options.ts";
+import {
+  DeclaredQueues,
+  forGroup,
+  isQueueDeclaration,
+  maxQueues,
+  queueKey,
+  resolveQueue,
+} from "../../../src/core/policy/queue.ts";
+import { encodeChanges, encodeLimits, noLimitFields } from "../../../src/core/policy/queue-limits.ts";
 import { QueueTable } from "../../../src/core/state/queues/queue-table.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
+import type { RawOptions } from "../../../src/primitives/guards.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("queue policy");
+const inMail = { queue: "mail", limits: undefined };
+const isInvalid = (error: unknown) => isKronError(error, "KRON_OPTION_INVALID");
 
 test("parses limits, and formats them back", () => {
   equal(parseQueueLimits({}), {});
@@ -73,6 +89,79 @@ test("a tenant's declaration only applies to its own jobs, and can't escape shar
 
   table.pauses.set("mail", { sinceMs: 1 });
   equal(resolve("mail", "acme"), ["mail", 0, true]);
+});
+
+test("if one process orders a queue and another batches it, both are logged, and ordering wins", () => {
+  const declarations = new DeclaredQueues([
+    ["mail", ["mail"], ...encodeLimits({ isOrdered: true })],
+    ["mail", ["mail"], ...encodeLimits({ batch: { size: 10, waitMs: 50 } })],
+  ]).list();
+  equal(declarations, [["mail", ["mail"], 0, 0, 0, 0, 0, 0, 0, 1, 10, 50]]);
+
+  const table = new QueueTable();
+  table.declarations.set(null, declarations);
+  const { isOrdered, batch } = table.resolve("mail");
+  equal([isOrdered, batch], [true, undefined]);
+});
+
+test("a group with its own limits in two linked queues gets the strictest of each", () => {
+  const table = new QueueTable();
+  table.declarations.set(null, [
+    ["bulk", ["send"], ...noLimitFields],
+    ["mail", ["send"], ...noLimitFields],
+  ]);
+  const override = (queue: string, limits: RawOptions) =>
+    table.setOverride(queue, "acme", { limits: parseQueueLimits(limits), atMs: 1, by: undefined });
+  override("bulk", { groupConcurrency: 2, groupRate: "9/1s" });
+  override("mail", { groupConcurrency: 5, groupRate: "3/1s" });
+
+  const { groupConcurrency, groupRate } = forGroup(table.resolve("mail"), "acme");
+  equal([groupConcurrency, groupRate], [2, { count: 3, withinMs: 1_000 }]);
+});
+
+test("suggests groups for a limit that has a key", () => {
+  throws(
+    () => parseQueueLimits({ concurrency: { limit: 1, key: "customerId" } }),
+    (error: unknown) => isKronError(error, "KRON_OPTION_INVALID") && error.hint?.includes("groupConcurrency") === true,
+  );
+});
+
+test("a queue without options is declared once a task joins it, and can't be defined afterward", () => {
+  const queues = new QueueDefinitions();
+  queues.ensureRegistered("mail");
+  equal(queues.addTask("send", inMail), ["mail", ["send"], ...noLimitFields]);
+  throws(() => queues.define("mail", parseQueueOptions({ concurrency: 2 })), isInvalid);
+});
+
+test("an unknown queue has no declaration, and no task to remove", () => {
+  const queues = new QueueDefinitions();
+  is(queues.declarationOf("mail"), undefined);
+  is(queues.removeTask("send", inMail), undefined);
+  equal(queues.declarations, []);
+});
+
+test("only new, declared queues count toward a process's limit", () => {
+  const queues = new QueueDefinitions();
+  const settings = parseQueueOptions({ concurrency: 1 });
+  queues.ensureRegistered("undeclared");
+  for (let index = 0; index < maxQueues; index++) queues.define(`queue-${index}`, settings);
+
+  throws(() => queues.define("extra", settings), isInvalid);
+  queues.define("queue-0", settings);
+  is(queues.declarations.length, maxQueues);
+});
+
+test("a task inherits its queue's retry: false, unless it sets maxAttempts", () => {
+  const queues = new QueueDefinitions();
+  queues.define("mail", parseQueueOptions({ retry: false }));
+  equal(queues.withDefaults("send", inMail, {}), { retry: false });
+  equal(queues.withDefaults("send", inMail, { maxAttempts: 5 }), { maxAttempts: 5 });
+});
+
+test("a queue's retry policy doesn't hide a task's invalid one from validation", () => {
+  const queues = new QueueDefinitions();
+  queues.define("mail", parseQueueOptions({ retry: { maxAttempts: 2 } }));
+  is(queues.withDefaults("send", inMail, { retry: 5 }).retry, 5);
 });
 
 test.run();

@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import { parseRequestId } from "../../../src/core/model/request-id.ts";
+import { parseRequestId, RequestSequence } from "../../../src/core/model/request-id.ts";
 import {
   type CallId,
   CallStage,
@@ -76,6 +76,13 @@ test("a tenant's flood only expires its own results, even across a snapshot", ()
     for (const each of [table, restored]) record(each, parseRequestId("last", [], "noisy"), value);
     equal(restored.lists(), table.lists());
   }
+});
+
+test("a call that's sent after its caller gave up still has a valid request ID", async () => {
+  const client = "a".repeat(20);
+  const session = new RequestSequence(client, { monotonicMs: () => 0 });
+  const requestId = await session.call(async (source) => source);
+  is(requestId(), `kron_${client}_1_1`);
 });
 
 test.run();

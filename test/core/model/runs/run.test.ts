@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { Kind, kindName } from "../../../../src/core/model/record.ts";
+import { subjectOf } from "../../../../src/core/model/runs/attempt-info.ts";
 import { isFinishedStatus, outcomeCode, outcomeOf, Status } from "../../../../src/core/model/runs/outcome.ts";
 import { formatRunId, idempotencyKeyOf, parseRunId } from "../../../../src/core/model/runs/run.ts";
 import { isOneShot } from "../../../../src/core/plan/recurrence.ts";
@@ -69,6 +70,12 @@ test("the idempotency key uses the due time, or the run ID for a manual run", ()
   const run = { timerId: "t", scheduledAtMs: 1 };
   assert.is(idempotencyKeyOf({ ...run, keyRun: 0 }), "t:1970-01-01T00:00:00.001Z");
   assert.is(idempotencyKeyOf({ ...run, keyRun: 1 }), "t:run_0000000001");
+});
+
+test("outside the leader, a task's attempt only has a timerId if it differs from the job's ID", () => {
+  const attempt = { task: "mail", queue: "mail", timerId: "daily", runId: formatRunId(1), attempt: 1 };
+  assert.is(subjectOf({ ...attempt, jobId: "daily@20270101T020000.000Z" }).timerId, "daily");
+  assert.is(subjectOf({ ...attempt, jobId: "daily" }).timerId, undefined);
 });
 
 test.run();
