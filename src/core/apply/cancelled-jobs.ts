@@ -42,6 +42,6 @@ function cancelledIds(state: State, record: LogRecord, outcome: Run | TimerOutco
     return reason === "cancelled" ? [timerJobIdOf({ timerId, keyRun: 0, scheduledAtMs: lastAtMs })] : [];
   }
 
-  const runs = outcome.kind === "run" ? [outcome] : (outcome.cancelledRuns ?? []);
+  const runs = outcome.kind === "run" ? [outcome] : (outcome.cancelledRuns as readonly Run[]);
   return runs.filter((run) => outcomeFrom(record, run) === "CANCELLED").map((run) => state.jobIdOf(run));
 }
