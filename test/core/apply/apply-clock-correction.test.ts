@@ -72,4 +72,16 @@ test("a correction that would shorten delays is rejected", () => {
   new StateLab().rejected([Kind.CLOCK_CORRECTED, 0, 2_000, 1_000], "KRON_CONFLICT");
 });
 
+test("a clock correction moves back a snoozed run that has never failed", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf(), 11_000);
+  lab.atMs = 5_000_000;
+  const run = lab.due(timer, 11_000, 12_000);
+  lab.run([Kind.RUN_SNOOZED, run.id, run.token, 5_005_000]);
+
+  lab.atMs = 20_000;
+  lab.run([Kind.RUN_RETRY_ADVANCED, run.id, 25_000]);
+  assert.equal([run.startedAtMs, run.retryAtMs, run.failures], [20_000, 25_000, null]);
+});
+
 test.run();

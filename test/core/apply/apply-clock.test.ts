@@ -35,4 +35,16 @@ test("trusting the clock doesn't give a due time to an interval that has none", 
   assert.equal([anchorMs.get(0), nextAtMs.get(0)], [beforeMs + 700, 0]);
 });
 
+test("trusting the clock skips a timer that has been removed in the meantime", () => {
+  const lab = new StateLab();
+  lab.do([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
+  const removed = lab.create("removed", definitionOf(), 11_000);
+  lab.create("kept", definitionOf(), 11_000);
+  lab.do([Kind.TIMER_CANCELLED, removed]);
+  lab.do([Kind.TIMER_REMOVED, "removed"]);
+
+  assert.equal(lab.entry([Kind.CLOCK_TRUSTED, 700]).timerIndexes, [lab.timerIndex("kept")]);
+  assert.is(lab.nextAtMs("kept"), 11_700);
+});
+
 test.run();

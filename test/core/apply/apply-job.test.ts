@@ -121,6 +121,32 @@ test("a run that's released before it has executed absorbs a coalescing request"
   assert.equal([lab.nextAtMs("a"), lab.state.timers.payload(run.timerIndex), lab.outcomes()], [0, "new", []]);
 });
 
+test("a run that absorbs a request drops its own cost, but keeps its other metadata", () => {
+  const lab = new StateLab();
+  const definition = onceOf({ target: { kind: "task", task: "t" }, cost: 5 });
+  const timer = lab.create("a", definition, 9_000);
+  const run = lab.run([Kind.RUN_TRIGGERED, timer, 0, null, 0, "ada"]);
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, 0]);
+
+  const cheaper = encodeDefinition({ ...definition, cost: 2 });
+  lab.do([Kind.TIMER_UPDATED, timer, cheaper, 0, 20_000, null, JobIntent.COALESCE]);
+  assert.is(run.metadata?.cost, 5);
+
+  lab.run([Kind.RUN_RELEASED, run.id, run.token]);
+  assert.equal(run.metadata, { startedBy: "ada" });
+});
+
+test("a retry's first cursor is progress, even if the run has no metadata", () => {
+  const lab = new JobLab();
+  const run = lab.start();
+  lab.retryAfter("crash", run);
+  run.metadata = undefined;
+  assert.is(chargedInterruptionsOf(run), 1);
+
+  lab.saveCursors(run, 1);
+  assert.is(chargedInterruptionsOf(run), 0);
+});
+
 test("a move keeps a retrying or snoozed run, and a request replaces it", () => {
   for (const isSnoozed of [false, true]) {
     const lab = new JobLab();

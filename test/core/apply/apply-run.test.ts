@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { Tally } from "../../../src/core/health/tally.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { outcomeOf, Status } from "../../../src/core/model/runs/outcome.ts";
@@ -364,6 +365,17 @@ test("a run retains its first 4 and last 16 failures", () => {
   const attempts = lab.history("a")[0]?.detail?.failures?.map(({ attempt }) => attempt);
   assert.equal(attempts, [1, 2, 3, 4, ...Array.from({ length: 16 }, (_, at) => 15 + at)]);
   assert.is(lab.history("a")[0]?.attempts, 30);
+});
+
+test("drops the tally that has been idle the longest to make room for another", () => {
+  const lab = new StateLab();
+  const { tallies } = lab.state;
+  for (let n = 0; n < 10_000; n++) tallies.set(`task-${n}`, new Tally());
+
+  const timer = lab.create("a", definitionOf(), 11_000);
+  lab.fail(lab.due(timer, 11_000, 12_000), 0);
+  assert.equal([tallies.size, tallies.first()], [10_000, "task-1"]);
+  assert.ok(tallies.get(timer));
 });
 
 test.run();

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { timerGone } from "../../../src/core/apply/applied.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { JobIntent, Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
 import { outcomeOf, Status } from "../../../src/core/model/runs/outcome.ts";
@@ -412,6 +413,36 @@ test("a cancelled task timer can't be recreated as a command while a run has a p
   lab.run([Kind.RUN_CLAIMED, run.id, 1, 0]);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.rejected(createRecord("a", definitionOf({ target: parseTarget({ command: ["sh"] }) }), 11_000), "KRON_CONFLICT");
+});
+
+test("a task timer can't become a command while a run has a payload", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "t" } }), 11_000);
+  const run = lab.run([Kind.RUN_TRIGGERED, timer, 0, encodeTrusted("payload")]);
+  const update = updateRecord(timer, definitionOf({ target: parseTarget({ command: ["sh"] }) }), -1);
+  lab.rejected(update, "KRON_CONFLICT");
+
+  lab.succeed(lab.run([Kind.RUN_CLAIMED, run.id, 1, 0]));
+  assert.is(lab.do(update).kind, "timer");
+});
+
+test("a whole batch is rejected if it merges with a job that has since been removed", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", onceOf(), 11_000);
+  lab.do([Kind.TIMER_CANCELLED, timer]);
+  lab.do([Kind.TIMER_REMOVED, "a"]);
+
+  const { outcomes } = lab.entry([Kind.REQUEST_RECORDED, "request", 2], createRecord("b", onceOf(), 11_000), [
+    Kind.TIMER_UPDATED,
+    timer,
+    encodeDefinition(onceOf()),
+    0,
+    11_000,
+    null,
+    JobIntent.COALESCE,
+  ]);
+  assert.equal(outcomes.slice(-2), [timerGone, timerGone]);
+  assert.is(lab.state.timers.size, 0);
 });
 
 test.run();

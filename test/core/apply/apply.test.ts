@@ -5,6 +5,7 @@ import { applyTimer, type TimerRecord } from "../../../src/core/apply/apply-time
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { maxMarkBytes } from "../../../src/core/state/sync-marks.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -127,6 +128,15 @@ test("a restart after a backward clock step doesn't repeat an @reboot occurrence
   lab.atMs = 3_000;
   lab.do([Kind.RUNTIME_STARTED, "boot-2"]);
   assert.is(lab.nextAtMs("a"), 10_001);
+});
+
+test("sets none of a record's sync marks unless they all fit", () => {
+  const lab = new StateLab();
+  const small = ["a", "config", "fingerprint", ""] as const;
+  const large = ["b", "config", "x".repeat(maxMarkBytes), ""] as const;
+
+  lab.rejected([Kind.SYNC_MARKED, [small, large]], "KRON_LIMIT_REACHED");
+  assert.equal(lab.state.syncMarks.all, []);
 });
 
 test.run();

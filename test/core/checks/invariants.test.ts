@@ -209,4 +209,11 @@ test("detects jobs that break the lifecycle", () => {
   );
 });
 
+test("detects a timer that's due although it has no runs left", () => {
+  assertDetects(/is due, but has already run 2 times/, ({ lab, timers }) => {
+    lab.create("twice", definitionOf({ times: 2 }), 11_000);
+    timers.runCounts.set(lab.timerIndex("twice"), 2);
+  });
+});
+
 test.run();

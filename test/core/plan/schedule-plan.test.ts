@@ -6,6 +6,7 @@ import type { ScheduleSpec } from "../../../src/core/model/timers/definition.ts"
 import { definitionKey, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { noRetry } from "../../../src/core/model/timers/retry.ts";
 import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
+import { planCancelledOccurrence } from "../../../src/core/plan/change-plans.ts";
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
 import { type PlanContext, planMissedOccurrences, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
@@ -129,6 +130,17 @@ test("a fixed delay that becomes a fixed rate keeps the time that its next run h
 
   assert.equal([dueAfterChange(110_000), dueAfterChange(130_000)], [120_000, 120_000]);
   assert.is(dueAfterChange(130_000, 61_000), 181_000, "a different schedule starts from now");
+});
+
+test("cancelling an occurrence that dates from a distrusted clock replaces it without a history row", () => {
+  const lab = new Lab();
+  lab.do([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
+  const staleMs = lab.schedule(cronOf("* * * * *"));
+  lab.atMs = 9_010_000;
+  lab.do([Kind.CLOCK_TRUSTED, 9_000_000]);
+
+  lab.entry(...planCancelledOccurrence(lab.planContext, lab.timerIndex("a"), staleMs));
+  assert.equal([lab.nextAtMs("a"), lab.history("a")], [9_060_000, []]);
 });
 
 test.run();
