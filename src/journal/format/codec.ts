@@ -5,9 +5,9 @@
 
 import type { Entry } from "../../core/model/record.ts";
 import { pack, type ReusedBuffer, unpack } from "../../core/values/msgpack.ts";
-import { type ScanFault, scanMsgpack } from "../../core/values/msgpack-scan.ts";
+import { scanMsgpack } from "../../core/values/msgpack-scan.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { isNonNegativeInteger, isPlainObject } from "../../primitives/guards.ts";
+import { isNonNegativeInteger } from "../../primitives/guards.ts";
 import { maxBodyBytes } from "./frame.ts";
 
 /** A range within a reused buffer. Copy it before packing anything else. */
@@ -32,22 +32,6 @@ export function packValue(
   maxBytes = maxBodyBytes,
   maxContainers?: number,
 ): PackedBytes {
-  let fault = packAndScan(value, allowUndefined, maxBytes, maxContainers);
-  // msgpackr replaces lone surrogates in long strings, but writes them as invalid UTF-8 in short ones.
-  if (fault === "invalid UTF-8")
-    fault = packAndScan(replaceLoneSurrogates(value), allowUndefined, maxBytes, maxContainers);
-  if (fault === undefined) return packed;
-
-  throw new KronError("KRON_PAYLOAD_INVALID", `Cannot serialize the value as plain data (${fault})`);
-}
-
-/** Encodes `value` into `packed`, and returns the reason why a reader would reject those bytes, if there is one. */
-function packAndScan(
-  value: unknown,
-  allowUndefined: boolean,
-  maxBytes: number,
-  maxContainers?: number,
-): ScanFault | undefined {
   let buffer: ReusedBuffer;
   try {
     buffer = pack(value, allowUndefined);
@@ -66,16 +50,10 @@ function packAndScan(
     );
   }
 
-  return scanMsgpack(buffer, packed.start, packed.end, maxContainers, allowUndefined);
-}
+  const fault = scanMsgpack(buffer, packed.start, packed.end, maxContainers, allowUndefined);
+  if (fault === undefined) return packed;
 
-function replaceLoneSurrogates(value: unknown): unknown {
-  if (typeof value === "string") return value.toWellFormed();
-  if (Array.isArray(value)) return value.map(replaceLoneSurrogates);
-  if (!isPlainObject(value)) return value;
-  return Object.fromEntries(
-    Object.entries(value).map(([key, item]) => [key.toWellFormed(), replaceLoneSurrogates(item)]),
-  );
+  throw new KronError("KRON_PAYLOAD_INVALID", `Cannot serialize the value as plain data (${fault})`);
 }
 
 /** Like `packValue`, but returns a copy that's safe to retain. */

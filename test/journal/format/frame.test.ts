@@ -1,6 +1,6 @@
 import { crc32 as zlibCrc32 } from "node:zlib";
 import { equal, is, ok } from "uvu/assert";
-import { unpackEntry, unpackUuidAndNumber, unpackValue } from "../../../src/journal/format/codec.ts";
+import { packCopy, unpackEntry, unpackUuidAndNumber, unpackValue } from "../../../src/journal/format/codec.ts";
 import {
   crc32,
   crc32Bytewise,
@@ -121,6 +121,16 @@ test("rejects malformed entries and segment headers", () => {
     code(() => unpackValue(new Uint8Array(0), 0, 0)),
     "KRON_FRAME_INVALID",
   );
+});
+
+test("a lone surrogate becomes U+FFFD, in keys and in strings of any length", () => {
+  for (const length of [0, 30, 63, 64, 300, 70_000]) {
+    const valueWith = (character: string) => {
+      const text = "x".repeat(length) + character;
+      return [text, { [text]: `${text}😀` }];
+    };
+    for (const surrogate of ["\ud800", "\udfff"]) equal(packCopy(valueWith(surrogate)), packCopy(valueWith("\ufffd")));
+  }
 });
 
 test.run();
