@@ -52,7 +52,7 @@ export function capitalize(text: string): string {
 
 /** Wraps right-to-left user text in Unicode bidi isolates, so it can't reorder the sentence around it. */
 export function bidiIsolate(text: string): string {
-  return /[\u0590-\u08ff\u200e-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
+  return /[\u0590-\u08ff\u200e\u200f\u202a-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
 }
 
 /** Shortens a long ID for use in a sentence. Elides the middle, since IDs usually differ at the start or the end. */
