@@ -4,7 +4,7 @@ import type { State } from "../state/state.ts";
 
 /** Identifies a job in an event. `jobId` is only needed for a recurring timer's job. */
 export function jobSubjectOf(state: State, timerIndex: number, jobId?: string): JobSubject {
-  const id = state.timers.idOf(timerIndex) ?? "";
+  const id = state.timers.idOf(timerIndex) as string;
   const subject: { -readonly [Name in keyof JobSubject]: JobSubject[Name] } = { jobId: jobId ?? id };
   if (state.isPublicTimer(timerIndex)) subject.timerId = id;
 
