@@ -155,13 +155,15 @@ export class SegmentScan {
       if (fault === undefined) continue;
 
       const { offset } = this;
-      if (findNonZero(this.#window, offset) < 0) return { kind: "end", offset };
+      if (findNonZero(this.#window, offset) < 0) break;
 
       const [bad, description] = fault;
       if (!this.#skip(bad)) return { kind: "bad", offset, fault: description };
       this.hasSkipped = true;
       this.#options.onSkipped(offset, description, bad !== "header");
     }
+
+    return { kind: "end", offset: this.offset };
   }
 
   /** Skips past a fault if nothing there is needed, and returns whether it did. */
