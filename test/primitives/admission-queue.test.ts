@@ -71,6 +71,9 @@ test.slow("limits the waiting calls, and still admits those that don't have to w
   queue.closePipeline(scope.keys);
   for (let left = 100_000; left > 0; left -= 1) void queue.run(scope, change);
   assert.is(await codeOf(() => queue.run(scope, change)), "KRON_TOO_MANY_WRITES");
+  // This would crash the process if it were left unhandled.
+  const ready = Promise.reject(new Error("invalid"));
+  assert.is(await codeOf(() => queue.run(scope, change, ready)), "KRON_TOO_MANY_WRITES");
   assert.is(await queue.run({ keys: ["b"] }, change), 1);
 
   await queue.settled();

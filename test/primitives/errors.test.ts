@@ -77,4 +77,11 @@ test("assert() accepts true conditions and throws for false ones", () => {
   assert.throws(() => unreachable("odd" as never), /Unexpected value odd/);
 });
 
+test("a subclass of KronError only matches its own instances", () => {
+  class AppError extends KronError {}
+  assert.instance(new AppError("KRON_CONFLICT", "no"), AppError);
+  assert.instance(new AppError("KRON_CONFLICT", "no"), KronError);
+  assert.not.instance(new KronError("KRON_CONFLICT", "no"), AppError);
+});
+
 test.run();

@@ -99,4 +99,16 @@ for (const fault of ["read", "damage"] as const) {
   });
 }
 
+test("files on a tmpfs still count as memory", () => {
+  const { table, spill } = createFixture();
+  table.add(0, payloadOf(1));
+  spill.isInMemory = false;
+  const onDiskBytes = table.residentBytes;
+
+  spill.isInMemory = true;
+  ok(spill.fileBytes >= table.bytes);
+  strictEqual(table.residentBytes, onDiskBytes + spill.fileBytes);
+  spill.close();
+});
+
 test.run();

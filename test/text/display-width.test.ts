@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { displayWidth, truncateToWidth } from "../../src/text/width.ts";
+import { displayWidth, graphemeWidth, truncateToWidth } from "../../src/text/width.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("display width");
@@ -30,6 +30,11 @@ test("an emoji sequence is one wide character, and is never split", () => {
     assert.is(displayWidth(emoji), 2);
     assert.is(truncateToWidth(emoji.repeat(3), 4), `${emoji}…`);
   }
+});
+
+test("widths stay right after the cache overflows", () => {
+  for (let offset = 0; offset <= 10_000; offset++) assert.is(graphemeWidth(String.fromCodePoint(0x4e00 + offset)), 2);
+  assert.is(displayWidth("日本"), 4);
 });
 
 test.run();

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { formatCount, formatShortDuration } from "../../src/text/format.ts";
+import { formatClockSkew, formatCount, formatShortDuration } from "../../src/text/format.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("number and duration formatting");
@@ -19,6 +19,10 @@ test("formats durations with the two largest units, optionally at a fixed width"
     durations.map((ms) => formatShortDuration(ms, { isFixedWidth: true })),
     ["0s", "0s", "45s", "3m 00s", "3m 02s", "1d 00h"],
   );
+});
+
+test("formats clock skew with a sign, in seconds once it's large", () => {
+  assert.equal([null, 0, 40.4, -12_400].map(formatClockSkew), ["", "0ms", "+40ms", "-12s"]);
 });
 
 test.run();

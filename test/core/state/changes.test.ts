@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { Changes, timersPerPage } from "../../../src/core/state/changes.ts";
+import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("dirty page tracking");
@@ -71,6 +72,21 @@ test("asserts that only one checkpoint runs at a time", () => {
   assert.throws(() => changes.freeze(noop), /one checkpoint/);
   changes.thaw(frozen, true);
   changes.thaw(changes.freeze(noop), true);
+});
+
+test("a change of format during a checkpoint copies the frozen pages, and then the runs", () => {
+  const lab = new StateLab();
+  const run = lab.due(lab.create("a", definitionOf(), 11_000), 11_000, 12_000);
+  const changes = new Changes();
+  changes.touch(0);
+
+  const captured: unknown[] = [];
+  const frozen = changes.freeze({ page: (page) => captured.push(page), run: (each) => captured.push(each) });
+  changes.touchAll(timersPerPage + 1, [run]);
+  assert.equal(captured, [0, run]);
+
+  changes.thaw(frozen, true);
+  assert.equal(changes.freeze(noop).pages, [0, 1]);
 });
 
 test.run();

@@ -1,4 +1,5 @@
 import { equal } from "uvu/assert";
+import { GroupStarts } from "../../../src/core/state/queues/group-starts.ts";
 import { QueueStarts } from "../../../src/core/state/queues/queue-starts.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -53,6 +54,15 @@ test("a copy tells simultaneous starts apart by their costs", () => {
   equal(
     starts.withCosts("mail").map(([, cost]) => cost),
     [5, 70],
+  );
+});
+
+test("clamps a group's future start times too", () => {
+  const starts = new GroupStarts();
+  for (const atMs of [90, 9_000, 100]) starts.add("mail", "acme", atMs, 100);
+  equal(
+    starts.of("mail").map(([atMs]) => atMs),
+    [90, 100, 100],
   );
 });
 

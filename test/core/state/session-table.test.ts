@@ -85,4 +85,17 @@ test("a call that's sent after its caller gave up still has a valid request ID",
   is(requestId(), `kron_${client}_1_1`);
 });
 
+test("a tenant can record results again after all of its earlier ones have expired", () => {
+  const table = new SessionTable();
+  const [first, second] = [parseRequestId("first", [], "acme"), parseRequestId("second", [], "acme")];
+  record(table, first);
+
+  let atMs = 1;
+  for (; atMs <= 2 * sessionLimits.idleMs; atMs += 60_000) record(table, idOf("other", atMs, atMs), "null", atMs);
+  is(table.get(first), undefined);
+
+  record(table, second, "null", atMs);
+  ok(table.get(second));
+});
+
 test.run();

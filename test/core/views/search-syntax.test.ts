@@ -81,6 +81,7 @@ test("parseMoment() resolves days in the given zone, including a 25-hour day", (
 test("parseUtcMoment() resolves days in UTC and treats a number as a timestamp", () => {
   const moments = ["yesterday", 15].map((time) => parseUtcMoment(time, "since", timeContext.nowMs));
   assert.equal(moments, [Date.parse("2026-10-24T00:00Z"), 15]);
+  assert.is(parseUtcMoment(15, "until", timeContext.nowMs, true), 16);
 });
 
 test.run();

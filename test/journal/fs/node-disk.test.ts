@@ -1,4 +1,5 @@
-import { mkdirSync, readdirSync, statSync, symlinkSync, unlinkSync, writeFileSync } from "node:fs";
+import fs, { mkdirSync, readdirSync, statSync, symlinkSync, unlinkSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
@@ -54,6 +55,12 @@ if (process.platform === "win32") {
   });
 }
 
+function createLargeFile(): string {
+  const path = join(createDirectory(), "large");
+  writeFileSync(path, Buffer.alloc(4 << 20));
+  return path;
+}
+
 const waysToFree: Record<string, (path: string) => void> = {
   removed: (path) => nodeDisk.remove(path),
   replaced(path) {
@@ -70,8 +77,7 @@ const waysToFree: Record<string, (path: string) => void> = {
 // Only Linux lists open files in /proc.
 for (const [way, free] of process.platform === "linux" ? Object.entries(waysToFree) : []) {
   test(`a large file that's ${way} loses its name at once, and is freed in the background`, async () => {
-    const path = join(createDirectory(), "large");
-    writeFileSync(path, Buffer.alloc(4 << 20));
+    const path = createLargeFile();
     const { ino, dev } = statSync(path);
     const isAt = (other: string): boolean => {
       const stats = statSync(other, { throwIfNoEntry: false });
@@ -84,5 +90,46 @@ for (const [way, free] of process.platform === "linux" ? Object.entries(waysToFr
     await until(() => !isOpen(), "the file is closed");
   });
 }
+
+/** Runs `work` while the first call to a function in `node:fs` fails with `code`. */
+function withOneFailure(name: keyof typeof fs, code: string, work: () => void): void {
+  const original = fs[name];
+  const install = (replacement: unknown): void => {
+    Object.assign(fs, { [name]: replacement });
+    syncBuiltinESMExports();
+  };
+
+  install(() => {
+    install(original);
+    throw Object.assign(new Error(code), { code });
+  });
+  try {
+    work();
+    assert.is(fs[name], original, `${name} was called`);
+  } finally {
+    install(original);
+  }
+}
+
+const obstacles = [
+  ["the volume won't delete an open file", "unlinkSync", "EBUSY"],
+  ["there's no spare descriptor", "openSync", "EMFILE"],
+  ["the free space is unknown", "statfsSync", "ENOSYS"],
+] as const;
+
+// Windows never frees a file in the background.
+for (const [obstacle, name, code] of process.platform === "win32" ? [] : obstacles) {
+  test(`a large file is removed even if ${obstacle}`, () => {
+    const path = createLargeFile();
+    withOneFailure(name, code, () => nodeDisk.remove(path));
+    assert.not(nodeDisk.exists(path));
+  });
+}
+
+test("an I/O error while removing a large file isn't retried", () => {
+  const path = createLargeFile();
+  withOneFailure("unlinkSync", "EIO", () => assert.throws(() => nodeDisk.remove(path), /EIO/));
+  assert.ok(nodeDisk.exists(path));
+});
 
 test.run();
