@@ -237,8 +237,9 @@ function collapseTimerIssues(findings: readonly KeyedFinding[], facts: HealthFac
 
   for (const finding of findings.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
     const key = summaryKeyOf(finding.tenant, finding.check);
-    if (finding.timerId !== undefined) listedCounts.set(key, (listedCounts.get(key) ?? 0) + 1);
-    if (finding.timerId === undefined || (listedCounts.get(key) ?? 0) <= maxTimerIssues) listed.push(finding);
+    const count = (listedCounts.get(key) ?? 0) + 1;
+    if (finding.timerId !== undefined) listedCounts.set(key, count);
+    if (finding.timerId === undefined || count <= maxTimerIssues) listed.push(finding);
     else fold(finding, 1);
   }
 

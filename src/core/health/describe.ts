@@ -244,6 +244,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: `Deliveries for notify rule ${issue.rule} have been failing for ${age}.`,
         nextStep: "Run `kron notify test` to see the error.",
       };
+    /* c8 ignore next 2 */
     default:
       return unreachable(issue);
   }
@@ -330,6 +331,7 @@ function describeCause(issue: IssueExplanation & IssueSubject): Omit<IssueText, 
         cause: `${haveBeen("waiting")}${reason === undefined ? "" : ` (${reason})`}.`,
         nextStep: `Raise the queue's limits, add processes, ${orExpect}`,
       };
+    /* c8 ignore next 2 */
     default:
       return unreachable(cause);
   }
