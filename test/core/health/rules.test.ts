@@ -2,11 +2,17 @@
 
 import * as assert from "uvu/assert";
 import { assessHealth, noTrackedIssues, updateTrackedIssues } from "../../../src/core/health/assess.ts";
-import { isLeftoverTimer } from "../../../src/core/health/describe.ts";
+import {
+  culpritOf,
+  describeCheck,
+  describeIssue,
+  formatPercent,
+  isLeftoverTimer,
+} from "../../../src/core/health/describe.ts";
 import type { HealthFacts, InstanceFacts, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
 import { allowanceMsOf, findOutage } from "../../../src/core/health/judge.ts";
 import { Tally } from "../../../src/core/health/tally.ts";
-import { summarize } from "../../api/health/scenarios.ts";
+import { assertHas, summarize } from "../../api/health/scenarios.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("health rules");
@@ -109,6 +115,34 @@ test("a distrusted clock is critical", () => {
   ]);
 });
 
+test("a full disk is critical, and replaces the warning about low space", () => {
+  const health = assessHealth(factsOf({}, { isDiskFull: true, lowFreeBytes: 1 }), noTrackedIssues);
+  assert.equal(summarize(health), ["critical disk-full"]);
+  assert.match(health.issues[0]?.message ?? "", "disk is full");
+});
+
+test("a tenant's pause counts only that tenant's waiting jobs", () => {
+  const mail = { queue: "mail", task: "mail", deadCount: 0 };
+  const workloads = [
+    { ...mail, tenant: "acme", waitingCount: 2 },
+    { ...mail, tenant: "globex", waitingCount: 5 },
+  ];
+  const pauses = [{ tenant: "acme", sinceMs: 1 }];
+  const { issues } = assessHealth({ ...factsOf({}), workloads, pauses }, noTrackedIssues);
+  assertHas(issues[0] ?? {}, { kind: "paused", tenant: "acme", count: 2 });
+});
+
+test("an issue names the first ten paused groups, and counts the rest", () => {
+  const pauses = Array.from({ length: 12 }, (_, n) => ({ tenant: null, queue: "mail", group: `g${n}`, sinceMs: 1 }));
+  const { issues } = assessHealth({ ...factsOf({}), pauses }, noTrackedIssues);
+  assert.match(issues[0]?.message ?? "", "g9, and 2 more");
+});
+
+test("a single dropped job is described in the singular", () => {
+  const { issues } = assessHealth(factsOf({}, { droppedDeadJobs: { count: 1, lastAtMs: nowMs } }), noTrackedIssues);
+  assert.match(issues[0]?.message ?? "", /^1 dead job was .* it\.$/);
+});
+
 test("an instance that's down is critical, unless another one is serving", () => {
   const severitiesOf = (...instances: InstanceFacts[]) =>
     assessHealth(factsOf({}, { instances }), noTrackedIssues).issues.map(({ severity }) => severity);
@@ -125,6 +159,24 @@ test("a timer that misses runs is only a leftover if its callback is gone", () =
   const missed = { check: "progress", kind: "missed", count: 1, sinceMs: 1, tenant: null } as const;
   assert.not(isLeftoverTimer(missed));
   assert.ok(isLeftoverTimer({ ...missed, isOrphaned: true }));
+});
+
+test("the advice for work that no process can run depends on whether it has a task", () => {
+  const stuck = { check: "progress", kind: "stuck", cause: "no-process", count: 1, sinceMs: 1, tenant: null } as const;
+  assert.match(describeIssue({ ...stuck, timerId: "report" }, nowMs).nextStep, "cancel the timer");
+  assert.match(describeIssue({ ...stuck, task: "mail" }, nowMs).nextStep, "registers this task");
+});
+
+test("a crash loop is blamed on its job", () => {
+  assert.is(culpritOf({ kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" }), "resize:1");
+});
+
+test("the progress check shows how many tasks and timers are behind", () => {
+  assert.is(describeCheck({ name: "progress", status: "failed", value: 3 }).value, "3 behind");
+});
+
+test("a share is only shown as 0% or 100% if that's exact", () => {
+  assert.equal([0, 0.004, 0.005, 0.5, 0.999, 1].map(formatPercent), ["0%", "<1%", "1%", "50%", "99%", "100%"]);
 });
 
 test.run();

@@ -329,6 +329,38 @@ test("a recovery that hasn't been sent is withdrawn when the timer fails again",
   rig.assertConsistent();
 });
 
+test("a recovery is also withdrawn while it's waiting behind a failing delivery", async () => {
+  const rig = Rig.with({ on: ["recovered"] });
+  const run = await manualTimers(rig, "a", "b", "c");
+  const flap = async (...ids: string[]): Promise<void> => {
+    for (const id of ids) await run(id, "fails", "1s");
+    for (const id of ids) await run(id, "succeeds", "1s");
+    await rig.clock.advance("10s");
+  };
+
+  rig.hook = "fails";
+  await flap("a", "b", "c");
+  await flap("a", "b");
+  await run("a", "fails", "1s");
+  rig.hook = "responds";
+  await rig.clock.advance("1h");
+
+  assert.equal(
+    rig.sent.map(({ subjects }) => subjects.map(({ id }) => id)),
+    [["c"], ["b"]],
+  );
+  rig.assertConsistent();
+});
+
+test("a rule that only wants recoveries gets neither a relapse nor an empty message in place of one", async () => {
+  const rig = Rig.with({ on: ["recovered"] });
+  const run = await manualTimers(rig, "t");
+  await run("t", "fails", "1m");
+  await run("t", "succeeds", "1s");
+  await run("t", "fails", "1h");
+  assert.equal(rig.lines, ["00:01:10 recovered 1 t"]);
+});
+
 test("a channel that was down never receives a stale recovery", async () => {
   const rig = Rig.with();
   const run = await manualTimers(rig, "t");
@@ -357,6 +389,25 @@ test("a recovery isn't sent until the alert before it has been delivered", async
   assert.equal(
     rig.sent.map(({ event }) => event),
     ["dead", "dead", "recovered"],
+  );
+});
+
+test("a recovery also waits for an alert that's behind another timer's failing delivery", async () => {
+  const rig = Rig.with({ repeat: "1m" });
+  const run = await manualTimers(rig, "a", "b");
+  await run("a", "fails", "1s");
+  await run("b", "fails", "10s");
+
+  rig.hook = "fails";
+  await run("a", "fails", "1m");
+  await run("b", "fails", "1s");
+  await run("b", "succeeds", "2m");
+  rig.hook = "responds";
+  await rig.clock.advance("1h");
+
+  assert.equal(
+    rig.sent.map(({ event, subjects }) => `${event} ${subjects.map(({ id }) => id)}`),
+    ["dead a,b", "dead a", "dead b", "recovered b"],
   );
 });
 
@@ -587,6 +638,40 @@ test("notifies each channel once, for the events and timers that its rules match
   );
 });
 
+test("a rule that repeats an earlier one is skipped, unless it adds an event", async () => {
+  const rig = new Rig({
+    notify: [
+      { http, name: "recoveries", on: ["recovered"] },
+      { http, name: "first", on: ["dead"] },
+      { http, name: "again", on: ["dead"] },
+      { http, name: "both", on: ["dead", "recovered"] },
+    ],
+  });
+  await rig.mail("m", "down");
+  await rig.clock.advance("1m");
+  assert.equal(
+    rig.sent.map(({ name }) => name),
+    ["first", "both"],
+  );
+});
+
+test("a rule that heard about a dead job doesn't hear about its dependents, even after it's evicted", async () => {
+  const rig = new Rig({
+    notify: [["head", "tail"], ["tail"]].map((match, n) => ({ http: `${http}/${n}`, on, match })),
+  });
+  await rig.mail("acme\u241fhead", "down");
+  await rig.clock.advance("1h");
+
+  const { timers } = rig.engine.state;
+  const head = timers.reference(timers.indexOf("acme\u241fhead") as number);
+  await rig.settle(rig.engine.logWriter.submit([Kind.TIMERS_EVICTED, [head]]));
+  await rig.mail("acme\u241ftail", undefined, { after: "1d" });
+  await rig.settle(rig.engine.logWriter.submit([Kind.TIMER_BLOCKED, "acme\u241ftail", 0, ["acme\u241fhead"]]));
+  await rig.clock.advance("1h");
+
+  assert.equal(rig.lines, ["00:00:10 dead 1 head", "01:00:10 dead 1 tail"]);
+});
+
 test("a failure creates one job per channel, plus one for onDead", async () => {
   const rig = new Rig({
     notify: [
@@ -756,6 +841,43 @@ test("each rule hears once about an issue that's duplicated, flaps, and improves
   assert.equal(await play({ on: ["dead", "recovered"] }), []);
 });
 
+/** Records a change to one issue, and lets five minutes pass. */
+async function changeIssue(rig: Rig, change: IssueChanged[0], severity: "critical" | "warning"): Promise<void> {
+  const identity = { key: "k", check: "runtime", kind: "backlog-limit", tenant: null, sinceMs: 1 } as const;
+  const message = change === Kind.ISSUE_CLEARED ? "Cleared" : "Full";
+  rig.engine.logWriter.propose(issueRecord(change, { ...identity, severity, message }));
+  await rig.clock.advance("5m");
+}
+
+test("an issue that's downgraded and then cleared recovers on the first countdown, with the last message", async () => {
+  const rig = Rig.with();
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
+  await changeIssue(rig, Kind.ISSUE_DOWNGRADED, "warning");
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "warning");
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines.slice(1), ["00:20:10 recovered 1 backlog-limit"]);
+  assert.is(rig.sent[1]?.subjects[0]?.issue?.message, "Cleared");
+});
+
+test("a critical issue that returns as a warning still ends its outage", async () => {
+  const rig = Rig.with();
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "critical");
+  await changeIssue(rig, Kind.ISSUE_OPENED, "warning");
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines.slice(1), ["00:10:10 warning 1 backlog-limit", "00:20:10 recovered 1 backlog-limit"]);
+});
+
+test("a rule that's removed and restored doesn't hear about the same open issue twice", async () => {
+  const rig = Rig.with();
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
+  for (const rules of [[], rig.engine.state.alerts.rulesOf("application")])
+    await rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", rules]));
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "critical");
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:00:10 critical 1 backlog-limit", "00:20:10 recovered 1 backlog-limit"]);
+});
+
 test("a dead notification doesn't trigger another notification", async () => {
   const rig = new Rig({ notify: [{ task: "alert", on }] });
   const texts: string[] = [];
@@ -836,6 +958,25 @@ test("onDead passes a dead job and its error to another task once, even across a
   const scheduledAtMs = Date.parse(rigStart);
   assert.equal(deadJobs, [{ jobId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
   assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.state.timers.size], ["dead", 3]);
+  rig.assertConsistent();
+});
+
+test("occurrences that expire while the machine is off share one onDead job, for the last of them", async () => {
+  const rig = new Rig();
+  await rig.add("t", { cron: "0 * * * *", task: "report", misfire: "skip", expireAfter: "1m", onDead: "escalate" });
+  rig.crash();
+  await rig.clock.advance("3h30m");
+
+  const deadJobs: DeadJob[] = [];
+  rig.start();
+  rig.task("report", () => undefined);
+  rig.task("escalate", ({ payload }) => void deadJobs.push(payload as DeadJob));
+  await rig.clock.advance("5m");
+
+  assert.equal(
+    deadJobs.map(({ jobId, runId, error }) => [jobId, runId, error.code]),
+    [["t@20260101T030000.000Z", undefined, "KRON_JOB_EXPIRED"]],
+  );
   rig.assertConsistent();
 });
 
