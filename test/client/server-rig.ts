@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { parseNodeFlags } from "../../src/host/nodes/node-options.ts";
 import { ServerNode } from "../../src/host/nodes/server-node.ts";
+import { replayInChildProcess } from "../../src/host/storage/replay-events.ts";
 
 const ignore = (): void => undefined;
 
@@ -27,9 +28,12 @@ export class ServerRig {
     this.directory = mkdtempSync(join(parentDirectory, "kron-server-"));
   }
 
-  async start(): Promise<void> {
+  /** Without `canReplay`, the events from before this start are lost. */
+  async start({ canReplay = true } = {}): Promise<void> {
+    const dataDir = join(this.directory, "data");
     this.#node = await ServerNode.start({
-      dataDir: join(this.directory, "data"),
+      dataDir,
+      ...(canReplay && { replay: replayInChildProcess(dataDir) }),
       runtime: parseKronOptions({ logger: silent, snapshot: "file" }),
       node: parseNodeFlags({ http: this.address, clusterToken: adminToken }, {}),
       events: new EventEmitter(),

@@ -514,9 +514,30 @@ test("events() streams live and resumes after a server restart", async () => {
   await client.timers.trigger("streamed");
   await reading;
   assert.ok(seen.includes("RUN_CLAIMED streamed"), seen.join());
+  assert.not.match(seen.join(), "LOST");
   const { signal } = controller;
   controller.abort();
   for await (const _ of client.events({ signal })) assert.unreachable();
+});
+
+test("events() yields LOST if the server can't replay what was missed", async () => {
+  const events = client.events({ jobId: "missed" });
+  const cancelJob = async () => (await client.enqueue("notify", null, { id: "missed", after: "1h" })).cancel();
+  let isConnected = false;
+  void events.next().then(() => {
+    isConnected = true;
+  });
+  while (!isConnected) await cancelJob();
+
+  // The stream doesn't reconnect until it's read again.
+  await rig.stop();
+  await rig.start({ canReplay: false });
+  await cancelJob();
+
+  let next = await events.next();
+  while (next.value?.type === "JOB_CANCELLED") next = await events.next();
+  await events.return();
+  assert.equal(next.value, { type: "LOST", tenant: null, count: 1, isExact: false });
 });
 
 test("a worker suspended past its lease is fenced after another worker completes its run", async () => {

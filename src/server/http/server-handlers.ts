@@ -326,7 +326,8 @@ function formatEvent(apiEvent: ApiEvent, style: JsonStyle): string {
 
 /** Formats the `LOST` event, which tells the client how many events it missed. */
 function formatLostEvent({ lostCount: count, isExact }: EventBatch): string {
-  return `event: LOST\ndata: ${JSON.stringify(isExact ? { count } : { count, is_exact: false })}\n\n`;
+  const lost = toJson(event, { type: "LOST", count, ...(!isExact && { isExact }) });
+  return `event: LOST\ndata: ${JSON.stringify(lost)}\n\n`;
 }
 
 /** Formats a message that only updates the client's resume position. */
