@@ -3,7 +3,13 @@
 import { type IssueReport, issueChangeOf, issueOf } from "../health/issue-report.ts";
 import { fieldsOf, type IssueChanged, Kind, type RulesDeclared } from "../model/record.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
-import { type AlertEvent, type ApplyContext, markRecovering, reportIssue } from "./apply-notifications.ts";
+import {
+  type AlertEvent,
+  type ApplyContext,
+  closeStaleIncidents,
+  markRecovering,
+  reportIssue,
+} from "./apply-notifications.ts";
 
 /** Applies one issue record. A stale one is rejected, so each change is reported once, whichever leaders notice it. */
 export function applyIssue(context: ApplyContext, record: IssueChanged): Accepted | Rejection {
@@ -31,6 +37,7 @@ export function applyRules(context: ApplyContext, record: RulesDeclared): void {
   alerts.declare(source, rules);
 
   const added = alerts.rules.filter(([, , ruleKey]) => !knownKeys.has(ruleKey));
+  if (context.state.format >= 5) closeStaleIncidents(context, added);
   for (const issue of alerts.issues.values()) reportIssue(context, alertOf(issue), added);
 }
 

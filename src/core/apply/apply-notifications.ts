@@ -240,6 +240,23 @@ export function closeIncidents({ state }: ApplyContext, timer: NotifiedTimer): v
   for (const [key] of incidentsOf(state, timer)) state.alerts.incidents.delete(key);
 }
 
+/** A restored rule may have missed the end of an issue, and would take its return for the same problem. */
+export function closeStaleIncidents({ state: { alerts } }: ApplyContext, added: readonly ChannelRule[]): void {
+  for (const [, , ruleKey] of added) {
+    const prefix = `${ruleKey} issue `;
+    for (const [key, { severity, sinceMs, recovery }] of alerts.incidents) {
+      if (!key.startsWith(prefix) || recovery !== undefined) continue;
+
+      const issue = alerts.issues.get(key.slice(prefix.length));
+      if (issue?.sinceMs === sinceMs && issue.severity === severity) continue;
+
+      alerts.incidents.delete(key);
+      // The rest of its outage may have been waiting for it.
+      alerts.nextRecoveryMs = 0;
+    }
+  }
+}
+
 function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {
   const subject = subjectOf(timer);
   for (const [, rule, ruleKey] of alerts.rules) {

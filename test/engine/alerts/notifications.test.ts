@@ -842,8 +842,13 @@ test("each rule hears once about an issue that's duplicated, flaps, and improves
 });
 
 /** Records a change to one issue, and lets five minutes pass. */
-async function changeIssue(rig: Rig, change: IssueChanged[0], severity: "critical" | "warning"): Promise<void> {
-  const identity = { key: "k", check: "runtime", kind: "backlog-limit", tenant: null, sinceMs: 1 } as const;
+async function changeIssue(
+  rig: Rig,
+  change: IssueChanged[0],
+  severity: "critical" | "warning",
+  { key = "k", sinceMs = 1 } = {},
+): Promise<void> {
+  const identity = { key, check: "runtime", kind: "backlog-limit", tenant: null, sinceMs } as const;
   const message = change === Kind.ISSUE_CLEARED ? "Cleared" : "Full";
   rig.engine.logWriter.propose(issueRecord(change, { ...identity, severity, message }));
   await rig.clock.advance("5m");
@@ -868,14 +873,59 @@ test("a critical issue that returns as a warning still ends its outage", async (
   assert.equal(rig.lines.slice(1), ["00:10:10 warning 1 backlog-limit", "00:20:10 recovered 1 backlog-limit"]);
 });
 
+/** Removes the rules, and returns a function that restores them. */
+async function removeRules(rig: Rig): Promise<() => Promise<unknown>> {
+  const rules = rig.engine.state.alerts.rulesOf("application");
+  await rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", []]));
+  return () => rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", rules]));
+}
+
 test("a rule that's removed and restored doesn't hear about the same open issue twice", async () => {
   const rig = Rig.with();
   await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
-  for (const rules of [[], rig.engine.state.alerts.rulesOf("application")])
-    await rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", rules]));
+  const restoreRules = await removeRules(rig);
+  await restoreRules();
   await changeIssue(rig, Kind.ISSUE_CLEARED, "critical");
   await rig.clock.advance("1h");
   assert.equal(rig.lines, ["00:00:10 critical 1 backlog-limit", "00:20:10 recovered 1 backlog-limit"]);
+});
+
+test("a rule that was away when an issue cleared hears about its return", async () => {
+  const rig = Rig.with();
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
+  const restoreRules = await removeRules(rig);
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "critical");
+  await restoreRules();
+  await rig.clock.advance("1d");
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
+  assert.equal(rig.lines, ["00:00:10 critical 1 backlog-limit", "00:10:10 critical 1 backlog-limit"]);
+});
+
+test("a restored rule hears about an issue that cleared and returned while it was away", async () => {
+  const rig = Rig.with();
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical");
+  const restoreRules = await removeRules(rig);
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "critical");
+  await rig.clock.advance("1d");
+  await changeIssue(rig, Kind.ISSUE_OPENED, "critical", { sinceMs: rig.clock.nowMs() });
+
+  await restoreRules();
+  await rig.clock.advance("1m");
+  assert.equal(rig.lines.slice(1), ["00:15:10 critical 1 backlog-limit"]);
+});
+
+test("a restored rule gets the recovery that was waiting for the rest of its outage", async () => {
+  const rig = Rig.with();
+  for (const key of ["a", "b"]) await changeIssue(rig, Kind.ISSUE_OPENED, "critical", { key });
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "critical", { key: "a" });
+  await rig.clock.advance("1h");
+  const restoreRules = await removeRules(rig);
+  await changeIssue(rig, Kind.ISSUE_CLEARED, "critical", { key: "b" });
+
+  await restoreRules();
+  await rig.clock.advance("1m");
+  assert.is(rig.lines.at(-1), "01:20:10 recovered 1 backlog-limit");
+  rig.assertConsistent();
 });
 
 test("a dead notification doesn't trigger another notification", async () => {
