@@ -8,7 +8,8 @@ import * as assert from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
-import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
+import { isKronError, Kron, KronError, type RunEvent } from "../../../src/index.ts";
+import { IpcClient } from "../../../src/ipc/client.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { runIdOf, runsOf, search } from "../../support/inspect.ts";
 import { listAll } from "../../support/list-all.ts";
@@ -50,6 +51,31 @@ test("deeply nested, large and empty values read the same over the socket as in 
   deepStrictEqual((await search(attached, {})).items, (await search(leader, {})).items);
   await close(attached, leader);
 });
+
+for (const refusal of ["KRON_IPC_OVERLOADED", "KRON_TOO_MANY_WRITES"] as const) {
+  test(`a change's outcome stays unknown if its resend gets ${refusal}`, async () => {
+    const { leader, attached } = await startPair();
+    const { call } = IpcClient.prototype;
+    let sendCount = 0;
+    IpcClient.prototype.call = async function (method, ...rest) {
+      if (method !== "app.enqueue") return call.call(this, method, ...rest);
+      if (++sendCount > 1) throw new KronError(refusal, "The leader is busy");
+
+      await call.call(this, method, ...rest);
+      throw new KronError("KRON_DISCONNECTED", "The response was lost");
+    };
+
+    try {
+      const enqueue = (id: string) => attached.enqueue("mail", null, { id }).catch(({ code }: KronError) => code);
+      assert.is(await enqueue("received"), "KRON_OUTCOME_UNKNOWN");
+      assert.ok(await leader.jobs.get("received"));
+      assert.is(await enqueue("refused"), refusal);
+    } finally {
+      IpcClient.prototype.call = call;
+      await close(attached, leader);
+    }
+  });
+}
 
 test("an instance started with attach: true runs its own callbacks", async () => {
   const { leader, attached } = await startPair();
