@@ -48,7 +48,8 @@ type ExchangeSpecificKeys = "channel" | "onResponse" | "failed";
 /** What the server reported about itself in the handshake. */
 export type IpcServerInfo = Pick<ServerHello, "uuid" | "mode" | "pid">;
 
-const defaultCallTimeoutMs = 30_000;
+/** The timeout for a call that sets none. */
+export const defaultCallTimeoutMs = 30_000;
 const defaultWindow = 256;
 const never = Number.POSITIVE_INFINITY;
 
