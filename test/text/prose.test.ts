@@ -1,5 +1,12 @@
 import * as assert from "uvu/assert";
-import { formatList, formatRoughDuration, sentence, shortId, truncateWithEllipsis } from "../../src/text/prose.ts";
+import {
+  formatDurationLabel,
+  formatList,
+  formatRoughDuration,
+  sentence,
+  shortId,
+  truncateWithEllipsis,
+} from "../../src/text/prose.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("prose");
@@ -7,6 +14,13 @@ const test = suite("prose");
 test("truncation doesn't split surrogate pairs", () => {
   assert.is(truncateWithEllipsis("abcd", 4), "abcd");
   assert.is(truncateWithEllipsis("ab😀cd", 4), "ab…");
+});
+
+test("a tiny duration isn't shown as zero", () => {
+  assert.equal(
+    [0, 0.4, 0.5].map((ms) => formatDurationLabel(ms)),
+    ["0 ms", "<1 ms", "1 ms"],
+  );
 });
 
 test("a rough duration rounds to hours after five hours, and to days after 36", () => {

@@ -1,10 +1,16 @@
 /** The health rules, tested with handwritten facts. */
 
 import * as assert from "uvu/assert";
-import { assessHealth, noTrackedIssues, updateTrackedIssues } from "../../../src/core/health/assess.ts";
+import {
+  assessHealth,
+  healthWithoutLeader,
+  noTrackedIssues,
+  updateTrackedIssues,
+} from "../../../src/core/health/assess.ts";
 import {
   culpritOf,
   describeCheck,
+  describeHealth,
   describeIssue,
   formatPercent,
   isLeftoverTimer,
@@ -177,6 +183,26 @@ test("the progress check shows how many tasks and timers are behind", () => {
 
 test("a share is only shown as 0% or 100% if that's exact", () => {
   assert.equal([0, 0.004, 0.005, 0.5, 0.999, 1].map(formatPercent), ["0%", "<1%", "1%", "50%", "99%", "100%"]);
+});
+
+test("the default view sums up a tenant's issues in one", () => {
+  const pauses = ["mail", "print"].map((queue) => ({ tenant: "acme", queue, sinceMs: 1 }));
+  const { issues } = assessHealth({ ...factsOf({}), pauses }, noTrackedIssues, null);
+  assert.is(issues.length, 1);
+  assertHas(issues[0] ?? {}, { kind: "tenant-issues", tenant: "acme", count: 2 });
+});
+
+test("nothing is called healthy without a leader", () => {
+  const health = healthWithoutLeader(nowMs);
+  assert.match(describeHealth(health).detail, "haven't run");
+  assert.is(describeCheck({ name: "progress", status: "pending" }).value, "Not measured");
+  assert.is(describeCheck({ name: "runtime", status: "failed", value: 0 }).value, "Down");
+});
+
+test("the summary only mentions queues and timers if there are any", () => {
+  const health = assessHealth(factsOf({}, { isDiskFull: true }), noTrackedIssues);
+  assert.is(describeHealth(health).detail, "1 of 1 queue is healthy.");
+  assert.is(describeHealth({ ...health, queueCount: 0 }).detail, "");
 });
 
 test.run();
