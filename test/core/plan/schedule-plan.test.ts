@@ -143,4 +143,22 @@ test("cancelling an occurrence that dates from a distrusted clock replaces it wi
   assert.equal([lab.nextAtMs("a"), lab.history("a")], [9_060_000, []]);
 });
 
+test("cancelling an occurrence just after the clock is trusted leaves the later ones due", () => {
+  const afterCancelling = (atMs?: number) => {
+    const lab = new Lab();
+    lab.do([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
+    const staleMs = lab.schedule(cronOf("* * * * *"));
+    lab.atMs = 9_010_000;
+    lab.do([Kind.CLOCK_TRUSTED, 9_000_000]);
+
+    lab.atMs = 9_190_000;
+    lab.entry(...planCancelledOccurrence(lab.planContext, lab.timerIndex("a"), atMs ?? staleMs));
+    return [lab.nextAtMs("a"), ...lab.history("a").map((row) => `${row.count} ${row.detail?.reason}`)];
+  };
+
+  assert.equal(afterCancelling(), [9_060_000]);
+  assert.equal(afterCancelling(9_060_000), [9_120_000, "1 cancelled"]);
+  assert.equal(afterCancelling(9_120_000), [9_180_000, "1 cancelled", "1 late"]);
+});
+
 test.run();
