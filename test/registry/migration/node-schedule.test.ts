@@ -1,12 +1,13 @@
 import { mock } from "node:test";
-import { guideSuite, importPeer } from "./guide.ts";
-import { Calls, kronDays, toDay } from "./timers.ts";
+import { guideSuite, importPeer, type PeerContext } from "./guide.ts";
+import { Calls, kronDays, noop, toDay } from "./timers.ts";
 
 const test = guideSuite("node-schedule");
 
 interface Job {
   reschedule(spec: unknown): void;
   invoke(date: Date): void;
+  nextInvocation(): Pick<Date, "toISOString">;
   cancel(): void;
 }
 
@@ -98,7 +99,30 @@ test.scenario("triggering a one-time job uses it up", {
   difference: { peer: ["01-01", "01-02"], kron: ["01-01"] },
 });
 
+test.scenario("the example's date is in the machine's time zone", {
+  quotes: ["scheduleJob(new Date(2035, 0, 1, 9),", "at: new Date(2035, 0, 1, 9),"],
+  peer(context) {
+    useLocalZone(context, "America/New_York");
+    const job = schedule.scheduleJob(new Date(2035, 0, 1, 9), noop);
+    context.defer(() => job.cancel());
+    return [new Date(job.nextInvocation().toISOString())];
+  },
+  async kron(context) {
+    useLocalZone(context, "America/New_York");
+    const kron = await context.start();
+    await kron.schedule("t", { at: new Date(2035, 0, 1, 9) }, noop);
+    return kron.timers.nextRuns("t", 1);
+  },
+  both: [new Date("2035-01-01T14:00Z")],
+});
+
 test.run();
+
+function useLocalZone({ defer }: PeerContext, zone: string): void {
+  const { TZ = "UTC" } = process.env;
+  defer(() => Object.assign(process.env, { TZ }));
+  process.env.TZ = zone;
+}
 
 /** Runs a job through the first 90 days of 2026 on mock timers, and returns the days of its first three runs. */
 function runPeer(spec: unknown, change?: (job: Job) => void): string[] {

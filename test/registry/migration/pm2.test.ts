@@ -176,4 +176,52 @@ test.scenario("under pm2, a restart frees the data directory, but a reload doesn
   difference: { peer: ["started", "started", "KRON_DIR_LOCKED"], kron: ["started", "started", "started"] },
 });
 
+const isReadyLater = `${stayUp} import(${JSON.stringify(libraryPath)})
+  .then(({ Kron }) => new Kron({ dataDir: "data" }).start())
+  .then(() => note(process.pid));
+  process.on("SIGURG", () => process.send("ready"));`;
+
+test.scenario("only Kron takes `start()` to mean that the app is ready", {
+  quotes: ['`kron.start()` counts as `process.send("ready")`, so call it last'],
+  async peer(context) {
+    const app = new App(isReadyLater, { exec_mode: "cluster", wait_ready: true, listen_timeout: 300_000 });
+    const started = app.startPm2(context);
+    const [pid] = await app.firstNotes(1);
+    const { status } = JSON.parse(await app.pm2("jlist"))[0].pm2_env;
+
+    process.kill(Number(pid), "SIGURG");
+    await started;
+    return status;
+  },
+  async kron(context) {
+    const app = new App(isReadyLater);
+    app.startKron(context, "kron supervise app.cjs --wait-ready --ready-timeout 5m");
+    await app.firstNotes(1);
+    return { reloadExitCode: await app.startKron(context, "kron reload").exited() };
+  },
+  difference: { peer: "launching", kron: { reloadExitCode: 0 } },
+});
+
+const exceedsBacklog = `${stayUp} import(${JSON.stringify(libraryPath)}).then(async ({ Kron }) => {
+  const kron = new Kron({ dataDir: "data", maxBacklog: "1MB" });
+  const task = kron.task("t", () => {});
+  await kron.start();
+  for (let count = 0; count < 40; count++) await task.enqueue("x".repeat(50_000), { after: "1h" });
+}).then(() => note("accepted"), (error) => note(error.code));`;
+
+test.scenario("a scheduler option keeps its effect once it's in a config file", {
+  quotes: ["Move your scheduler options, such as `durability`, to a config file"],
+  peer: async (context) => ({ inApp: await (await new App(exceedsBacklog).startPm2(context)).firstNotes(1) }),
+  async kron(context) {
+    const supervise = (config: object) => {
+      const app = new App(exceedsBacklog);
+      writeFileSync(join(app.cwd, "kron.config.json"), JSON.stringify(config));
+      app.startKron(context, "kron supervise app.cjs");
+      return app.firstNotes(1);
+    };
+    return { inApp: await supervise({}), inFile: await supervise({ maxBacklog: "1MB" }) };
+  },
+  difference: { peer: { inApp: ["KRON_BACKLOG_FULL"] }, kron: { inApp: ["accepted"], inFile: ["KRON_BACKLOG_FULL"] } },
+});
+
 test.run();
