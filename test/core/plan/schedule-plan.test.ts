@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { liveJobsOf } from "../../../src/api/jobs/timer-jobs.ts";
 import { maxFormat } from "../../../src/core/model/format.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -10,6 +11,7 @@ import { planCancelledOccurrence } from "../../../src/core/plan/change-plans.ts"
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
 import { type PlanContext, planMissedOccurrences, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -159,6 +161,18 @@ test("cancelling an occurrence just after the clock is trusted leaves the later 
   assert.equal(afterCancelling(), [9_060_000]);
   assert.equal(afterCancelling(9_060_000), [9_120_000, "1 cancelled"]);
   assert.equal(afterCancelling(9_120_000), [9_180_000, "1 cancelled", "1 late"]);
+});
+
+test("an occurrence that dates from a distrusted clock isn't listed as a job", () => {
+  const lab = new Lab();
+  lab.do([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
+  lab.schedule(cronOf("* * * * *"));
+  lab.atMs = 9_010_000;
+  lab.do([Kind.CLOCK_TRUSTED, 9_000_000]);
+
+  const engine = { state: lab.state, recurrences } as Engine;
+  const listAt = (nowMs: number) => liveJobsOf(engine, lab.timerIndex("a"), nowMs).map((job) => job.scheduledAtMs);
+  assert.equal([listAt(9_010_000), listAt(9_070_000)], [[], [9_060_000]]);
 });
 
 test.run();
