@@ -13,6 +13,7 @@ import {
   cancellationError,
   codeOf,
   isKronError,
+  isOverloaded,
   KronError,
   type KronErrorCode,
   outcomeUnknown,
@@ -132,7 +133,8 @@ export class HttpLink {
     try {
       return await retryLoop.run();
     } catch (error) {
-      throw retryLoop.mayHaveApplied && isTransientError(error) ? outcomeUnknown(error as KronError) : error;
+      const isUnknown = retryLoop.mayHaveApplied && (isTransientError(error) || isOverloaded(error));
+      throw isUnknown ? outcomeUnknown(error as KronError) : error;
     } finally {
       cancelWait();
       signal?.removeEventListener("abort", cancel);

@@ -276,6 +276,17 @@ test("retries after a lost response only if the request is repeatable", async ()
   assert.is(requestCount, 3);
 });
 
+test("a write's outcome stays unknown if an overloaded server turns its resend away", async () => {
+  let requestCount = 0;
+  const server = await serve(() =>
+    requestCount++ === 0 ? "hangUp" : { status: 503, json: { code: "KRON_TOO_MANY_WRITES" } },
+  );
+  const write = () => failureOf(linkTo(server.address).request({ ...post, isRepeatable: true }));
+
+  assert.is((await write()).code, "KRON_OUTCOME_UNKNOWN");
+  assert.is((await write()).code, "KRON_TOO_MANY_WRITES");
+});
+
 test("treats a response that's cut off partway through as lost", async () => {
   let requestCount = 0;
   const server = createHttpServer((_request, response) => {
