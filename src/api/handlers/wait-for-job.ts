@@ -1,13 +1,13 @@
 /** Implements `job.wait`. Any process can ask for a job's result, even long after it has finished. */
 
 import { timerIdOfJob } from "../../core/model/ids.ts";
-import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";
 import { jobNotFoundError } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
-import { lastRowOf } from "../../engine/retention/evicted-timers.ts";
 import { viewRow } from "../../engine/views.ts";
+import { BurstLimiter } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { findFinishedJob, findLiveJob } from "../jobs/timer-jobs.ts";
 import type { QueryContext } from "./query-context.ts";
@@ -44,6 +44,12 @@ class TimerWaiters {
 
 const waitersByHub = new WeakMap<EventHub, TimerWaiters>();
 
+/** Reading a row may inflate a whole block, and `Promise.all` asks for thousands at once. */
+const rowReads = new BurstLimiter(4);
+/** A small burst doesn't take turns, because an app that's shutting down disconnects right after its last jobs. */
+const maxImmediateReads = 64;
+let pendingReadCount = 0;
+
 /** Resolves to the history entry of a job's last run. Rejects with `KRON_JOB_NOT_FOUND`, or if `signal` is aborted. */
 export async function waitForJob(
   context: WaitContext,
@@ -68,7 +74,7 @@ async function waitForOneTimeJob(
 ): Promise<FinishedRun | undefined> {
   const { timers } = state;
   const timerIndex = timers.indexOf(id);
-  if (timerIndex === undefined) return lastRowOf(state, history, id);
+  if (timerIndex === undefined) return readRow(history, id, state.tombstones.get(id)?.lastRow);
   if (!state.isJob(timerIndex)) return undefined;
 
   // The job may be evicted or removed while we wait, and its index reused. The reference detects that.
@@ -95,8 +101,18 @@ async function waitForOneTimeJob(
 
   // Whoever was already waiting when a job was removed still learns how it ended.
   if (!exists()) return newestRun(history, { timerId: id, above: startRow });
-  const seq = timers.lastRow.get(timerIndex);
-  return newestRun(history, { timerId: id, above: Math.max(0, seq - 1), below: seq + 1 });
+  return readRow(history, id, timers.lastRow.get(timerIndex));
+}
+
+async function readRow(history: HistorySource, timerId: string, seq = 0): Promise<FinishedRun | undefined> {
+  const read = () => newestRun(history, { timerId, above: Math.max(0, seq - 1), below: seq + 1 });
+
+  pendingReadCount += 1;
+  try {
+    return await (pendingReadCount <= maxImmediateReads ? read() : rowReads.run(read));
+  } finally {
+    pendingReadCount -= 1;
+  }
 }
 
 /** Whether the job would be due now, if its last run hadn't used this millisecond. See `unusedDueMs`. */

@@ -8,6 +8,7 @@ import * as assert from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
+import { History } from "../../../src/history/history.ts";
 import { isKronError, Kron, KronError, type RunEvent } from "../../../src/index.ts";
 import { IpcClient } from "../../../src/ipc/client.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
@@ -50,6 +51,29 @@ test("deeply nested, large and empty values read the same over the socket as in 
   deepStrictEqual(await listAll(attached), await listAll(leader));
   deepStrictEqual((await search(attached, {})).items, (await search(leader, {})).items);
   await close(attached, leader);
+});
+
+test("reading many finished jobs' results doesn't block the leader's event loop", async () => {
+  const { leader, attached } = await startPair();
+  const job = await leader.task("one", () => 1).enqueue();
+  await job.finished();
+
+  const { read } = History.prototype;
+  let readCount = 0;
+  History.prototype.read = function (filter) {
+    readCount += 1;
+    return read.call(this, filter);
+  };
+
+  try {
+    const results = Promise.all(Array.from({ length: 500 }, () => leader.jobs.finished(job.id)));
+    await new Promise(setImmediate);
+    assert.ok(readCount < 100, `${readCount} reads in one iteration`);
+    assert.ok((await results).every(({ result }) => result === 1));
+  } finally {
+    History.prototype.read = read;
+    await close(attached, leader);
+  }
 });
 
 for (const refusal of ["KRON_IPC_OVERLOADED", "KRON_TOO_MANY_WRITES"] as const) {
