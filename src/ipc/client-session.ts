@@ -16,6 +16,7 @@ import {
   checkFieldCount,
   errorBody,
   helloBody,
+  inFlightLimit,
   maxQueuedRequests,
   maxReplyBytes,
   parseChallenge,
@@ -186,6 +187,8 @@ class ClientRequests implements LinkCarrier {
   readonly #options: ClientRequestsOptions;
   readonly report: ErrorReporter;
   readonly #open = new ChurnMap<number, AnyExchange>();
+  /** The open calls that have no deadline. */
+  readonly #waits = new Set<number>();
   /** Unsent requests, oldest first, starting at index `#queueStart`. */
   #queue: AnyExchange[] = [];
   #queueStart = 0;
@@ -329,6 +332,7 @@ class ClientRequests implements LinkCarrier {
 
     const all = [...this.#open.values(), ...this.#queue.slice(this.#queueStart)];
     this.#open.clear();
+    this.#waits.clear();
     this.#queue = [];
     this.#queueStart = 0;
 
@@ -344,13 +348,14 @@ class ClientRequests implements LinkCarrier {
   }
 
   get #hasRoom(): boolean {
-    if (this.#welcome === undefined || this.#open.size >= this.#welcome.maxInFlight) return false;
+    if (this.#welcome === undefined || this.#open.size >= inFlightLimit(this.#welcome, this.#waits.size)) return false;
     // Only encode requests when there's room, so that many large ones can't exhaust memory.
     return this.queuedBytes <= this.#options.limits.softMaxQueuedBytes;
   }
 
   #remove(seq: number): void {
     this.#open.delete(seq);
+    this.#waits.delete(seq);
     if (this.#queue.length > this.#queueStart) this.#sendQueued();
   }
 
@@ -375,6 +380,16 @@ class ClientRequests implements LinkCarrier {
       return;
     }
 
+    const maxWaits = this.#welcome?.maxWaits ?? this.#options.limits.maxWaits;
+    const isWait = channel === CHANNEL.call && deadlineMs === 0;
+    if (isWait && this.#waits.size >= maxWaits) {
+      const hint = "Wait for fewer jobs at a time";
+      exchange.failed(
+        new KronError("KRON_IPC_OVERLOADED", `Too many calls are waiting (limit: ${maxWaits})`, { hint }),
+      );
+      return;
+    }
+
     const body = channel === CHANNEL.stream ? [method, deadlineMs, params, window] : [method, deadlineMs, params];
     const seq = this.#lastSeq + 1;
     const cap = this.#welcome?.maxRequestBytes ?? this.#options.limits.maxRequestBytes;
@@ -388,6 +403,7 @@ class ClientRequests implements LinkCarrier {
     this.#lastSeq = seq;
     exchange.seq = seq;
     this.#open.set(seq, exchange);
+    if (isWait) this.#waits.add(seq);
     if (exchange.channel === CHANNEL.link)
       exchange.link = new SessionLink(this, seq, this.#options.limits.maxBufferedBytes);
 

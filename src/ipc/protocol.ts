@@ -56,7 +56,7 @@ export interface ServerHello {
 }
 
 /** The server's limits, which the client must respect. */
-export type Welcome = Pick<IpcLimits, "maxInFlight" | "maxRequestBytes" | "maxWindow">;
+export type Welcome = Pick<IpcLimits, "maxInFlight" | "maxRequestBytes" | "maxWindow" | "maxWaits">;
 
 /** A parsed request. */
 export interface Request {
@@ -118,7 +118,7 @@ export function parseProof(body: readonly unknown[]): Uint8Array {
 }
 
 export function welcomeBody(welcome: Welcome): readonly unknown[] {
-  return [welcome.maxInFlight, welcome.maxRequestBytes, welcome.maxWindow];
+  return [welcome.maxInFlight, welcome.maxRequestBytes, welcome.maxWindow, welcome.maxWaits];
 }
 
 /** Parses a WELCOME body, like `parseHello`. */
@@ -127,7 +127,13 @@ export function parseWelcome(body: readonly unknown[]): Welcome {
     maxInFlight: parseInteger(body[0], 1, 0xffff_ffff, "an in-flight limit"),
     maxRequestBytes: parseInteger(body[1], 1, 0xffff_ffff, "a request size limit"),
     maxWindow: parseInteger(body[2], 1, 0xffff_ffff, "a window"),
+    maxWaits: parseInteger(body[3], 1, 0xffff_ffff, "a limit on waits"),
   };
+}
+
+/** Returns how many requests may be open on a connection, when `waitCount` of them are waits. */
+export function inFlightLimit({ maxInFlight, maxWaits }: Welcome, waitCount: number): number {
+  return maxInFlight + Math.min(waitCount, maxWaits);
 }
 
 /** Parses a REQUEST body, which has a window only on the stream channel. Throws `KRON_IPC_PROTOCOL`. */
@@ -203,6 +209,11 @@ export interface IpcLimits {
   readonly maxRequestBytes: number;
   /** The maximum number of open requests per connection, including streams and links. Further requests are rejected. */
   readonly maxInFlight: number;
+  /**
+   * How many waits, which are calls with no deadline, don't count toward `maxInFlight`. They'd otherwise crowd out the
+   * calls that they're waiting for.
+   */
+  readonly maxWaits: number;
   /** The maximum credit for a stream. */
   readonly maxWindow: number;
   /** Above this many unsent bytes, the server stops reading requests and accepting stream items. */
@@ -226,6 +237,7 @@ export const defaultLimits: IpcLimits = {
   // A batch of jobs is a single request, and can fill a log entry.
   maxRequestBytes: 16 * mib,
   maxInFlight: 4_096,
+  maxWaits: 100_000,
   maxWindow: 65_536,
   softMaxQueuedBytes: mib,
   maxQueuedBytes: 32 * mib,

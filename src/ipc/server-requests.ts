@@ -12,6 +12,7 @@ import {
   type Channel,
   checkFieldCount,
   errorBody,
+  inFlightLimit,
   maxReplyBytes,
   parseCredit,
   parseErrorFrame,
@@ -60,6 +61,8 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
    * connection.
    */
   readonly #heldResponses = new Map<number, unknown>();
+  /** The calls in flight that have no deadline. */
+  readonly #waits = new Set<number>();
   #isClosed = false;
   #lastSeq = 0;
   /** Requests that are finished from the client's point of view, but whose methods are still running. */
@@ -207,7 +210,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#sendError(seq, channel, unknownMethod(request.method, method));
       return;
     }
-    if (this.inFlight >= limits.maxInFlight) {
+    if (this.inFlight >= inFlightLimit(limits, this.#waits.size)) {
       const message = `Too many requests in flight (limit: ${limits.maxInFlight})`;
       this.#sendError(seq, channel, new KronError("KRON_IPC_OVERLOADED", message));
       return;
@@ -237,6 +240,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
 
     const open: OpenRequest = { channel: CHANNEL.call, call, isPending: false };
     this.#add(seq, open);
+    if (deadlineAtMs === never) this.#waits.add(seq);
     this.#awaitMethod(
       result,
       seq,
@@ -312,6 +316,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     this.#heldResponses.delete(seq);
     if (open.channel === CHANNEL.stream) this.#streams.delete(seq);
     if (open.isPending) this.#lingering += 1;
+    else this.#waits.delete(seq);
     return true;
   }
 
@@ -328,7 +333,9 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     if (this.#open.get(seq) !== open) this.#lingering += 1;
     const settled = (): void => {
       open.isPending = false;
-      if (this.#open.get(seq) !== open) this.#lingering -= 1;
+      if (this.#open.get(seq) === open) return;
+      this.#lingering -= 1;
+      this.#waits.delete(seq);
     };
 
     promise.then(

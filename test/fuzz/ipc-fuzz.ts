@@ -19,7 +19,8 @@ import { clientTranscript, serverTranscript } from "./transcripts.ts";
 /** Memory limits for the sessions under test. */
 const limits = {
   ...defaultLimits,
-  maxInFlight: 16,
+  maxInFlight: 12,
+  maxWaits: 4,
   softMaxQueuedBytes: 4_096,
   maxQueuedBytes: 65_536,
   maxBufferedBytes: 4_096,
@@ -131,7 +132,8 @@ function check(session: Session, chunkBytes: number): void {
   if (queuedBytes > limits.maxQueuedBytes + slackBytes) throw new Error(`${queuedBytes} bytes queued`);
   if (unreadBytes > 16 * 1024 * 1024 + chunkBytes) throw new Error(`${unreadBytes} bytes unread`);
   const { inFlight } = session as Session & { readonly inFlight?: number };
-  if (inFlight !== undefined && inFlight > limits.maxInFlight) throw new Error(`${inFlight} requests in flight`);
+  if (inFlight !== undefined && inFlight > limits.maxInFlight + limits.maxWaits)
+    throw new Error(`${inFlight} requests in flight`);
 }
 
 /** Creates a client with calls, streams, and links already pending. */

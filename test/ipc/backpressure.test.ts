@@ -104,7 +104,7 @@ test("rejects each request beyond the in-flight limit", () => {
   const never = new Promise(() => undefined);
   const { session } = openServer({
     methods: { wait: { kind: "unary", call: () => never } },
-    limits: { maxInFlight: 2 },
+    limits: { maxInFlight: 1, maxWaits: 1 },
   });
   for (let seq = 1; seq <= 4; seq += 1) session.feed(frame(FRAME_KIND.request, ["wait", 0, null], { seq }));
   equal(

@@ -357,6 +357,33 @@ test("queues calls beyond the server's in-flight limit", async () => {
   await rig.stop();
 });
 
+test("waits have their own limit, and give their places back when they're cancelled", async () => {
+  const rig = await serve(
+    {
+      wait: {
+        kind: "unary",
+        call: (_params, { signal }) => new Promise((resolve) => signal.addEventListener("abort", resolve)),
+      },
+      echo: { kind: "unary", call: async (params) => params },
+    },
+    { limits: { maxInFlight: 1, maxWaits: 3 } },
+  );
+  const client = await rig.connect();
+
+  for (const round of [1, 2]) {
+    const leave = new AbortController();
+    const wait = () => codeOf(client.call("wait", null, { deadlineMs: 0, signal: leave.signal }));
+    const waits = [wait(), wait(), wait()];
+    is(await wait(), "KRON_IPC_OVERLOADED");
+    is(await client.call("echo", round), round);
+
+    leave.abort();
+    is(await client.call("echo", round), round);
+    equal(await Promise.all(waits), Array(3).fill("KRON_CANCELLED"));
+  }
+  await rig.stop();
+});
+
 test("applies backpressure to many large concurrent calls", async () => {
   const rig = await serve({ size: { kind: "unary", call: (params) => (params as string).length } });
   const client = await rig.connect();

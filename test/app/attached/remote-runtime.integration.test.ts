@@ -11,6 +11,7 @@ import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-d
 import { History } from "../../../src/history/history.ts";
 import { isKronError, Kron, KronError, type RunEvent } from "../../../src/index.ts";
 import { IpcClient } from "../../../src/ipc/client.ts";
+import { defaultLimits } from "../../../src/ipc/protocol.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { runIdOf, runsOf, search } from "../../support/inspect.ts";
 import { listAll } from "../../support/list-all.ts";
@@ -50,6 +51,21 @@ test("deeply nested, large and empty values read the same over the socket as in 
   }
   deepStrictEqual(await listAll(attached), await listAll(leader));
   deepStrictEqual((await search(attached, {})).items, (await search(leader, {})).items);
+  await close(attached, leader);
+});
+
+test("waiting for thousands of jobs leaves room for other calls and waits", async () => {
+  const { leader, attached } = await startPair();
+  const child = attached.task("child", () => "done");
+  const parent = attached.task("parent", async () => (await child.enqueue()).result());
+  const jobs = await Promise.all(
+    Array.from({ length: defaultLimits.maxInFlight + 100 }, () => attached.enqueue("mail")),
+  );
+  const waits = Promise.all(jobs.map((job) => job.finished()));
+
+  assert.is(await (await parent.enqueue()).result(), "done");
+  await attached.jobs.cancel({ task: "mail" });
+  assert.ok((await waits).every(({ state }) => state === "cancelled"));
   await close(attached, leader);
 });
 
