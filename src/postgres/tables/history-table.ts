@@ -21,6 +21,8 @@ import { type LogTable, notLeaderError } from "./log-table.ts";
 /** A search starts with a small page, since it may need only one block. */
 const firstPageBlocks = 2;
 const maxPageBlocks = 64;
+/** Searches share the pool with the log's writes, so a long queue of them would cost the leader its lease. */
+const maxConcurrentSearches = 4;
 /** Each series is divided into this many groups of blocks, which are pruned one at a time. */
 const pruneGroupCount = 32;
 /** These parameters give a false positive rate of about 1 in 800. */
@@ -35,6 +37,8 @@ export class HistoryTable implements Archive {
   readonly #fromSql: string;
   readonly #isLeaderSql: string;
   readonly #pendingCancels = new Set<() => void>();
+  /** The latest search queries, oldest first. These never reject. */
+  readonly #searches: Promise<unknown>[] = [];
   #isClosed = false;
 
   /** With `transaction`, every statement runs in it, and isn't retried. */
@@ -55,7 +59,7 @@ export class HistoryTable implements Archive {
 
     let before = Number.MAX_SAFE_INTEGER;
     for (let limit = firstPageBlocks; ; limit = Math.min(4 * limit, maxPageBlocks)) {
-      const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
+      const { rows } = await this.#search(text, [series, before, ...numbers, outcomes, run, limit]);
       for (const row of rows)
         yield { firstSeq: Number(row.first_seq), minMs: Number(row.min_ms), bytes: row.block as Buffer };
       if (rows.length < limit) return;
@@ -134,6 +138,16 @@ export class HistoryTable implements Archive {
   close(): void {
     this.#isClosed = true;
     for (const cancel of this.#pendingCancels) cancel();
+  }
+
+  #search(text: string, values: unknown[]): Promise<PgResult> {
+    const earlier = this.#searches.length < maxConcurrentSearches ? undefined : this.#searches.shift();
+    const result = Promise.resolve(earlier).then(() => this.#query(text, values));
+
+    // Drop the result, which may hold megabytes of blocks.
+    const ignore = (): void => undefined;
+    this.#searches.push(result.then(ignore, ignore));
+    return result;
   }
 
   #query(text: string, values?: unknown[]): Promise<PgResult> {

@@ -51,6 +51,25 @@ test.before(async () => {
 
 test.after(() => server.remove());
 
+test("a burst of searches doesn't fill the pool's queue", async () => {
+  const table = await freshLogTable(server);
+  const { lab, history, write } = await createLeader(table);
+  await write(10, 10);
+
+  const { database } = table;
+  const query = database.query.bind(database);
+  let pendingCount = 0;
+  let peakCount = 0;
+  database.query = (...args) => {
+    peakCount = Math.max(peakCount, ++pendingCount);
+    return query(...args).finally(() => pendingCount--);
+  };
+
+  const found = await Promise.all(lab.rows.map(({ timerId }) => readAll(history, { timerId })));
+  equal(toExpectedRows(found.flat().reverse()), lab.rows);
+  ok(peakCount > 0 && peakCount <= 4, `${peakCount} queries at once`);
+});
+
 test("a search finds each row once when two leaders cut their blocks at different rows", async () => {
   const table = await freshLogTable(server);
   const first = await createLeader(table);
