@@ -7,6 +7,8 @@ import type { HistoryEntry } from "../../core/views/views.ts";
 import { jobNotFoundError } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { viewRow } from "../../engine/views.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { getOrCreate, increment } from "../../primitives/maps.ts";
 import { BurstLimiter } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { findFinishedJob, findLiveJob } from "../jobs/timer-jobs.ts";
@@ -50,7 +52,14 @@ const rowReads = new BurstLimiter(4);
 const maxImmediateReads = 64;
 let pendingReadCount = 0;
 
-/** Resolves to the history entry of a job's last run. Rejects with `KRON_JOB_NOT_FOUND`, or if `signal` is aborted. */
+/** Each wait for a timer's job scans the timer's runs and history, so the total cost is quadratic. */
+const maxWaitsPerTimer = 1_000;
+const waitCountsByHub = new WeakMap<EventHub, Map<string, number>>();
+
+/**
+ * Resolves to the history entry of a job's last run. Rejects with `KRON_JOB_NOT_FOUND` or `KRON_LIMIT_REACHED`, or if
+ * `signal` is aborted.
+ */
 export async function waitForJob(
   context: WaitContext,
   { id }: InputOf<"job.wait">,
@@ -59,7 +68,7 @@ export async function waitForJob(
   const timerId = timerIdOfJob(id);
   const row = await (timerId === undefined
     ? waitForOneTimeJob(context, id, signal)
-    : waitForTimerJob(context, id, signal));
+    : withinWaitLimit(context.events, timerId, () => waitForTimerJob(context, id, signal)));
   if (row === undefined) throw jobNotFoundError(context.engine.state, id);
 
   // An occurrence that's cancelled before it starts is recorded as missed.
@@ -124,6 +133,28 @@ function isImmediateRerun({ timers }: State, timerIndex: number, nowMs: number):
 function isUnfinished(state: State, timerIndex: number): boolean {
   if (state.isJob(timerIndex)) return !state.evictable.has(timerIndex);
   return state.runs.ofTimer(timerIndex).some(({ id }) => id < state.timers.rank.get(timerIndex));
+}
+
+async function withinWaitLimit<Result>(
+  events: EventHub,
+  timerId: string,
+  wait: () => Promise<Result>,
+): Promise<Result> {
+  const counts = getOrCreate(waitCountsByHub, events, () => new Map());
+  if (counts.get(timerId) === maxWaitsPerTimer) {
+    const message = `Too many calls are waiting for this timer's jobs (limit: ${maxWaitsPerTimer})`;
+    throw new KronError("KRON_LIMIT_REACHED", message, {
+      hint: "Wait for fewer at a time, or enqueue the jobs instead",
+    });
+  }
+
+  increment(counts, timerId);
+  try {
+    return await wait();
+  } finally {
+    increment(counts, timerId, -1);
+    if (counts.get(timerId) === 0) counts.delete(timerId);
+  }
 }
 
 async function waitForTimerJob(

@@ -50,6 +50,20 @@ test("a query for a timer's ID selects that timer's jobs, and no others", async 
   assert.strictEqual((await kron.jobs.dismiss({ query })).changedCount, 1);
 });
 
+test("at most 1,000 calls wait for one timer's jobs at a time", async () => {
+  await using kron = await createTestKron({ logger: false });
+  for (const id of ["busy", "other"]) await kron.schedule(id, { cron: "@yearly", task: "report" });
+  const [busy, other] = [await kron.timers.trigger("busy"), await kron.timers.trigger("other")];
+
+  const waits = Promise.allSettled([...Array.from({ length: 1_001 }, () => busy.result()), other.result()]);
+  kron.task("report", () => "done");
+  await kron.runJobs();
+
+  const outcomes = (await waits).map((wait) => (wait.status === "fulfilled" ? wait.value : wait.reason.code));
+  assert.deepEqual(outcomes, [...Array(1_000).fill("done"), "KRON_LIMIT_REACHED", "done"]);
+  assert.strictEqual(await busy.result(), "done");
+});
+
 test("text matches any part of a finished job's ID", async () => {
   await using kron = await createTestKron({ logger: false });
   await kron.task("report", () => undefined).schedule("nightly", { cron: "0 2 * * *" });
