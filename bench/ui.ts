@@ -81,7 +81,7 @@ async function serve(dataDir: string): Promise<void> {
     loopDelay.reset();
   };
   process.on("message", async (command) => {
-    if (command === "resume" || command === "pause") await kron.timers[command]({ ids: busyTimerIds });
+    if (command === "resume" || command === "pause") await kron.timers[`${command}Many`]({ ids: busyTimerIds });
     report();
   });
   process.on("disconnect", () => void kron.shutdown().then(() => process.exit(0)));

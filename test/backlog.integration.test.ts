@@ -33,7 +33,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   ]) {
     assert.strictEqual(await codeOf(call), "KRON_BACKLOG_FULL", String(call));
   }
-  const retried = await kron.jobs.retry({ queue: "upload", state: "cancelled" });
+  const retried = await kron.jobs.retryMany({ queue: "upload", state: "cancelled" });
   assert.deepEqual([retried.matchedCount, retried.changedCount], [1, 0]);
   assert.strictEqual((await enqueue(0)).isDuplicate, true);
 

@@ -437,7 +437,7 @@ test("cancels or retries an individual run", async () => {
   await outcomes;
   assert.equal(await activeJobs(kron), []);
   assert.is((await stuck.cancel()).changed, false);
-  assert.is(await codeOf(() => kron.jobs.cancel(5 as never)), "KRON_OPTION_INVALID");
+  assert.is(await codeOf(() => kron.jobs.cancel(5 as never)), "KRON_ID_INVALID");
   assert.is(await codeOf(() => kron.jobs.retry(flaky.id)), "KRON_JOB_STATE");
   await kron.shutdown();
 });

@@ -37,7 +37,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   await Promise.all(ids.map(async (id) => assert.ok((await kron.jobs.get(id))?.payload === payload)));
 
   assert.strictEqual((await queue.clear()).changedCount, ids.length);
-  assert.strictEqual((await kron.jobs.retry({ queue: "large", state: "cancelled" })).changedCount, ids.length);
+  assert.strictEqual((await kron.jobs.retryMany({ queue: "large", state: "cancelled" })).changedCount, ids.length);
 
   const finished = Promise.all(ids.map((id) => kron.jobs.finished(id)));
   await queue.resume();

@@ -312,7 +312,10 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   async "removing a hung job frees its ID and its slot"({ kron }) {
     const task = kron.task("mute", { concurrency: 1 }, ({ payload }) => payload ?? new Promise(() => undefined));
     await task.enqueue(null, { id: "mute-1", timeout: 20, grace: 0 });
-    await until(async () => (await task.jobs.remove({ state: "running" })).changedCount === 1, "the job is removed");
+    await until(
+      async () => (await task.jobs.removeMany({ state: "running" })).changedCount === 1,
+      "the job is removed",
+    );
 
     assert.strictEqual(await task.jobs.count({ state: "cancelled" }), 0);
     assert.strictEqual(await (await task.enqueue("again", { id: "mute-1" })).result(), "again");

@@ -226,23 +226,23 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     equal([await api.jobs.count({ ids: [] }), (await api.jobs.list({ ids: [] })).items], [0, []]);
     is(await codeOf(() => api.jobs.count({ state: [] })), "KRON_OPTION_INVALID");
 
-    is((await api.jobs.cancel({ group: "c" })).changedCount, 1);
+    is((await api.jobs.cancelMany({ group: "c" })).changedCount, 1);
     const first = await api.jobs.list({ limit: 3 });
     const second = await api.jobs.list({ limit: 3, cursor: first.cursor });
     equal([[...first.items, ...second.items].map(({ id }) => id), second.cursor], [["once", "b", "a", "c"], undefined]);
     equal(await api.jobs.list({ offset: 3 }), second);
     is(await codeOf(() => api.jobs.list({ offset: 3, cursor: first.cursor })), "KRON_OPTION_INVALID");
 
-    is((await api.jobs.cancel({ task: "idle", since: "24h" })).changedCount, 3);
-    is((await api.jobs.cancel({ ids: ["hourly"] })).items[0]?.code, "KRON_JOB_NOT_FOUND");
+    is((await api.jobs.cancelMany({ task: "idle", since: "24h" })).changedCount, 3);
+    is((await api.jobs.cancelMany({ ids: ["hourly"] })).items[0]?.code, "KRON_JOB_NOT_FOUND");
     is((await api.status("hourly"))?.state, "scheduled");
     is(await api.jobs.count("cancelled"), 4);
     for (const filter of [{ query: "cancelled" }, { state: "cancelled" }] as const) {
-      equal([await api.jobs.count(filter), (await api.jobs.remove(filter, { dryRun: true })).changedCount], [4, 4]);
+      equal([await api.jobs.count(filter), (await api.jobs.removeMany(filter, { dryRun: true })).changedCount], [4, 4]);
     }
     is(await codeOf(() => api.jobs.remove("cancelled")), "KRON_JOB_NOT_FOUND");
     for (const filter of [{ query: " " }, { query: '""' }, { task: undefined }])
-      is(await codeOf(() => api.jobs.remove(filter)), "KRON_OPTION_INVALID");
+      is(await codeOf(() => api.jobs.removeMany(filter)), "KRON_OPTION_INVALID");
   }
   await embedded.shutdown();
 
@@ -297,7 +297,7 @@ test("a bulk change affects only the caller's tenant on every transport", async 
     for (const id of ["s:1", "s:2"]) await (transport as Client).schedule(id, { task: "t", every: "1h" });
   for (const transport of transports) {
     await transport.timers.pause("s:2");
-    equal(await transport.timers.pause({ prefix: "s:" }), {
+    equal(await transport.timers.pauseMany({ prefix: "s:" }), {
       action: "pause",
       isDryRun: false,
       matchedCount: 2,
@@ -308,13 +308,13 @@ test("a bulk change affects only the caller's tenant on every transport", async 
         { id: "s:2", changed: false, reason: "Already paused" },
       ],
     });
-    is((await transport.timers.cancel({ ids: ["many␟s:1"] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
+    is((await transport.timers.cancelMany({ ids: ["many␟s:1"] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
     for (const selection of [{}, { all: false }, { prefix: "" }, { prefix: "", all: true }, { tags: [], prefix: "s:" }])
-      is(await codeOf(() => transport.timers.cancel(selection)), "KRON_OPTION_INVALID");
-    is(await codeOf(() => transport.timers.cancel({ prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
+      is(await codeOf(() => transport.timers.cancelMany(selection)), "KRON_OPTION_INVALID");
+    is(await codeOf(() => transport.timers.cancelMany({ prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
     const jobs = { queue: "t", query: "id:s:*", asOf: Date.now() + 60_000 };
-    is((await transport.timers.dismiss(jobs, { dryRun: true })).matchedCount, 2);
-    is((await transport.timers.dismiss({ ...jobs, asOf: 1 })).matchedCount, 0);
+    is((await transport.timers.dismissMany(jobs, { dryRun: true })).matchedCount, 2);
+    is((await transport.timers.dismissMany({ ...jobs, asOf: 1 })).matchedCount, 0);
     equal(await transport.timers.dismiss("s:1"), { id: "s:1", changed: false });
   }
   await embedded.shutdown();

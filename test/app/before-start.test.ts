@@ -120,7 +120,7 @@ test("reads and changes reject, and a later start() doesn't apply them", async (
     () => kron.jobs.cancel("t"),
     () => kron.timers.pause("t"),
     () => kron.timers.update("t", { every: "2h" }),
-    () => kron.timers.cancel({ all: true }),
+    () => kron.timers.cancelMany({ all: true }),
     () => kron.pauseAll(),
     () => mail.queue.pause(),
   ])

@@ -38,7 +38,7 @@ test("a monthly timer catches up through its end, which survives snapshots and i
   await app.runAt("06-15T00:00", options);
   await app.runAt("09-15T00:00", options, async (kron) => {
     assert.deepEqual([(await kron.timers.get("t"))?.state, (await kron.health()).issues], ["completed", []]);
-    assert.strictEqual((await kron.timers.remove({ state: "completed" })).changedCount, 1);
+    assert.strictEqual((await kron.timers.removeMany({ state: "completed" })).changedCount, 1);
   });
   assert.deepEqual([app.runs, await checkDirectory(app.dataDir)], [["01-31T08:00", "02-28T08:00", "03-31T07:00"], []]);
 });

@@ -66,7 +66,7 @@ test("a stalled call doesn't hold up other queues or tenants", async () => {
 
   const stalled = [mail.enqueue(1), mail.queue.clear()];
   await print.enqueue();
-  stalled.push(kron.jobs.cancel({ all: true }));
+  stalled.push(kron.jobs.cancelMany({ all: true }));
   await kron.tenant("acme").enqueue(print);
 
   validate(true);

@@ -81,7 +81,7 @@ test.slow("dead jobs keep their cursors across a restart, even if they are too l
 
   const kron = await start({ dataDir });
   kron.task("scan", ({ jobId, cursor }) => cursor === jobId + padding);
-  await kron.jobs.retry({ task: "scan" });
+  await kron.jobs.retryMany({ task: "scan" });
   for (const { id } of jobs) assert.strictEqual((await kron.jobs.finished(id)).result, true);
 });
 

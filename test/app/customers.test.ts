@@ -84,7 +84,7 @@ test("a merge can't take an unfinished run's progress to another group", async (
 
   await assert.rejects(task.enqueue("bob", options), invalid("group"));
   await task.enqueue("ada", options);
-  assert.strictEqual((await kron.jobs.remove({ group: "bob" })).changedCount, 0);
+  assert.strictEqual((await kron.jobs.removeMany({ group: "bob" })).changedCount, 0);
 });
 
 test.run();

@@ -155,8 +155,8 @@ test("an onDead job is removed with the group of the job that failed or expired"
   }
   await kron.clock.advance("1m");
 
-  await kron.timers.remove({ group: "ada" });
-  await kron.jobs.remove({ group: "ada" });
+  await kron.timers.removeMany({ group: "ada" });
+  await kron.jobs.removeMany({ group: "ada" });
   assert.strictEqual(await kron.jobs.count({ task: "bounced" }), 3);
   assert.strictEqual(await kron.jobs.count({ task: "bounced", group: "bob" }), 3);
 });

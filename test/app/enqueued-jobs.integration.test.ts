@@ -31,7 +31,7 @@ for (const mode of ["embedded", "attached"] as const) {
         assert.strictEqual(await codeOf(() => kron.timers[verb](id)), "KRON_TIMER_NOT_FOUND", verb);
       assert.strictEqual(await codeOf(() => kron.timers.trigger(id)), "KRON_TIMER_NOT_FOUND");
       assert.strictEqual(await codeOf(() => kron.timers.update(id, { command: ["true"] })), "KRON_TIMER_NOT_FOUND");
-      assert.strictEqual((await kron.timers.remove({ ids: [id] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
+      assert.strictEqual((await kron.timers.removeMany({ ids: [id] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
       assert.strictEqual(await kron.timers.get(id), undefined);
 
       assert.strictEqual(await codeOf(() => mail.schedule(id, { after: "2h" })), "KRON_ID_TAKEN");
@@ -96,7 +96,7 @@ test("the results and errors of calls about jobs never mention timers", async ()
       "remove",
     ] as const)
       await check((kron.jobs[verb] as (id: string) => Promise<unknown>)(id));
-    await check(kron.jobs.pause({ ids: [id] }));
+    await check(kron.jobs.pauseMany({ ids: [id] }));
     for (const task of ["first", "second"]) await check(kron.enqueue(task, 1, { id }));
   }
 });

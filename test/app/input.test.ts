@@ -102,12 +102,12 @@ test("rejects input that would be misread or ignored", async () => {
     () => kron.enqueueMany([{ task: "sync", unique: "ever" }]),
     () => kron.enqueue("sync", 1, { isValidated: true } as never),
     () => kron.enqueueMany([{ task: "sync", isValidated: true } as never]),
-    () => kron.jobs.resume({ task: "sync" }, { catchUp: true } as never),
+    () => kron.jobs.resumeMany({ task: "sync" }, { catchUp: true } as never),
     () => kron.schedule("seconds", { task: "sync", every: "1h", starts: 1_900_000_000 }),
     () => kron.timers.update("timer", { declare: true } as never),
     () => kron.timers.update("timer", { timout: null } as never),
     () => kron.timers.update("timer", { retry: { bse: null } } as never),
-    () => kron.jobs.cancel({ task: "sync", state: [] }),
+    () => kron.jobs.cancelMany({ task: "sync", state: [] }),
     () => Reflect.apply(kron.timers.pause, kron, ["timer", { for: "1h" }]),
     () => Reflect.apply(kron.enqueueMany, kron, [[{ task: "sync" }], { after: "1h" }]),
     () => Reflect.apply(client.queue, client, ["mail", { concurrency: 1 }]),
@@ -161,7 +161,7 @@ test("an unset variable can't widen a bulk change, or read other customers' jobs
 
   for (const handle of [kron.jobs, kron.timers, task.jobs]) {
     for (const unset of [{ ids: undefined }, { group: undefined }, { until: undefined }]) {
-      is(await codeOf(() => handle.cancel({ task: "mail", ...unset })), "KRON_OPTION_INVALID");
+      is(await codeOf(() => handle.cancelMany({ task: "mail", ...unset })), "KRON_OPTION_INVALID");
     }
   }
 
@@ -173,7 +173,7 @@ test("an unset variable can't widen a bulk change, or read other customers' jobs
   is(await codeOf(() => kron.tenant(undefined as never)), "KRON_ID_INVALID");
 
   is(await kron.jobs.count({ state: undefined }), 1);
-  is((await kron.jobs.cancel({ all: true, group: undefined })).changedCount, 1);
+  is((await kron.jobs.cancelMany({ all: true, group: undefined })).changedCount, 1);
   await kron.shutdown();
 });
 

@@ -38,7 +38,7 @@ for (const mode of ["embedded", "attached"] as const) {
     is((await kron.jobs.promote("page")).changed, true);
     await until(async () => calls.length === 1 && (await kron.jobs.get("page"))?.state === "scheduled", "a snooze");
     equal((await kron.metrics()).match(/^kron_\w+\{.*state="retrying".*\} [1-9]/gm), null);
-    is((await kron.jobs.promote({ task: "index" })).changedCount, 1);
+    is((await kron.jobs.promoteMany({ task: "index" })).changedCount, 1);
     await kron.jobs.finished("page");
     const [{ outcome, failures } = {}] = await kron.jobs.history("page");
     equal([outcome, failures, keys.size, warnings], ["SUCCEEDED", [], 1, []]);

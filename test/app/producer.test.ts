@@ -48,7 +48,7 @@ test("a producer rejects every change that it can't store yet, and start() doesn
       () => kron.timers.trigger("nightly"),
       () => kron.pauseAll(),
       () => kron.queue("report").pause(),
-      () => kron.jobs.cancel({ task: "report" }),
+      () => kron.jobs.cancelMany({ task: "report" }),
       () => report.enqueue(),
     ];
     for (const change of changes) is(await codeOf(change), "KRON_NOT_STARTED", String(change));

@@ -51,11 +51,11 @@ for (const state of ["completed", "dead", "cancelled"] as const) {
     await first.jobs.finished("backfill");
 
     for (const dryRun of [true, false]) {
-      const { changedCount, items } = await first.jobs.remove({ state }, { dryRun });
+      const { changedCount, items } = await first.jobs.removeMany({ state }, { dryRun });
       assert.deepEqual([changedCount, items[0]?.code], [0, "KRON_JOB_STATE"]);
     }
     for (const filter of [{ state }, { query: `state:${state}` }, { group: 7, state }, { since: "1d" }]) {
-      const { changedCount, items } = await first.timers.remove(filter);
+      const { changedCount, items } = await first.timers.removeMany(filter);
       assert.deepEqual([changedCount, items[0]?.code], [0, "KRON_TIMER_STATE"], JSON.stringify(filter));
     }
     await first.queue("mail").clear({ state: "dead" });
@@ -65,7 +65,8 @@ for (const state of ["completed", "dead", "cancelled"] as const) {
     await second.schedule("backfill", job);
     assert.strictEqual((await second.jobs.get("backfill"))?.state, state);
 
-    const removal = state === "dead" ? second.jobs.remove({ ids: ["backfill"] }) : second.timers.remove({ group: 7 });
+    const removal =
+      state === "dead" ? second.jobs.removeMany({ ids: ["backfill"] }) : second.timers.removeMany({ group: 7 });
     assert.strictEqual((await removal).changedCount, 1);
   });
 }

@@ -18,7 +18,7 @@ test("changes in setup come before any run, even unawaited, and behind a call th
 
   const setup = async () => {
     await kron.jobs.pause("paused");
-    void kron.jobs.cancel({ ids: ["cancelled"] });
+    void kron.jobs.cancelMany({ ids: ["cancelled"] });
   };
   await Promise.all([kron.start({ setup }), mail.enqueue(null, { id: "paused" })]);
   await clock.advance(0);

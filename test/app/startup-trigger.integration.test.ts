@@ -35,7 +35,7 @@ for (const mode of modes) {
         await assert.rejects(kron.timers.trigger(overlap, { payload: 1 }), { code });
       }
 
-      const { items } = await kron.timers.trigger({ ids: ["skip", "delay"] });
+      const { items } = await kron.timers.triggerMany({ ids: ["skip", "delay"] });
       assert.deepEqual(
         items.map(({ code }) => code),
         [undefined, undefined],

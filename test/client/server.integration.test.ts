@@ -212,7 +212,7 @@ test("the search endpoint accepts late=true and explains invalid tags and outcom
   assert.match(await get("search?late=true"), /^200 /);
   assert.match(await get("search?outcome=dead"), /^400 .*Use one of SUCCEEDED, DEAD/);
   for (const path of ["search", "timers"]) assert.match(await get(`${path}?tags=a,b`), /^400 .*with no spaces, commas/);
-  assert.is(await codeOf(() => client.timers.pause({ tags: ["a,b"] })), "KRON_OPTION_INVALID");
+  assert.is(await codeOf(() => client.timers.pauseMany({ tags: ["a,b"] })), "KRON_OPTION_INVALID");
 });
 
 test("a worker executes a run and its result appears in the history", async () => {

@@ -269,7 +269,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   async "a bulk change by ID finds a job that has just been enqueued"({ writer, kron }) {
     for (const action of ["cancel", "pause", "promote", "remove"] as const) {
       const { id } = await writer.enqueue("mirror", null, { at });
-      assert.strictEqual((await kron.jobs[action]({ ids: [id] })).changedCount, 1, action);
+      assert.strictEqual((await kron.jobs[`${action}Many`]({ ids: [id] })).changedCount, 1, action);
     }
   },
 
@@ -289,15 +289,15 @@ export const scripts: Readonly<Record<string, Script>> = {
     const ids = [...first.items, ...second.items].map(({ id }) => id);
     assert.deepEqual([ids, second.cursor], [["audit:7", "digest:7"], undefined]);
 
-    assert.strictEqual((await kron.timers.remove({ group: 7 })).changedCount, 2);
-    assert.strictEqual((await kron.jobs.remove({ group: 7 })).changedCount, 4);
+    assert.strictEqual((await kron.timers.removeMany({ group: 7 })).changedCount, 2);
+    assert.strictEqual((await kron.jobs.removeMany({ group: 7 })).changedCount, 4);
     for (const { list } of [kron.timers, kron.jobs]) {
       assert.deepEqual((await list({ group: 7 })).items, []);
       assert.strictEqual(await codeOf(() => list({ group: undefined })), "KRON_OPTION_INVALID");
     }
 
     // Removing only the jobs leaves their timers.
-    assert.strictEqual((await kron.jobs.remove({ group: 8 })).changedCount, 4);
+    assert.strictEqual((await kron.jobs.removeMany({ group: 8 })).changedCount, 4);
     assert.deepEqual([await kron.jobs.count(), (await kron.timers.list()).items.length], [0, 2]);
   },
 
@@ -306,7 +306,7 @@ export const scripts: Readonly<Record<string, Script>> = {
     const schedule = await kron.timers.nextRuns("audit-books");
     const queue = kron.queue("audit");
 
-    for (const cancel of [() => kron.jobs.cancel({ timer: "audit-books" }), () => queue.clear()]) {
+    for (const cancel of [() => kron.jobs.cancelMany({ timer: "audit-books" }), () => queue.clear()]) {
       const job = await kron.timers.trigger("audit-books");
       const { waiting, scheduled } = await queue.counts();
       assert.deepEqual([waiting, scheduled, await kron.jobs.count({ task: "audit", state: "waiting" })], [1, 0, 1]);

@@ -72,8 +72,8 @@ const calls: Operations = {
   cancel: ({ kron, id }) => kron.jobs.cancel(id),
   remove: ({ kron, id }) => kron.jobs.remove(id),
 
-  cancelByIds: ({ kron, id }) => kron.jobs.cancel({ ids: [id] }),
-  cancelByTask: async ({ kron, task }) => (await kron.jobs.cancel({ task })).changedCount,
+  cancelByIds: ({ kron, id }) => kron.jobs.cancelMany({ ids: [id] }),
+  cancelByTask: async ({ kron, task }) => (await kron.jobs.cancelMany({ task })).changedCount,
   clear: ({ kron, task }) => kron.queue(task).clear(),
 
   getTimer: ({ kron }) => kron.timers.get("timer"),

@@ -96,7 +96,7 @@ for (const isEvicted of [false, true]) {
       is(await codeOf(() => kron.jobs.retry("retried")), "KRON_JOB_STATE");
       is(await codeOf(() => kron.jobs.retry("dismissed")), "KRON_JOB_STATE");
       is(await codeOf(() => kron.timers.trigger("retried")), "KRON_TIMER_NOT_FOUND");
-      await kron.jobs.retry({ state: "dead" });
+      await kron.jobs.retryMany({ state: "dead" });
       is(await kron.jobs.count({ state: "dead" }), 2);
 
       const jobs = await kron.enqueueMany(ids.map((id) => ({ task: "note", id, payload: id })));

@@ -158,7 +158,7 @@ test("the supervisor still reloads, runs timers and checkpoints after its own fi
   assert.equal(await resultOf("command", { command: ["pwd", "-P"] }), { exitCode: 0, stdout: `${directory}/two\n` });
   assert.is(await resultOf("first", { module: join(current, "job.mjs") }), "two");
   assert.is((await search(kron, { id: "first" })).items.length, 1);
-  assert.is((await kron.timers.pause({ prefix: "none" }, { dryRun: true })).matchedCount, 0);
+  assert.is((await kron.timers.pauseMany({ prefix: "none" }, { dryRun: true })).matchedCount, 0);
   assert.match(await kron.metrics(), "kron_");
   release("three");
   await reload();

@@ -71,7 +71,7 @@ type TermParser = (value: string, context: TimeContext) => SearchFilter;
  */
 const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>([
   ["is", parseKind],
-  ["id", (value) => (value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value })],
+  ["id", parseIdPattern],
   ["prefix", (prefix) => ({ prefix })],
   ["run", (runId) => ({ runId })],
   ["task", (task) => ({ task })],
@@ -126,6 +126,12 @@ function parseTerm(word: string, context: TimeContext): SearchFilter {
   if (value !== "") return parse(value, context);
   const hint = `Remove the space after the colon, or use quotes to search for this text: "${word}"`;
   throw optionError("words", `Missing value after ${describe(text)}`, hint);
+}
+
+function parseIdPattern(value: string): SearchFilter {
+  // It would pass for a bulk change's condition.
+  if (value === "*") throw optionError("words", "id:* matches everything", "Add a prefix, as in id:mail:*");
+  return value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value };
 }
 
 function parseFingerprint(value: string): SearchFilter {

@@ -155,9 +155,9 @@ for (const workload of workloads) {
 
         app.fault = undefined;
         await app.deploy();
-        await app.kron.jobs.retry({ task: workload.name, state: ["dead"] });
+        await app.kron.jobs.retryMany({ task: workload.name, state: ["dead"] });
         // After many failures, a job's backoff outlasts this step, and its issue rightly stays open until then.
-        await app.kron.jobs.promote({ state: "retrying" });
+        await app.kron.jobs.promoteMany({ state: "retrying" });
         await app.step(workload.limits === undefined ? 15 * minuteMs : hourMs);
         assert.equal(await app.step(0).then((issues) => issues.filter(({ kind }) => kind !== "late")), []);
       } finally {

@@ -176,7 +176,7 @@ test("retrying the dead jobs ends an outage, and one more death doesn't bring it
     await expect("critical failing mail");
 
     mail.isFixed = true;
-    await kron.jobs.retry({ task: "mail", state: ["dead"] });
+    await kron.jobs.retryMany({ task: "mail", state: ["dead"] });
     await clock.advance("1s");
     await expect();
 
@@ -210,7 +210,7 @@ test("a timer's jobs count with their task", () =>
     await clock.advance("2d");
     assertHas(await expect("critical failing report"), { count: 60, error: "Warehouse is down" });
 
-    await report.jobs.dismiss({ state: "dead" });
+    await report.jobs.dismissMany({ state: "dead" });
     await expect();
   }));
 
@@ -417,7 +417,7 @@ test("a new task's first hour excuses running and snoozing, but not failing", ()
       await expect("critical failing charge");
     }
 
-    await kron.jobs.cancel({ all: true });
+    await kron.jobs.cancelMany({ all: true });
     await clock.advance("30m");
   }));
 

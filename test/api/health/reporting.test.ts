@@ -115,7 +115,7 @@ test.slow("a critical task's dead job and the outage that follows are one issue"
     assert.equal(app.alerts, ["critical payout"]);
   }
 
-  await kron.jobs.retry({ task: "payout", state: ["dead"] });
+  await kron.jobs.retryMany({ task: "payout", state: ["dead"] });
   await app.clock.advance("17m");
   assert.equal([app.events, app.alerts], [outage, ["critical payout", "recovered payout"]]);
 });
@@ -142,7 +142,7 @@ test("a task keeps its severity after its dead jobs are removed", async () => {
   kron.task("preview", { maxAttempts: 1, severity: "warning" }, brokenHandler("No fonts").handler);
   await kron.enqueueMany(jobs("preview", 20));
   await app.clock.advance("1m");
-  await kron.jobs.remove({ task: "preview", state: ["dead"] });
+  await kron.jobs.removeMany({ task: "preview", state: ["dead"] });
   await app.clock.advance("5m");
 
   assert.equal(app.alerts, []);
@@ -231,7 +231,7 @@ test("issues that begin together are one outage, even across a restart, and the 
 
   for (const task of ["mail", "index"]) {
     assert.is(app.alerts.length, 3);
-    await kron.jobs.dismiss({ task });
+    await kron.jobs.dismissMany({ task });
     await app.clock.advance("17m");
   }
   assert.equal(app.alerts.slice(3), ["recovered mail,index"]);
@@ -259,7 +259,7 @@ test("an open outage silences neither another tenant nor a task that has recover
   await failFor(app, kron.tenant("acme"), "sync", "1m");
   await failFor(app, kron, "mail", "1m");
   await failFor(app, kron, "index", "1m");
-  await kron.jobs.dismiss({ task: "index" });
+  await kron.jobs.dismissMany({ task: "index" });
   await app.clock.advance("1h");
   await failFor(app, kron, "index", "1m");
 

@@ -95,7 +95,7 @@ export const scenarios: readonly Scenario[] = [
       await kron.enqueue("backup");
       await clock.settle();
       await expect("warning dead-jobs backup");
-      await kron.jobs.dismiss({ task: "backup", state: ["dead"] });
+      await kron.jobs.dismissMany({ task: "backup", state: ["dead"] });
       await expect();
     },
   },
@@ -113,7 +113,7 @@ export const scenarios: readonly Scenario[] = [
       await clock.settle();
       const issue = await expect("warning dead-jobs invoice");
       assertHas(issue, { count: 20, error: "No template", errorCount: 20, sinceMs: fridayMs });
-      await kron.jobs.retry({ task: "invoice", state: ["dead"] });
+      await kron.jobs.retryMany({ task: "invoice", state: ["dead"] });
       await clock.settle();
       await expect();
     },

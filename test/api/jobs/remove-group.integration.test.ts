@@ -30,13 +30,13 @@ test("nothing is listed or found, through restarts and until the rows are pruned
   for (const payload of [true, false])
     await kron.schedule(`digest:${payload}`, { task: "digest", cron: "0 2 * * *", group: 7, payload });
   await clock.advance("2d");
-  await kron.timers.pause({ group: 7 });
+  await kron.timers.pauseMany({ group: 7 });
   await clock.advance("1d");
-  await kron.timers.resume({ group: 7 });
+  await kron.timers.resumeMany({ group: 7 });
 
-  await kron.timers.remove({ group: 7 });
+  await kron.timers.removeMany({ group: 7 });
   assert.deepEqual(await countFound(), [4, 4]);
-  const { items } = await kron.jobs.remove({ group: 7 });
+  const { items } = await kron.jobs.removeMany({ group: 7 });
   for (const { id } of items) assert.strictEqual(await kron.jobs.get(id), undefined);
 
   for (const downtime of ["1d", "40d"] as const) {
@@ -63,8 +63,8 @@ test("a deleted customer's results don't come back with their timer's ID", async
 
   await digest.schedule("digest:7", { every: "1h", group: 7, payload: "old" });
   await clock.advance("90m");
-  await kron.timers.remove({ group: 7 });
-  await kron.jobs.remove({ group: 7 });
+  await kron.timers.removeMany({ group: 7 });
+  await kron.jobs.removeMany({ group: 7 });
 
   await digest.schedule("digest:7", { every: "1h", group: 7, payload: "new" });
   await clock.advance("90m");

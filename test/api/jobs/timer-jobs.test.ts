@@ -24,7 +24,7 @@ for (const overlap of overlapPolicies) {
     assert.deepEqual([failed[0]?.jobId, (await report.queue.counts()).dead], ["nightly@20260101T020000.000Z", 4]);
 
     isDown = false;
-    assert.strictEqual((await report.jobs.retry({ state: "dead" })).changedCount, 4);
+    assert.strictEqual((await report.jobs.retryMany({ state: "dead" })).changedCount, 4);
     await kron.clock.advance("1m");
     assert.deepEqual(
       calls.toSorted((a, b) => a.jobId.localeCompare(b.jobId)),
@@ -47,7 +47,7 @@ test("a query for a timer's ID selects that timer's jobs, and no others", async 
   assert.strictEqual(await kron.jobs.count({ query, ids: ["once", "other@20260101T020000.000Z"] }), 0);
   assert.strictEqual(await kron.jobs.count({ query, timer: "other" }), 0);
   assert.strictEqual(await kron.jobs.count({ query, timer: false }), 0);
-  assert.strictEqual((await kron.jobs.dismiss({ query })).changedCount, 1);
+  assert.strictEqual((await kron.jobs.dismissMany({ query })).changedCount, 1);
 });
 
 test("at most 1,000 calls wait for one timer's jobs at a time", async () => {
@@ -78,10 +78,8 @@ test("no change to jobs alters a schedule", async () => {
   const queue = kron.queue("report");
   await kron.schedule("hourly", { cron: "0 * * * *", task: "report" });
 
-  const { cancel, pause, promote, prioritize, dismiss, remove, retry } = kron.jobs;
-  const changes = [cancel, pause, promote, prioritize, dismiss, remove, retry].map<() => Promise<unknown>>(
-    (change) => () => (change as typeof pause)({ all: true }),
-  );
+  const verbs = ["cancel", "pause", "promote", "prioritize", "dismiss", "remove", "retry"] as const;
+  const changes = verbs.map((verb) => () => kron.jobs[`${verb}Many`]({ all: true }));
   for (const change of [...changes, () => queue.clear()]) {
     await kron.clock.advance("1h");
     assert.strictEqual(await kron.jobs.count({ timer: "hourly", state: "waiting" }), 1);
@@ -121,7 +119,7 @@ test("the next occurrence doesn't replace their retries", async () => {
   await report.schedule("hourly", { cron: "0 * * * *", overlap: "replace" });
   await kron.clock.advance("3h10m");
 
-  await report.jobs.retry({ state: "dead" });
+  await report.jobs.retryMany({ state: "dead" });
   await kron.clock.advance("100m");
   assert.strictEqual(await report.jobs.count({ state: "completed" }), 3);
 });

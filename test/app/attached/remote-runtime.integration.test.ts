@@ -64,7 +64,7 @@ test("waiting for thousands of jobs leaves room for other calls and waits", asyn
   const waits = Promise.all(jobs.map((job) => job.finished()));
 
   assert.is(await (await parent.enqueue()).result(), "done");
-  await attached.jobs.cancel({ task: "mail" });
+  await attached.jobs.cancelMany({ task: "mail" });
   assert.ok((await waits).every(({ state }) => state === "cancelled"));
   await close(attached, leader);
 });

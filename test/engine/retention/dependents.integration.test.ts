@@ -75,7 +75,7 @@ for (const order of [["head"], ["head", "tail"], ["tail", "head"]]) {
     await kron.jobs.finished("tail");
 
     await kron.jobs.update("head", { payload: "good" });
-    is((await kron.jobs.retry({ ids: order })).changedCount, order.length);
+    is((await kron.jobs.retryMany({ ids: order })).changedCount, order.length);
     await clock.advance("9m");
     is(await stateOf("tail"), "scheduled");
 
@@ -173,12 +173,12 @@ scenario(
     await kron.jobs.cancel("cancelled");
     // Eviction only happens every thousand jobs.
     await kron.enqueueMany(Array.from({ length: 1_100 }, () => ({ task: "filler", after: "1h" })));
-    await kron.jobs.cancel({ task: "filler" });
+    await kron.jobs.cancelMany({ task: "filler" });
     await clock.advance("1s");
     equal((await kron.jobs.get("cancelled"))?.dependencies, { on: "completed", total: 2, done: 1 });
 
     await kron.jobs.update("dead", { payload: "good" });
-    await kron.jobs.retry({ ids: ["dead", "cancelled"] });
+    await kron.jobs.retryMany({ ids: ["dead", "cancelled"] });
     await kron.enqueue("work", null, { id: "new", dependsOn: ["done"] });
     is(await stateOf("cancelled"), "blocked");
     ok((await kron.jobs.get("dead"))?.dependencies);
@@ -204,7 +204,7 @@ for (const action of ["cancel", "remove"] as const) {
       await kron.enqueueMany(jobs.map((job) => ({ ...job, tags: ["video"] })));
       await kron.enqueue("work", null, { id: "unselected", ...onFinished });
 
-      const { matchedCount, changedCount } = await kron.jobs[action]({ tags: ["video"] });
+      const { matchedCount, changedCount } = await kron.jobs[`${action}Many`]({ tags: ["video"] });
       await clock.advance("1s");
       equal([matchedCount, changedCount, deadCount, ran], [jobs.length, jobs.length, 0, ["unselected"]]);
     },
@@ -215,7 +215,7 @@ for (const action of ["cancel", "remove"] as const) {
 async function evictFinished({ kron, clock }: App): Promise<void> {
   await clock.advance("1s");
   await kron.enqueueMany(Array.from({ length: 1_100 }, () => ({ task: "filler", after: "1h" })));
-  await kron.jobs.cancel({ task: "filler" });
+  await kron.jobs.cancelMany({ task: "filler" });
   await clock.advance("1s");
 }
 
@@ -232,7 +232,7 @@ scenario(
     await evictFinished(app);
     equal(await reportedTasks(), ["work"]);
 
-    await kron.jobs.dismiss({ ids: ["root"] });
+    await kron.jobs.dismissMany({ ids: ["root"] });
     equal(await reportedTasks(), ["embed"]);
   },
   { maxEvictable: 0 },
@@ -240,7 +240,7 @@ scenario(
 
 const repairs: Record<string, (kron: Kron, id: string) => Promise<unknown>> = {
   "a retry": (kron, id) => kron.jobs.retry(id),
-  "a bulk retry": (kron, id) => kron.jobs.retry({ ids: [id] }),
+  "a bulk retry": (kron, id) => kron.jobs.retryMany({ ids: [id] }),
 };
 
 for (const [name, repair] of Object.entries(repairs)) {
@@ -251,7 +251,7 @@ for (const [name, repair] of Object.entries(repairs)) {
       const links = chain(1_200);
       await kron.enqueueMany([...links, { task: "work", id: "dismissed", dependsOn: ["link-0"] }]);
       await kron.jobs.finished("dismissed");
-      await kron.jobs.dismiss({ ids: ["dismissed"] });
+      await kron.jobs.dismissMany({ ids: ["dismissed"] });
       await evictFinished(app);
 
       await kron.queue("work").pause();

@@ -276,7 +276,7 @@ for (const ending of ["drained", "cleared"]) {
         // Clearing makes room as it goes, which would let the held jobs start.
         await upload.queue.pause();
         await upload.queue.clear();
-      } else await upload.jobs.promote({ state: "retrying" });
+      } else await upload.jobs.promoteMany({ state: "retrying" });
       const state = ending === "cleared" ? "cancelled" : "completed";
       await until(async () => (await kron.jobs.get(last))?.state === state, "the last job has finished");
       await kron.checkpoint();
@@ -294,7 +294,7 @@ test("dead jobs' errors don't fill the disk, even when they're all retried", asy
     await kron.checkpoint();
 
     await upload.queue.pause();
-    await upload.jobs.retry({ state: "dead" });
+    await upload.jobs.retryMany({ state: "dead" });
     await kron.checkpoint();
     assert.deepEqual(notices, []);
   } finally {

@@ -190,7 +190,7 @@ test.scenario("insertOnly runs a job once", {
 
 test.scenario("one-time jobs are cancelled, disabled, and enabled by name", {
   quotes: [
-    "| `disable()`, `enable()`, `cancel()` one-time jobs | `kron.jobs.pause({ task })`, `resume({ task })`, `cancel({ task })` |",
+    "| `disable()`, `enable()`, `cancel()` one-time jobs | `kron.jobs.pauseMany({ task })`, `resume({ task })`, `cancel({ task })` |",
   ],
   async peer(context) {
     const { agenda, runJobs } = await open(context);
@@ -207,15 +207,15 @@ test.scenario("one-time jobs are cancelled, disabled, and enabled by name", {
   async kron({ start, clock }) {
     const kron = await start();
     await kron.enqueue("mail", "cancelled");
-    await kron.jobs.cancel({ task: "mail" });
+    await kron.jobs.cancelMany({ task: "mail" });
     await kron.enqueue("mail", "held");
-    await kron.jobs.pause({ task: "mail" });
+    await kron.jobs.pauseMany({ task: "mail" });
     await kron.enqueue("mail", "new");
     const ran = recordMail(kron);
     await clock.advance("1s");
     const disabled = [...ran];
 
-    await kron.jobs.resume({ task: "mail" });
+    await kron.jobs.resumeMany({ task: "mail" });
     await clock.advance("1s");
     return { disabled, enabled: ran };
   },

@@ -11,12 +11,11 @@ import type { Received } from "../../../runners/received.ts";
 import { withCallerStacks } from "../../../system/caller-stack.ts";
 import { toDate } from "../../../system/system.ts";
 import { type EnqueuedJob, toEnqueuedJob } from "../finished.ts";
-import { defaultJobsPerPage, timerChanges } from "../operations.ts";
+import { defaultJobsPerPage, timerActionNames, timerChanges } from "../operations.ts";
 import { type HistoryQuery, parseInput, parseTimerChange, type TimerChanges } from "../params.ts";
 import {
+  type BulkChange,
   type BulkFilter,
-  type BulkOptions,
-  type BulkResult,
   type Change,
   changeMatches,
   type HandleBackend,
@@ -24,7 +23,7 @@ import {
   type Jobs,
   parseId,
   parseReadFilter,
-  rejectDryRun,
+  parseSingleChange,
 } from "./job-handle.ts";
 
 /** Selects timers for a bulk change. */
@@ -95,41 +94,54 @@ export interface Timers<Query = TimerListQuery> {
     id: string,
     options?: TriggerOptions<Payload>,
   ): Promise<EnqueuedJob<Received<Result>>>;
-  trigger(filter: TimerBulkFilter, options?: BulkOptions): Promise<BulkResult>;
+  /** Triggers the timers that match. */
+  readonly triggerMany: BulkChange<TimerBulkFilter>;
   /** Stops a timer from creating jobs until you resume it. The ones that have started continue. */
-  readonly pause: Change<TimerBulkFilter>;
+  readonly pause: Change;
+  /** Pauses the timers that match. */
+  readonly pauseMany: BulkChange<TimerBulkFilter>;
   /** The occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. */
-  readonly resume: Change<TimerBulkFilter, { readonly catchUp?: boolean | undefined }>;
+  readonly resume: Change<{ readonly catchUp?: boolean | undefined }>;
+  /** Resumes the paused timers that match. */
+  readonly resumeMany: BulkChange<TimerBulkFilter, { readonly catchUp?: boolean | undefined }>;
   /** Ends a timer and its unfinished jobs, and keeps its history. A running attempt may finish, unless you `abort`. */
-  readonly cancel: Change<TimerBulkFilter, { readonly abort?: boolean | undefined }>;
+  readonly cancel: Change<{ readonly abort?: boolean | undefined }>;
+  /** Cancels the timers that match. */
+  readonly cancelMany: BulkChange<TimerBulkFilter, { readonly abort?: boolean | undefined }>;
   /** Acknowledges a timer's dead, missed, or late occurrence, so that it isn't a health issue until the next one. */
-  readonly dismiss: Change<TimerBulkFilter>;
+  readonly dismiss: Change;
+  /** Dismisses the timers that match. */
+  readonly dismissMany: BulkChange<TimerBulkFilter>;
   /** Deletes a timer that isn't running, and frees its ID. Its finished jobs stay until you remove them too. */
-  readonly remove: Change<TimerBulkFilter>;
+  readonly remove: Change;
+  /** Removes the timers that match, including those that have ended. */
+  readonly removeMany: BulkChange<TimerBulkFilter>;
 }
 
 /** Creates a `timers` handle. The jobs that it triggers use `jobs`. */
 export function createTimersHandle(backend: HandleBackend, jobs: Jobs): Timers {
   const changes = timerChanges.map(({ name, verb }) => [
     verb,
-    async (target: unknown, options: object = {}) => {
-      if (typeof target !== "string") return changeMatches(backend, "timer.change", verb, target, options);
-      return backend.call(name, parseTimerChange(name, parseId(target), rejectDryRun(options)));
-    },
+    async (id: unknown, options: object = {}) =>
+      backend.call(name, parseTimerChange(name, parseSingleChange(verb, id, options), options)),
+  ]);
+  const bulkChanges = timerActionNames.map((action) => [
+    `${action}Many`,
+    (filter: unknown, options?: object) => changeMatches(backend, "timer.change", action, filter, options),
   ]);
 
   const trigger = async (target: unknown, options: object = {}) => {
-    if (typeof target !== "string") return changeMatches(backend, "timer.change", "trigger", target, options);
+    const id = parseSingleChange("trigger", target, options);
 
     // Copy the payload now. During startup the call waits, and the caller might change it in the meantime.
-    const { payload, by } = parseTriggerOptions(rejectDryRun(options));
-    const input = { id: parseId(target), by, ...(payload !== undefined && { payload: copyPayload(payload) }) };
+    const { payload, by } = parseTriggerOptions(options);
+    const input = { id, by, ...(payload !== undefined && { payload: copyPayload(payload) }) };
     const { jobId, action } = await backend.call("timer.trigger", withActiveTrace(input));
     return toEnqueuedJob({ id: jobId, isDuplicate: action !== undefined }, jobs);
   };
 
   return withCallerStacks<Timers>({
-    ...Object.fromEntries(changes),
+    ...Object.fromEntries([...changes, ...bulkChanges]),
     trigger,
     get: async (id: string) => backend.getTimer(parseId(id)),
     list: (query = {}) => listPage(backend, query),
