@@ -183,11 +183,13 @@ test("update() changes only the given options on every transport", async () => {
     const again = await transport.timers.update("t", { timeout: "1m" });
     equal([again.options.at, again.nextRunAtMs, again.payload], ["2090-01-01T00:00:00.000Z", once.nextRunAtMs, null]);
     const errorCodes = [
-      await codeOf(() => transport.timers.update("t", { task: null })),
+      await codeOf(() => transport.timers.update("t", { task: null } as object)),
       await codeOf(() => transport.timers.update("none", {})),
     ];
     is(
-      await codeOf(() => transport.timers.update("t", { http: { url: "http://a/", body: new Map() } })),
+      await codeOf(() =>
+        (transport as Client).schedule("t", { after: 0, http: { url: "http://a/", body: new Map() } }),
+      ),
       "KRON_PAYLOAD_INVALID",
     );
     await transport.timers.cancel("t");
@@ -270,7 +272,8 @@ test("a job's update takes only a job's options on every transport", async () =>
   }
   equal(await client.jobs.get("a"), before);
 
-  const { task, payload, maxAttempts } = await client.jobs.update("a", { task: "other", payload: 2, maxAttempts: 7 });
+  is((await fetch(url, { method: "PATCH", headers, body: JSON.stringify({ task: "other" }) })).status, 200);
+  const { task, payload, maxAttempts } = await client.jobs.update("a", { payload: 2, maxAttempts: 7 });
   equal([task, payload, maxAttempts], ["other", 2, 7]);
 });
 

@@ -9,21 +9,17 @@ const test = suite("a customer's work stays in their group");
 const report = defineTask<string>("report", { group: (customer) => customer });
 const invalid = (option: string) => ({ code: "KRON_OPTION_INVALID", details: { option } });
 
-test("a new payload or task derives the group again, unless the update has its own", async () => {
+test("a new payload derives the group again, unless the update has its own", async () => {
   await using kron = await createTestKron({ logger: false });
-  kron.task(report, noop);
-  kron.task("shout", { group: (name: string) => name.toUpperCase(), cost: (name: string) => name.length }, noop);
-  kron.task("plain", noop);
+  kron.task(report, { cost: (name) => name.length }, noop);
   await kron.enqueue(report, "ada", { id: "job", after: "1h" });
   await kron.schedule("timer", { task: report, payload: "ada", every: "1h" });
 
   for (const [changes, group] of [
     [{ payload: "bob" }, "bob"],
-    [{ task: "shout" }, "BOB"],
     [{ payload: "eve", group: "own" }, "own"],
     [{ cost: null }, "own"],
-    [{ group: null }, "EVE"],
-    [{ task: "plain" }, "EVE"],
+    [{ group: null }, "eve"],
   ] as const) {
     assert.strictEqual((await kron.jobs.update("job", changes)).group, group);
     assert.strictEqual((await kron.timers.update("timer", changes)).group, group);

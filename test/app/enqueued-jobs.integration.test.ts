@@ -30,7 +30,7 @@ for (const mode of ["embedded", "attached"] as const) {
       for (const verb of ["pause", "resume", "cancel", "dismiss", "remove", "history", "nextRuns"] as const)
         assert.strictEqual(await codeOf(() => kron.timers[verb](id)), "KRON_TIMER_NOT_FOUND", verb);
       assert.strictEqual(await codeOf(() => kron.timers.trigger(id)), "KRON_TIMER_NOT_FOUND");
-      assert.strictEqual(await codeOf(() => kron.timers.update(id, { command: ["true"] })), "KRON_TIMER_NOT_FOUND");
+      assert.strictEqual(await codeOf(() => kron.timers.update(id, { every: "1h" })), "KRON_TIMER_NOT_FOUND");
       assert.strictEqual((await kron.timers.removeMany({ ids: [id] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
       assert.strictEqual(await kron.timers.get(id), undefined);
 

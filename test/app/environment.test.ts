@@ -20,7 +20,7 @@ async function importApp(options: KronOptions = {}) {
   const sent: unknown[] = [];
   const email = kron.task("email", ({ payload }) => void sent.push(payload ?? "welcome"));
   await kron.schedule("digest", { every: "1d" }, () => email.enqueue("digest"));
-  await email.schedule("welcome", { every: "20h", declare: true });
+  await kron.schedule("welcome", { task: email, every: "20h", declare: true });
   return { kron, email, sent };
 }
 

@@ -137,22 +137,6 @@ test("a handler's logger accepts the fields first", async () => {
   equal(lines, [["Indexed", { page: 7 }]]);
 });
 
-test("a job's update can't give it a timer's options, or take it out of a task's handle", async () => {
-  const kron = createKron({ dataDir: freshDirectory() });
-  const task = kron.task("remind", () => "reminded");
-  kron.task("refund", () => "refunded");
-  await kron.start();
-  const job = await task.enqueue(null, { after: "1d" });
-
-  for (const changes of [{ command: ["true"] }, { heartbeat: "http://127.0.0.1:1" }, { task: "refund" }])
-    is(await codeOf(() => task.jobs.update(job.id, changes as object)), "KRON_OPTION_INVALID");
-
-  await kron.jobs.update(job.id, { task: "refund" });
-  await kron.jobs.promote(job.id);
-  is(await job.result(), "refunded");
-  await kron.shutdown();
-});
-
 test("an unset variable can't widen a bulk change, or read other customers' jobs", async () => {
   const kron = createKron({ dataDir: freshDirectory() });
   const task = kron.task("mail", () => undefined);

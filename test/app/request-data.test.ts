@@ -1,14 +1,20 @@
 /** Apps pass request data to these methods. Its type must never widen a call, and it must never choose code or a URL. */
 
 import assert from "node:assert/strict";
+import { jobActionNames, timerActionNames } from "../../src/api/contract/operations.ts";
+import { internalsOf } from "../../src/app/kron-internals.ts";
 import { Client } from "../../src/client.ts";
+import { targetOptions } from "../../src/core/options/target-options.ts";
+import { Kron } from "../../src/kron.ts";
 import { createTestKron } from "../../src/testing.ts";
-import { noop } from "../support/runtimes.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("request data");
 
 const invalidOption = { code: "KRON_OPTION_INVALID" };
+const invalid = (option: string) => ({ ...invalidOption, details: { option } });
+const idTaken = { code: "KRON_ID_TAKEN" };
 
 /** The client has no server, so a call that got past its checks would fail with another code. */
 async function createApp() {
@@ -26,12 +32,13 @@ async function createApp() {
   return { kron, task, tenant, client, handles, [Symbol.asyncDispose]: () => kron.shutdown() };
 }
 
+/** Leaves out the signposts, which only throw, and all come from one function. */
 function methodsOf(handle: object): string[] {
   const prototype = Object.getPrototypeOf(handle);
   const owners = prototype === Object.prototype ? [handle] : [handle, prototype];
   const names = owners.flatMap((owner) =>
     Object.entries(Object.getOwnPropertyDescriptors(owner))
-      .filter(([, { value }]) => typeof value === "function")
+      .filter(([, { value }]) => typeof value === "function" && value.name !== "value")
       .map(([name]) => name),
   );
   return names.filter((name) => name !== "constructor");
@@ -69,6 +76,159 @@ test("a bulk change only takes a filter that narrows something", async () => {
   await assert.rejects(app.kron.jobs.cancelMany({ query: "id:*" }), invalidOption);
   await assert.rejects(app.task.queue.clear({ state: undefined }), invalidOption);
   assert.strictEqual((await app.kron.jobs.cancelMany({ timer: false, all: true })).changedCount, 1);
+});
+
+/** Each of these chooses code or a URL, changes how that code is run, or makes the call a declaration. */
+const url = "http://127.0.0.1:1/";
+const privilegedOptions = {
+  ...Object.fromEntries(Object.keys(targetOptions).map((name) => [name, true])),
+  ...{ task: "refund", onDead: "refund", command: ["id"], module: "./job.js", http: url, heartbeat: url },
+  declare: true,
+};
+
+/** The arguments for each method that takes options, given what a request has added to them. */
+function argumentsWith(body: object): Record<string, Record<string, readonly unknown[]>> {
+  const forEach = (methods: readonly string[], ...args: readonly unknown[]) =>
+    Object.fromEntries(methods.map((method) => [method, args]));
+  const changes = (verbs: readonly string[], id: string) => ({
+    ...forEach([...verbs, "update", "history"], id, body),
+    ...forEach(
+      verbs.map((verb) => `${verb}Many`),
+      { ids: [id] },
+      body,
+    ),
+  });
+
+  return {
+    jobs: { ...changes(jobActionNames, "job"), finished: ["job", body] },
+    timers: changes(timerActionNames, "timer"),
+    queue: { ...forEach(["status", "pause", "resume", "clear"], body), update: [{ concurrency: 1, ...body }] },
+    task: {
+      enqueue: [null, body],
+      enqueueMany: [[{ payload: null, ...body }]],
+      schedule: ["timer", { every: "2d", ...body }],
+      stop: [body],
+    },
+    owner: {
+      ...forEach(["pauseAll", "resumeAll"], body),
+      enqueue: ["remind", null, body],
+      enqueueMany: [[{ task: "remind", ...body }]],
+      schedule: ["timer", { every: "2d", ...body }],
+    },
+  };
+}
+
+test("only a definition can choose code or a URL", async () => {
+  await using app = await createApp();
+  const { kron, task, tenant, client } = app;
+  const owners = [kron, tenant, client];
+  const handlesByKind = {
+    jobs: [task, ...owners].map(({ jobs }) => jobs),
+    timers: owners.map(({ timers }) => timers),
+    queue: owners.map((owner) => owner.queue("remind")),
+    task: [task],
+    owner: owners,
+  };
+
+  // A new method fails here until it's in one of these lists, or in `argumentsWith`.
+  const reads = ["get", "list", "count", "counts", "nextRuns", "status", "pauses", "queues", "workers", "events"];
+  const lifecycle = ["start", "drain", "shutdown", "shutdownRuntime", "close", "checkpoint", "runJobs"];
+  const others = ["health", "metrics", "runtime", "tenant", "within", "configure", "task", "queue"];
+  const isExempt = (handle: object, method: string, option: string): boolean => {
+    if ([...reads, ...lifecycle, ...others].includes(method)) return true;
+    if (!owners.some((owner) => owner === handle)) return false;
+
+    // These already take a task's name. SECURITY.md says that their options must come from the app.
+    if (method === "schedule") return handle !== tenant || ["task", "onDead", "declare"].includes(option);
+    return method.startsWith("enqueue") && ["task", "onDead"].includes(option);
+  };
+
+  for (const [option, value] of Object.entries(privilegedOptions)) {
+    const calls = argumentsWith({ [option]: value });
+    for (const [kind, handles] of Object.entries(handlesByKind)) {
+      for (const handle of handles) {
+        for (const method of methodsOf(handle).filter((name) => !isExempt(handle, name, option))) {
+          const args = calls[kind]?.[method];
+          assert.ok(args, `${kind}.${method}() isn't listed`);
+          await assert.rejects(call(handle, method, ...args), invalid(option), `${kind}.${method}() took ${option}`);
+        }
+      }
+    }
+  }
+});
+
+test("an update can't remove a heartbeat or an onDead task, and keeps them", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.schedule("report", { task: "report", every: "1d", heartbeat: url, onDead: "apologize" });
+
+  for (const option of ["heartbeat", "onDead"])
+    await assert.rejects(kron.timers.update("report", { [option]: null }), invalid(option));
+
+  const { options } = await kron.timers.update("report", { every: "2d" });
+  assert.deepEqual([options.every, options.onDead, typeof options.heartbeat], ["2d", "apologize", "string"]);
+});
+
+test("a pause can't forge its request ID or its author", async () => {
+  await using kron = await createTestKron({ logger: false });
+  for (const option of ["requestId", "by"]) await assert.rejects(kron.pauseAll({ [option]: "admin" }), invalid(option));
+});
+
+test("a task's handle can't replace another task's timer, or one with a heartbeat", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const remind = kron.task("remind", noop);
+  await kron.task("payroll", noop).schedule("ended", { after: 0 });
+  await kron.schedule("other", { task: "payroll", every: "1d" });
+  await kron.schedule("callback", { every: "1d" }, noop);
+  await kron.schedule("watched", { task: remind, every: "1d", heartbeat: url });
+  await kron.clock.advance("1s");
+
+  const before = await kron.timers.list();
+  for (const id of ["ended", "other", "callback", "watched"])
+    await assert.rejects(remind.schedule(id, { every: "2d" }), idTaken, id);
+  assert.deepEqual(await kron.timers.list(), before);
+});
+
+test("a task's handle can repeat a declaration, but can't change it", async () => {
+  const app = new Kron({ logger: false });
+  const remind = app.task("remind", noop);
+  await remind.schedule("daily", { every: "1d" });
+  await remind.schedule("once", { after: 0 });
+  await using kron = await createTestKron(app);
+
+  await kron.schedule("configured", { task: remind, every: "1d" });
+  await internalsOf(kron).execute("sync.mark", { marks: [["configured", "kron.config.js", "abc", ""]] }, null);
+  await kron.clock.advance("1s");
+
+  assert.strictEqual((await remind.schedule("daily", { every: "1d" })).action, "unchanged");
+  for (const id of ["daily", "once", "configured"])
+    await assert.rejects(remind.schedule(id, { every: "2d" }), idTaken, id);
+  await assert.rejects(kron.enqueue("refund", null, { id: "once", unique: "waiting" }), idTaken);
+});
+
+test("a refused call doesn't take an earlier one with it", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const task = kron.task("remind", noop);
+
+  const calls = ["1d", "2d"].map((every) => kron.schedule("watched", { task, every, heartbeat: url }));
+  await Promise.all([...calls, assert.rejects(task.schedule("watched", { every: "3d" }), idTaken)]);
+  assert.strictEqual((await kron.timers.get("watched"))?.options.every, "2d");
+});
+
+test("the next release's handle can declare another task's timer, or take over one that's no longer declared", async () => {
+  const dataDir = freshDirectory();
+  const first = createKron({ dataDir });
+  await first.schedule("renamed", { task: "old", every: "1d" });
+  await first.schedule("moved", { task: "remind", every: "1d" });
+  await first.start();
+  await first.shutdown();
+
+  await using kron = createKron({ dataDir });
+  const remind = kron.task("remind", noop);
+  await remind.schedule("renamed", { every: "1d" });
+  await kron.start();
+
+  assert.strictEqual((await kron.timers.get("renamed"))?.options.task, "remind");
+  assert.strictEqual((await remind.schedule("moved", { every: "2d" })).action, "updated");
 });
 
 test.run();

@@ -110,22 +110,4 @@ test("a definition validates payloads without its handler, and parses them for i
   await kron.shutdown();
 });
 
-test("a task's handle can't be made to run a command, load a module, or request a URL", async () => {
-  const kron = createKron();
-  const echo = kron.task("echo", () => undefined);
-  await kron.start();
-  const { id } = await echo.enqueue(null, { after: "1h" });
-
-  const url = "http://127.0.0.1:1/";
-  for (const option of [{ command: ["id"] }, { module: "./job.js" }, { http: url }, { heartbeat: url }]) {
-    const body = { after: "1h", ...option };
-    await assert.rejects(echo.schedule("timer", body as never), invalidOption);
-    await assert.rejects(echo.schedule("timer", { ...body, task: null } as never), invalidOption);
-    await assert.rejects(echo.enqueue(null, body), invalidOption);
-    await assert.rejects(echo.enqueueMany([{ ...body, payload: null }]), invalidOption);
-    await assert.rejects(echo.jobs.update(id, body), invalidOption);
-  }
-  await kron.shutdown();
-});
-
 test.run();

@@ -62,6 +62,26 @@ test("a script enqueues into an empty database without start(), and the jobs run
   await worker.shutdown();
 });
 
+test("a task's handle can't replace a declared timer from a worker, a producer, or a transaction", async () => {
+  await using worker = stores.createFactory()();
+  const remind = worker.task("remind", () => undefined);
+  await remind.schedule("daily", { every: "1d" });
+  await worker.start();
+  await rejects(remind.schedule("daily", { every: "2d" }), { code: "KRON_ID_TAKEN" });
+
+  await using web = createProducer();
+  await web.task("remind", () => undefined).schedule("daily", { every: "3d" });
+
+  await stores.pool.transaction((transaction) => remind.within(transaction).schedule("daily", { every: "4d" }));
+
+  await until(
+    async () => (await sql("select 1 from kron.outbox where error is null")).length === 0,
+    "the rows are read",
+  );
+  is((await worker.timers.get("daily"))?.options.every, "1d");
+  is((await sql("select 1 from kron.outbox")).length, 2);
+});
+
 test("a script's shutdown waits for the enqueues that it didn't await", async () => {
   stores.createFactory();
   const script = createProducer();

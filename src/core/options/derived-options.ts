@@ -32,7 +32,6 @@ export type DerivedOption = (typeof derivedOptions)[number];
 export interface ChangedWork {
   readonly task: string;
   readonly payload: unknown;
-  readonly previousTask: string | undefined;
 }
 
 /** Validates a task's `group` option. Throws `KRON_OPTION_INVALID`. */
@@ -67,16 +66,16 @@ export function withDerivedOptions<Options extends RawOptions>(options: Options,
   return withDerived("cost", grouped, task);
 }
 
-/** Returns the options that an update has to derive again: those that it resets, or omits from a new payload or task. */
+/** Returns the options that an update has to derive again: those that it resets, or omits from a new payload. */
 export function optionsToDerive(changes: RawOptions): DerivedOption[] {
-  const changesWork = changes.task !== undefined || changes.payload !== undefined;
-  return derivedOptions.filter((option) => changes[option] === null || (changes[option] === undefined && changesWork));
+  const hasPayload = changes.payload !== undefined;
+  return derivedOptions.filter((option) => changes[option] === null || (changes[option] === undefined && hasPayload));
 }
 
 /** Like `withDerivedOptions`, for an update. `task` and `payload` are what the job or timer will have afterward. */
 export function withDerivedChanges(
   changes: RawOptions,
-  { task, payload, previousTask }: ChangedWork,
+  { task, payload }: ChangedWork,
   findTask: FindTask,
 ): RawOptions {
   const result = { ...changes };
@@ -84,10 +83,6 @@ export function withDerivedChanges(
     const value = withDerived<RawOptions>(option, { task, payload }, findTask(task))[option];
     if (value !== undefined) result[option] = value;
   }
-
-  // A cost that the previous task derived is in that task's units.
-  const hasLeftTask = previousTask !== undefined && previousTask !== task;
-  if (hasLeftTask && findTask(previousTask)?.cost !== undefined) result.cost ??= null;
   return result;
 }
 

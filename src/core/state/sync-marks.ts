@@ -23,6 +23,10 @@ export class SyncMarks {
     return [...this.#byId.values()];
   }
 
+  has(id: string): boolean {
+    return this.#byId.has(id);
+  }
+
   /** Whether setting these marks would stay within `maxMarkBytes`. */
   hasRoomFor(marks: readonly LoggedMark[]): boolean {
     const growth = marks.reduce((sum, mark) => sum + Math.max(0, bytesOf(mark) - bytesOf(this.#byId.get(mark[0]))), 0);

@@ -42,6 +42,17 @@ export class DeclaredTimers {
     return this.own !== undefined || this.#engine.apps.registry.ready.some(({ timers }) => timers !== undefined);
   }
 
+  /** Whether an app's code or a config file declares this ID. */
+  has(id: string): boolean {
+    const { state } = this.#engine;
+    if (this.#isDeclared(id) || state.syncMarks.has(id)) return true;
+
+    // While a worker is running, a recurring timer that it doesn't declare is left over from an earlier release.
+    const timerIndex = state.timers.indexOf(id);
+    if (timerIndex === undefined || state.timers.declaredTime.get(timerIndex) === 0) return false;
+    return state.isJob(timerIndex) || !this.hasWorker;
+  }
+
   isUndeclared(timerIndex: number): boolean {
     const { state } = this.#engine;
     const { timers } = state;

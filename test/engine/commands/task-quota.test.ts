@@ -2,6 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { openApi } from "../../../src/api/handlers/engine-api.ts";
+import { internalsOf } from "../../../src/app/kron-internals.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { noLimitFields } from "../../../src/core/policy/queue-limits.ts";
 import type { Kron } from "../../../src/kron.ts";
@@ -35,7 +36,7 @@ test("every change that would add a name is rejected, but only for that tenant",
     () => acme.enqueue("a-0", null, { onDead: "new" }),
     () => acme.enqueueMany([{ task: "a-0", id: "first" }, { task: "new" }]),
     () => acme.schedule("nightly", { every: "1d", task: "new" }),
-    () => acme.jobs.update("a-0", { task: "new" }),
+    () => internalsOf(kron).execute("job.update", { id: scopedId("acme", "a-0"), options: { task: "new" } }, null),
     () => acme.timers.trigger("done"),
     () => acme.queue("done").pause(),
   ])

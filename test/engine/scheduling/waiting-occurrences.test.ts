@@ -23,7 +23,7 @@ async function createPausedReport(options: Pick<ScheduleOptions, "misfire" | "ov
   const task = kron.task("report", ({ scheduledAt }) => void hours.push(scheduledAt.getUTCHours()));
 
   await task.queue.pause();
-  await task.schedule("t", { cron: hourly, ...options });
+  await kron.schedule("t", { task, cron: hourly, ...options });
 
   const waiting = async () => (await task.jobs.list({ state: "waiting" })).items;
   const resume = async () => {

@@ -13,6 +13,7 @@ import { toDate } from "../../../system/system.ts";
 import { type EnqueuedJob, toEnqueuedJob } from "../finished.ts";
 import { defaultJobsPerPage, timerActionNames, timerChanges } from "../operations.ts";
 import { type HistoryQuery, parseInput, parseTimerChange, type TimerChanges } from "../params.ts";
+import { requireAllowedOptions } from "./allowed-options.ts";
 import {
   type BulkChange,
   type BulkFilter,
@@ -68,6 +69,8 @@ export interface Timers<Query = TimerListQuery> {
   nextRuns(id: string, count?: number): Promise<ReturnType<ToDate>[]>;
   /**
    * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option.
+   * It rejects a target, `onDead`, and `heartbeat`, so that your users' input can't choose code or a URL. To change
+   * those, call `schedule` again.
    *
    * @throws The same errors as `schedule`.
    * @example
@@ -148,7 +151,10 @@ export function createTimersHandle(backend: HandleBackend, jobs: Jobs): Timers {
     history: async (id: string, query = {}) => backend.history(parseId(id), query),
     nextRuns: async (id: string, count = 10) =>
       (await backend.call("timer.next", { id: parseId(id), count })).map(toDate),
-    update: async (id: string, options: TimerChanges) => backend.updateTimer(parseId(id), options),
+    update: async (id: string, options: TimerChanges) => {
+      requireAllowedOptions("update", options);
+      return backend.updateTimer(parseId(id), options);
+    },
   });
 }
 

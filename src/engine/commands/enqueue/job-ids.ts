@@ -69,7 +69,7 @@ export class JobIds {
 
     const definition = state.definitionOf(timerIndex);
     const isReusable = state.isIdFree(timerIndex) || isRerun(job, state.timers.status.get(timerIndex));
-    return isReusable && !isOffLimits(definition, job) ? undefined : definition;
+    return isReusable && !state.isDeclaredJob(timerIndex) && !isOffLimits(definition, job) ? undefined : definition;
   }
 
   /** Returns the definition of the timer with this ID, or undefined if the ID is free. */

@@ -1,0 +1,101 @@
+import type { Mutant } from "./mutant.ts";
+
+/** Bugs that let request data widen a call, or choose what runs. */
+export const requestData: readonly Mutant[] = [
+  {
+    bug: "a bulk change takes timer: false for an ID",
+    file: "src/api/contract/handles/job-handle.ts",
+    from: "filter.timer === false",
+    to: "false",
+    killedBy: ["app/request-data", "a bulk change only takes"],
+  },
+  {
+    bug: "id:* counts as a condition",
+    file: "src/core/views/search-syntax.ts",
+    from: 'value === "*"',
+    to: "false",
+    killedBy: ["app/request-data", "a bulk change only takes"],
+  },
+  {
+    bug: "jobs.update chooses a task",
+    file: "src/api/contract/handles/job-handle.ts",
+    from: 'requireAllowedOptions("update", validateJobChanges(options))',
+    to: "validateJobChanges(options)",
+    killedBy: ["app/request-data", "only a definition can choose"],
+  },
+  {
+    bug: "timers.update chooses a command",
+    file: "src/api/contract/handles/timer-handle.ts",
+    from: 'requireAllowedOptions("update", options)',
+    killedBy: ["app/request-data", "only a definition can choose"],
+  },
+  {
+    bug: "a tenant's handle schedules a command",
+    file: "src/kron.ts",
+    from: 'requireAllowedOptions("tenant", options)',
+    killedBy: ["app/request-data", "only a definition can choose"],
+  },
+  {
+    bug: "a task's handle takes another task's timer",
+    file: "src/engine/commands/registration.ts",
+    from: "mayChange && !isConfined",
+    to: "mayChange",
+    killedBy: ["app/request-data", "can't replace another task's timer"],
+  },
+  {
+    bug: "a task's handle drops a heartbeat",
+    file: "src/engine/commands/registration.ts",
+    from: "isConfined || isMergingRow",
+    to: "isMergingRow",
+    killedBy: ["app/request-data", "can't replace another task's timer"],
+  },
+  {
+    bug: "a task's handle takes a timer that has ended",
+    file: "src/engine/commands/schedules.ts",
+    from: "isConfined || !isRerun",
+    to: "!isRerun",
+    killedBy: ["app/request-data", "can't replace another task's timer"],
+  },
+  {
+    bug: "a task's handle replaces a declared timer",
+    file: "src/engine/commands/schedules.ts",
+    from: "this.#engine.declaredTimers.has(id)",
+    to: "false",
+    killedBy: ["app/request-data", "can repeat a declaration"],
+  },
+  {
+    bug: "a task's handle replaces a config file's timer",
+    file: "src/engine/apps/declared-timers.ts",
+    from: "state.syncMarks.has(id)",
+    to: "false",
+    killedBy: ["app/request-data", "can repeat a declaration"],
+  },
+  {
+    bug: "another task reuses a declared job's ID",
+    file: "src/engine/commands/enqueue/job-ids.ts",
+    from: "isReusable && !state.isDeclaredJob(timerIndex)",
+    to: "isReusable",
+    killedBy: ["app/request-data", "can repeat a declaration"],
+  },
+  {
+    bug: "a refused call replaces one that's waiting",
+    file: "src/engine/commands/schedules.ts",
+    from: "isConfinedToTask(later) && !isConfinedToTask(earlier)",
+    to: "false",
+    killedBy: ["app/request-data", "a refused call doesn't take"],
+  },
+  {
+    bug: "an attached app's handle isn't confined",
+    file: "src/api/workers/app-requests.ts",
+    from: "params[13] === true",
+    to: "false",
+    killedBy: ["postgres/producers.integration", "can't replace a declared timer"],
+  },
+  {
+    bug: "a handle's row isn't confined",
+    file: "src/host/outbox/outbox-rows.ts",
+    from: "String(requestId).startsWith(taskRequestPrefix)",
+    to: "false",
+    killedBy: ["postgres/producers.integration", "can't replace a declared timer"],
+  },
+];
