@@ -168,6 +168,21 @@ test("an update can't remove a heartbeat or an onDead task, and keeps them", asy
   assert.deepEqual([options.every, options.onDead, typeof options.heartbeat], ["2d", "apologize", "string"]);
 });
 
+test("a Retry-After header pauses a queue for at most a day", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const { queue } = kron.task("mail", noop);
+
+  for (const [length, days] of [
+    ["3000000000", 1],
+    ["Fri, 31 Dec 2083 23:59:59 GMT", 1],
+    ["3d", 3],
+  ] as const) {
+    await queue.pause({ for: length });
+    assert.strictEqual((await queue.status()).pause?.untilMs, kron.clock.nowMs() + days * 86_400_000);
+    await queue.resume();
+  }
+});
+
 test("a pause can't forge its request ID or its author", async () => {
   await using kron = await createTestKron({ logger: false });
   for (const option of ["requestId", "by"]) await assert.rejects(kron.pauseAll({ [option]: "admin" }), invalid(option));

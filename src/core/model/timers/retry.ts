@@ -148,7 +148,7 @@ function mix(value: number): number {
 const nonRetriableName = "NonRetriableError";
 const secondMs = 1_000;
 /** Caps a `Retry-After` header at one day. */
-const maxRetryAfterMs = 86_400_000;
+export const maxRetryAfterMs = 86_400_000;
 /** How long a snooze or a pause lasts if its `Retry-After` header is missing. */
 export const missingRetryAfterMs = 30_000;
 
@@ -230,8 +230,8 @@ function parseHandlerDelay(delay: unknown, label: string): number {
   if (typeof delay === "number") return parseDuration(Math.max(0, delay), label);
 
   const isSeconds = typeof delay === "string" && /^-?\d+(\.\d+)?$/.test(delay.trim());
-  if (isSeconds && Number(delay) <= 0) return 0;
-  return parseDuration(isSeconds ? `${delay}s` : delay, label);
+  if (!isSeconds) return parseDuration(delay, label);
+  return Math.min(maxRetryAfterMs, Math.max(0, Math.round(Number(delay) * secondMs)));
 }
 
 /** Returns how long to snooze for, or undefined unless this is a `SnoozeError`. */
