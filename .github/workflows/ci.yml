@@ -16,7 +16,7 @@ jobs:
   linux:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:

@@ -22,7 +22,7 @@ test("each mutant matches exactly one place", () => {
 });
 
 test("each mutant names a test that runs before a merge", () => {
-  const patterns = (read(".ci/run").match(/\S+\.integration\b/g) ?? []).flatMap(expandBraces);
+  const patterns = (read(".ci/run").match(/\S+(\.integration\b|\/(?= ))/g) ?? []).flatMap(expandBraces);
 
   for (const { bug, killedBy } of mutants) {
     const [file, title] = killedBy;

@@ -45,8 +45,7 @@ export class MutationRunner {
 
   #runTest([file, title]: Killer): Promise<FileResult> {
     const root = join(this.#root, "dist/test");
-    // The tier only leaves out `test.slow`, which `.ci/run` doesn't run.
-    const options = { root, title, selectedTiers: ["unit"], stallTimeoutMs: 60_000 } as const;
+    const options = { root, title, selectedTiers: ["unit", "integration"], stallTimeoutMs: 60_000 } as const;
     return new Promise((onResult) => void runTestFiles([`${file}.test.js`], { ...options, onResult }));
   }
 
