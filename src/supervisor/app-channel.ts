@@ -13,6 +13,7 @@ import { closeSync, openSync, rmSync } from "node:fs";
 import { type AddressInfo, createServer, type Server, Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { StringDecoder } from "node:string_decoder";
 import type { Clock, Random } from "../ports.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
@@ -104,15 +105,23 @@ export interface AppPeerListener {
   closed(): void;
 }
 
+/** Returns the app that has this key, if any. */
+type FindApp = (key: string) => App | undefined;
+
+interface App {
+  accept(peer: AppPeer): AppPeerListener;
+}
+
 /** Node's internal handle for a Unix socket. */
 interface Pipe {
   readonly fd: number;
   open(fd: number): number;
+  readStop(): number;
   close(done?: () => void): void;
   writeUtf8String(request: object, text: string, socket: object): number;
 }
 
-const maxLineChars = 4_096;
+const maxLineLength = 4_096;
 /** Any local user can connect to an abstract socket. */
 const unauthenticatedLimits = { maxConnections: 256, timeoutMs: 30_000 };
 
@@ -121,16 +130,15 @@ export class AppChannel {
   /** On Linux this is an abstract socket, which doesn't need a writable directory and can't be deleted. */
   readonly path: string;
   readonly #unauthenticated: UnauthenticatedConnections;
-  readonly #accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined;
+  readonly #findApp: FindApp;
   readonly #server: Server;
-  readonly #sockets = new Set<Socket>();
+  readonly #authenticated = new Set<Socket>();
 
-  /** `accept` returns undefined for an unknown key. */
-  constructor(clock: Clock, random: Random, accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined) {
+  constructor(clock: Clock, random: Random, findApp: FindApp) {
     this.path = channelPath(`kron-${randomId(random)}`);
     this.#unauthenticated = new UnauthenticatedConnections(clock, unauthenticatedLimits);
-    this.#accept = accept;
-    this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#onConnection(accepted));
+    this.#findApp = findApp;
+    this.#server = createServer((socket) => this.#authenticate(socket));
     // Without the channel, an app just binds its own sockets.
     this.#server.on("error", () => undefined);
     this.#server.listen(this.path).unref();
@@ -138,12 +146,37 @@ export class AppChannel {
 
   close(): void {
     this.#server.close();
-    for (const socket of this.#sockets) socket.destroy();
+    this.#unauthenticated.closeAll();
+    for (const socket of this.#authenticated) socket.destroy();
     if (this.path.startsWith("/")) rmSync(this.path, { force: true });
   }
 
-  #onConnection(accepted: Socket): void {
-    const { socket, sendWith } = lacksSocketPassing ? { socket: accepted.resume() } : enableSocketPassing(accepted);
+  /** Reads plain bytes up to the end of the first line, and closes the connection unless that has an app's key. */
+  #authenticate(socket: Socket): void {
+    let received = Buffer.alloc(0);
+    const onData = (chunk: Buffer): void => {
+      received = Buffer.concat([received, chunk]);
+      const lineEnd = received.indexOf("\n");
+      if (lineEnd === -1) {
+        if (received.length > maxLineLength) socket.destroy();
+        return;
+      }
+
+      const key = parseLine(received.toString("utf8", 0, lineEnd))?.key;
+      const app = typeof key === "string" ? this.#findApp(key) : undefined;
+      if (app === undefined) return void socket.destroy();
+
+      this.#unauthenticated.markAuthenticated(socket);
+      this.#serve(app, socket.off("data", onData), received);
+    };
+
+    this.#unauthenticated.add(socket);
+    socket.on("data", onData).on("error", () => undefined);
+  }
+
+  /** Delivers an authenticated connection's messages, starting with those already `received`. */
+  #serve(app: App, accepted: Socket, received: Buffer): void {
+    const { socket, sendWith } = lacksSocketPassing ? { socket: accepted } : enableSocketPassing(accepted);
     const peer: AppPeer = {
       send: (message, handle) => {
         if (socket.destroyed) return;
@@ -154,29 +187,28 @@ export class AppChannel {
       close: () => socket.destroy(),
     };
 
-    this.#unauthenticated.add(socket);
-    let listener: AppPeerListener | undefined;
-    let rest = "";
-    this.#sockets.add(socket);
-
-    socket.setEncoding("utf8").on("data", (text: string) => {
-      const lines = (rest + text).split("\n");
-      rest = lines.pop() ?? "";
-      for (const message of lines.map(parseLine)) {
-        listener ??= this.#accept(message?.key, peer);
-        if (message === undefined || listener === undefined) return peer.close();
-        this.#unauthenticated.markAuthenticated(socket);
-        listener.message(message);
-      }
-      if (rest.length > maxLineChars) peer.close();
-    });
-
+    const listener = app.accept(peer);
+    this.#authenticated.add(socket);
     // `close` always follows an error.
     socket.on("error", () => undefined).on("end", peer.close);
     socket.on("close", () => {
-      this.#sockets.delete(socket);
-      listener?.closed();
+      this.#authenticated.delete(socket);
+      listener.closed();
     });
+
+    const decoder = new StringDecoder();
+    let rest = "";
+    const onData = (chunk: Buffer): void => {
+      const lines = (rest + decoder.write(chunk)).split("\n");
+      rest = lines.pop() ?? "";
+      for (const message of lines.map(parseLine)) {
+        if (message === undefined) return void socket.destroy();
+        listener.message(message);
+      }
+      if (rest.length > maxLineLength) socket.destroy();
+    };
+    socket.on("data", onData);
+    onData(received);
   }
 }
 
@@ -194,6 +226,8 @@ function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | un
 /**
  * Upgrades a connection so that it can pass sockets. Node only supports that on a child process's IPC channel, using a
  * handle created in IPC mode, so we open a second handle on the same descriptor.
+ *
+ * The peer must be authenticated. Such a handle also receives descriptors, and Node aborts if one isn't a socket.
  */
 function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line: string, handle: object): void } {
   const first = (accepted as unknown as { _handle: Pipe })._handle;
@@ -205,6 +239,8 @@ function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line:
   const pipe = new (first.constructor as new (mode: number) => Pipe)(ipcMode);
   const { fd } = first;
   const { close } = pipe;
+  // libuv only lets one handle watch a descriptor.
+  first.readStop();
   pipe.open(fd);
 
   pipe.close = (done) => {

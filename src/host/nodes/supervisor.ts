@@ -103,9 +103,7 @@ export class Supervisor {
     this.#deps = deps;
     this.#host = host;
     this.#sockets = new AppSockets(runtime.clock, () => this.#instances.isStarting);
-    this.#channel = new AppChannel(runtime.clock, runtime.random, (key, peer) =>
-      this.#processOf(String(key))?.accept(peer),
-    );
+    this.#channel = new AppChannel(runtime.clock, runtime.random, (key) => this.#processOf(key));
 
     this.#log = new RotatingLog({
       path: join(dataDir, "logs", "app.log"),
