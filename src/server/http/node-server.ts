@@ -39,6 +39,8 @@ export function createHttpServer(handle: Handle, credentials: Credentials | unde
   server.maxHeadersCount = 0;
   server.maxConnections = maxConnections;
 
+  // A failed accept emits "error", which would otherwise end the process.
+  server.on("error", () => undefined);
   server.on("connection", (socket) => connections.onConnection(socket));
   server.on("clientError", (error: ParseError, socket) => {
     const repaired = credentials === undefined ? repairUrl(error, socket) : undefined;

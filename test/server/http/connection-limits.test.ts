@@ -11,6 +11,7 @@ import {
   maxPipelinedRequests,
 } from "../../../src/server/http/connection-limits.ts";
 import { type HttpLimits, httpLimits } from "../../../src/server/http/http-limits.ts";
+import { createHttpServer } from "../../../src/server/http/node-server.ts";
 import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { suite } from "../../support/suite.ts";
 import { follow, type HttpRig, startRig } from "./http-rig.ts";
@@ -114,6 +115,12 @@ test("a connection only counts toward its latest tenant's share, and only until 
     for (const tenant of ["acme", "rival"]) is(markAuthenticated(request.socket, tenant), true);
     await once(request.socket.destroy(), "close");
   }
+});
+
+test("a failed accept doesn't end the process", () => {
+  const server = createHttpServer(() => undefined, undefined);
+
+  is(server.emit("error", new Error("accept EMFILE")), true);
 });
 
 test.run();
