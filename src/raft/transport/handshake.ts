@@ -11,6 +11,7 @@ import { parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Clock, Random } from "../../ports.ts";
+import { describe } from "../../primitives/describe.ts";
 import { codeOf, isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../../primitives/guards.ts";
 import { isWrongSecret, pskClientOptions } from "../../system/net/pre-shared-key.ts";
@@ -219,7 +220,9 @@ export function nextFrame(
 function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = unpackFields(frame);
   if (version !== protocolVersion)
-    throw handshakeError(`unsupported protocol version ${String(version)}. Run the same version of Kron on every node`);
+    throw handshakeError(
+      `unsupported protocol version ${describe(version)}. Run the same version of Kron on every node`,
+    );
 
   const isValidPurpose = purpose === "raft" || purpose === "fetch" || purpose === "call" || purpose === "app";
   const strings = [cluster, incarnation, address];
