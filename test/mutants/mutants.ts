@@ -1,4 +1,5 @@
 import { access } from "./access.ts";
+import { authentication } from "./authentication.ts";
 import { calls } from "./calls.ts";
 import type { Mutant } from "./mutant.ts";
 import { raft } from "./raft.ts";
@@ -6,4 +7,12 @@ import { requestData } from "./request-data.ts";
 import { reservations } from "./reservations.ts";
 import { syncs } from "./syncs.ts";
 
-export const mutants: readonly Mutant[] = [...syncs, ...access, ...requestData, ...reservations, ...calls, ...raft];
+export const mutants: readonly Mutant[] = [
+  ...access,
+  ...authentication,
+  ...calls,
+  ...raft,
+  ...requestData,
+  ...reservations,
+  ...syncs,
+];

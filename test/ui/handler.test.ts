@@ -3,6 +3,7 @@ import { quiet } from "../../scripts/harness/quiet.ts";
 import { type Operation, operations } from "../../src/api/contract/operations.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { VirtualClock } from "../../src/testing.ts";
+import type { Login } from "../../src/ui/browser-protocol.ts";
 import { allowedOperations, Handler, type Viewer } from "../../src/ui/handler.ts";
 import { suite } from "../support/suite.ts";
 
@@ -12,15 +13,19 @@ const test = suite("dashboard handler");
 class Dashboard {
   viewer: Viewer | undefined = { name: "ann", canChange: true, tenant: "acme" };
   readonly clock = new VirtualClock();
-  readonly #handler = new Handler<undefined>({
-    login: "token",
-    hostNames: undefined,
-    clock: this.clock,
-    logger: quiet,
-    about: () => ({ title: "shop", source: "/srv/shop" }),
-    authenticate: () => this.viewer ?? Promise.reject(new KronError("KRON_UNAUTHORIZED", "The token was revoked")),
-    execute: async (_name, input) => input,
-  });
+  readonly #handler: Handler<undefined>;
+
+  constructor(login: Login = "token") {
+    this.#handler = new Handler<undefined>({
+      login,
+      hostNames: undefined,
+      clock: this.clock,
+      logger: quiet,
+      about: () => ({ title: "shop", source: "/srv/shop" }),
+      authenticate: () => this.viewer ?? Promise.reject(new KronError("KRON_UNAUTHORIZED", "The token was revoked")),
+      execute: async (_name, input) => input,
+    });
+  }
 
   post(query: string, body: object = {}) {
     return this.#handler.handle({
@@ -90,6 +95,40 @@ test("finished calls and streams don't count toward the limits", async () => {
     await dashboard.read("call=overview");
     await (await dashboard.openPulse()).return();
   }
+});
+
+test("a user can name their own tenant, but not an invalid one", async () => {
+  const dashboard = new Dashboard();
+  is((await dashboard.read("call=all.pause&tenant=acme")).tenant, "acme");
+
+  dashboard.viewer = { name: "ann", canChange: true, tenant: null };
+  is((await dashboard.read("call=all.pause&tenant=rival")).tenant, "rival");
+  is((await dashboard.post("call=all.pause&tenant=%00")).status, 400);
+});
+
+test("a stream ends with an error once its login is revoked", async () => {
+  for (const [login, pulsesLeft] of [
+    ["token", 0],
+    ["application", 4],
+  ] as const) {
+    const dashboard = new Dashboard(login);
+    const pulses = await dashboard.openPulse();
+    const nextLine = async () => {
+      const [{ value }] = await Promise.all([pulses.next(), dashboard.clock.advance("1s")]);
+      return JSON.parse(String(value));
+    };
+
+    dashboard.viewer = undefined;
+    for (let count = 0; count < pulsesLeft; count++) is((await nextLine()).error, undefined);
+    is((await nextLine()).error?.code, "KRON_UNAUTHORIZED");
+  }
+});
+
+test("limits a tenant's concurrent calls", async () => {
+  const dashboard = new Dashboard();
+  const responses = await Promise.all(Array.from({ length: 65 }, () => dashboard.post("call=overview")));
+
+  equal([responses[0]?.status, responses.at(-1)?.status], [200, 429]);
 });
 
 test.run();

@@ -109,4 +109,39 @@ test("a job whose response can't be sent goes to the next worker", async () => {
   is((await rig.api.claim({ ...input, workerId: "next", signal })).length, 1);
 });
 
+test("the dashboard audits and rate limits guesses", async () => {
+  const limit = { perSecond: 1, burst: 1, maxKeys: 9 };
+  rig = await startRig({ methods: new ServiceRig().methods, clock: new VirtualClock(), limit });
+
+  is(await statusOf("guess", "POST", "/ui?session"), 401);
+  is(await statusOf("guess", "POST", "/ui?session"), 429);
+  is(rig.audited.length, 1);
+});
+
+test.slow("only a follower catches up before it rejects an unknown token, and then checks it again", async () => {
+  rig = await startRig();
+  const cases = [
+    { isLeading: false, before: "unknown", after: "operator", expected: 200 },
+    { isLeading: false, before: "unknown", after: "unknown", expected: 401 },
+    { isLeading: false, before: "reader", after: "operator", expected: 403 },
+    { isLeading: true, before: "unknown", after: "operator", expected: 401 },
+  ];
+
+  for (const { isLeading, before, after, expected } of cases) {
+    let token = before;
+    const catchUp = async () => {
+      token = after;
+    };
+    const node = await startRig({
+      authenticator: { authenticate: () => byName.authenticate(`Bearer ${token}`) },
+      api: { ...rig.api, catchUp },
+      cluster: { isLeading, request: async () => undefined, handleRequests: () => undefined },
+    });
+
+    const { status } = await node.send("PUT", "/v1/timers/daily", { token, body: { task: "mail", every: "1d" } });
+    await node.close();
+    is(status, expected);
+  }
+});
+
 test.run();
