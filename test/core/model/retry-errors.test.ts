@@ -5,7 +5,9 @@ import {
   NonRetriableError,
   RetryAfterError,
   retryDelayMs,
+  snoozeMsOf,
 } from "../../../src/core/model/timers/retry.ts";
+import { maxDurationMs } from "../../../src/core/time/duration.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("retry errors");
@@ -54,6 +56,12 @@ test("a Retry-After header in seconds sets a minimum delay, capped at one day", 
     [delayFor({ retryAfter: "Sun, 06 Nov 2026 08:49:37 GMT" }), delayFor({ retryAfterMs: -1 })],
     [30_000, 30_000],
   );
+});
+
+test("a delay in an error's details can't exceed the longest duration", () => {
+  const errorWith = (name: string) => ["Error", "Busy", null, null, { [name]: Number.MAX_SAFE_INTEGER }] as const;
+  assert.is(retryDelayMs(errorWith("retryAfterMs"), 0, 0), maxDurationMs);
+  assert.is(snoozeMsOf(errorWith("snoozeMs")), maxDurationMs);
 });
 
 test.run();

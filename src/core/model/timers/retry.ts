@@ -5,6 +5,7 @@
  */
 
 import { unreachable } from "../../../primitives/assert.ts";
+import { isNonNegativeInteger } from "../../../primitives/guards.ts";
 import { type DurationInput, maxDurationMs, parseDuration } from "../../time/duration.ts";
 import { parseHttpDate, parseInstant } from "../../time/instant.ts";
 import { errorFields, type LoggedError, retryInstruction } from "../runs/logged-error.ts";
@@ -237,8 +238,12 @@ function parseHandlerDelay(delay: unknown, label: string): number {
 /** Returns how long to snooze for, or undefined unless this is a `SnoozeError`. */
 export function snoozeMsOf(error: LoggedError): number | undefined {
   const { details } = errorFields(error);
-  const snoozeMs = details?.snoozeMs;
-  return typeof snoozeMs === "number" && Number.isSafeInteger(snoozeMs) && snoozeMs >= 0 ? snoozeMs : undefined;
+  return toDelayMs(details?.snoozeMs);
+}
+
+/** A worker can put anything in an error's details, without going through `parseRetryDelay`. */
+function toDelayMs(value: unknown): number | undefined {
+  return isNonNegativeInteger(value) ? Math.min(maxDurationMs, value) : undefined;
 }
 
 /**
@@ -268,7 +273,8 @@ export function hasRetryDelay(error: LoggedError): boolean {
 export function retryDelayMs(error: LoggedError, policyMs: number, nowMs: number): number {
   const { details } = errorFields(error);
   const { retryAfterMs, retryAtMs, retryAfter } = details ?? {};
-  if (typeof retryAfterMs === "number" && Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 0) return retryAfterMs;
+  const requestedMs = toDelayMs(retryAfterMs);
+  if (requestedMs !== undefined) return requestedMs;
   if (typeof retryAtMs === "number" && Number.isSafeInteger(retryAtMs))
     return Math.min(maxDurationMs, Math.max(0, retryAtMs - nowMs));
   if (typeof retryAfter !== "string" || !/^\d+$/.test(retryAfter)) return policyMs;
