@@ -1,36 +1,49 @@
 /** Describes what a request acts on, for the `target` field of an audit record. */
 
+import { type Operation, operations } from "../../api/contract/operations.ts";
+import { toSnakeCase } from "../../api/contract/schemas/json-codec.ts";
 import { truncateText } from "../../primitives/describe.ts";
 import { isPlainObject } from "../../primitives/guards.ts";
 
-/**
- * Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so
- * they're never included.
- */
-const labels = {
+/** The inputs of changes that are never recorded. Any other is, so list a new one here if it may hold a secret. */
+const excludedFields = new Set([
+  // These may hold secrets.
+  ...["payload", "options", "jobs", "imported", "token", "tokens"],
+  // These don't affect what changes.
+  ...["requestId", "traceparent", "targets", "by", "reason"],
+  // The transport decides this.
+  "tenant",
+]);
+
+/** The fields that come first, including those that only reads and HTTP routes have. The rest are labeled by name. */
+const labels: Readonly<Record<string, string>> = {
   action: "action",
   dryRun: "dry_run",
   id: "timer",
   name: "timer",
   timerId: "timer",
   ids: "timer",
+  timer: "of_timer",
   runId: "run",
   workerId: "worker",
   nodeId: "node",
-  queue: "queue",
-  prefix: "prefix",
   task: "task",
   tasks: "task",
   tags: "tag",
-  group: "group",
-  state: "state",
-  error: "error",
-  text: "text",
-  query: "query",
-} as const;
+};
+
+const changeFields = Object.values<Operation>(operations)
+  .filter(({ audit }) => audit === "change")
+  .flatMap(({ input }) => Object.keys(input?.json.properties ?? {}))
+  .filter((field) => !excludedFields.has(field));
+
+const recordedFields = new Map(
+  [...Object.keys(labels), ...changeFields].map((field) => [field, labels[field] ?? toSnakeCase(field)]),
+);
 
 const maxValuesPerLabel = 10;
 const maxValueLength = 200;
+const maxShortLength = 50;
 
 /**
  * Returns the target in logfmt, such as `tenant=acme timer=nightly`, or undefined if the request names nothing. `input`
@@ -42,16 +55,22 @@ export function auditTarget(input: unknown, tenant: unknown): string | undefined
 
   const values = new Map<string, Set<string>>();
   if (typeof tenant === "string" && tenant !== "") values.set("tenant", new Set([tenant]));
-  for (const [field, label] of Object.entries(labels)) {
+  for (const [field, label] of recordedFields) {
     // In a selection, `error` is a filter. In a worker's report, it's the failure message.
     if (field === "error" && request.action === undefined) continue;
-    for (const value of items.flatMap((item) => item[field])) {
-      if (typeof value === "string" || value === true || (field === "group" && typeof value === "number"))
+    // An empty list isn't the same as no condition.
+    if (field === "ids" && Array.isArray(request.ids) && !values.has(label)) values.set(label, new Set());
+
+    for (const value of items.filter((item) => field in item).flatMap((item) => item[field])) {
+      if (typeof value === "string" || typeof value === "number" || value === true)
         values.set(label, (values.get(label) ?? new Set()).add(String(value)));
     }
   }
 
-  return [...values].flatMap(([label, all]) => formatPairs(label, [...all])).join(" ") || undefined;
+  // The record truncates its target, so long parts go last.
+  const parts = Array.from(values, ([label, all]) => formatPairs(label, [...all]).join(" "));
+  const rankOf = (part: string): number => Math.max(maxShortLength, part.length);
+  return parts.sort((a, b) => rankOf(a) - rankOf(b)).join(" ") || undefined;
 }
 
 function formatPairs(label: string, values: readonly string[]): string[] {
@@ -59,5 +78,5 @@ function formatPairs(label: string, values: readonly string[]): string[] {
     const text = truncateText(value, maxValueLength);
     return `${label}=${/^[\w.:/@-]+$/.test(text) ? text : JSON.stringify(text)}`;
   });
-  return values.length > pairs.length ? [`${label}_count=${values.length}`, ...pairs] : pairs;
+  return values.length === 0 || values.length > pairs.length ? [`${label}_count=${values.length}`, ...pairs] : pairs;
 }

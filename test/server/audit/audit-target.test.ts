@@ -1,6 +1,7 @@
 /** The `target` field of audit records. */
 
 import { equal, is, match } from "uvu/assert";
+import { operations } from "../../../src/api/contract/operations.ts";
 import { AuditChain, emptyChain, formatAuditLine, nextRecord } from "../../../src/server/audit/audit-record.ts";
 import { auditTarget } from "../../../src/server/audit/audit-target.ts";
 import { suite } from "../../support/suite.ts";
@@ -62,6 +63,27 @@ test("the hash covers the target", () => {
   for (const changed of [line.replace("timer=a", "timer=b"), line.replace('"target":"timer=a",', "")]) {
     is(new AuditChain().check(changed, 1).kind, "bad");
   }
+});
+
+test("records every field of a bulk change, each under its own label", () => {
+  for (const name of ["job.change", "timer.change", "queue.clear"] as const) {
+    const fields = Object.keys(operations[name].input.fields).filter((field) => !/^(tenant|by|requestId)$/.test(field));
+    for (const value of ["x", 0, true]) {
+      const target = auditTarget(Object.fromEntries(fields.map((field) => [field, value])), null);
+      is(target?.split(" ").length, fields.length, target);
+    }
+  }
+  is(auditTarget({ action: "cancel", ids: [], asOf: 5 }, null), "action=cancel timer_count=0 as_of=5");
+});
+
+test("omits fields that may hold secrets", () => {
+  const fields = ["payload", "options", "token", "tokens", "command", "http", "heartbeat", "result", "cursor", "error"];
+  is(auditTarget(Object.fromEntries(fields.map((field) => [field, "secret"])), null), undefined);
+});
+
+test("long values can't push the other fields out of a record", () => {
+  const ids = Array.from({ length: 10 }, (_, index) => String(index).repeat(200));
+  match(auditTarget({ action: "cancel", ids, abort: true }, null) ?? "", /^action=cancel abort=true timer=0/);
 });
 
 test.run();
