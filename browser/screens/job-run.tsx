@@ -6,7 +6,7 @@ import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
 import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson, pluralize } from "../../src/text/format.ts";
-import { bidiIsolate, capitalize, sentence } from "../../src/text/prose.ts";
+import { bidiIsolate, capitalize, sentence, withoutBidiControls } from "../../src/text/prose.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { describeAfterStart, otherTimerGroups } from "../causes.ts";
 import { bindText, Code, Icon, type IconName, JsonSection, Section, type WithChildren } from "../components.tsx";
@@ -142,11 +142,11 @@ export function Errors({
       <div
         class={`error ${hasRecovered ? "past" : ""} ${isRetrying ? "retrying" : ""} ${error.message.length > 200 ? "long" : ""}`}
       >
-        <strong dir="auto">{error.message.trim() || error.name}</strong>
+        <strong dir="auto">{withoutBidiControls(error.message.trim() || error.name)}</strong>
         <p class="soft">
           {sentence(
-            error.name !== "Error" && error.name,
-            !error.message.includes(error.code ?? "") && error.code,
+            error.name !== "Error" && bidiIsolate(error.name),
+            !error.message.includes(error.code ?? "") && bidiIsolate(error.code ?? ""),
           ).replace(/\.$/, ". ")}
           {capitalize(attemptLabel)}. {children}
         </p>
@@ -163,7 +163,7 @@ export function Errors({
             <li key={other.attempt}>
               <span class="faint nowrap">Attempt {other.attempt}</span>
               <span class="rest clamped" dir="auto">
-                {summarizeMessage(other.error.message)}
+                {withoutBidiControls(summarizeMessage(other.error.message))}
               </span>
             </li>
           ))}

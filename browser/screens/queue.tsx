@@ -16,7 +16,14 @@ import {
 } from "../../src/api/dashboard/queue-text.ts";
 import { describeIssue } from "../../src/core/health/describe.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
-import { bidiIsolate, formatDurationLabel, sentence, sentences, shortId } from "../../src/text/prose.ts";
+import {
+  bidiIsolate,
+  formatDurationLabel,
+  sentence,
+  sentences,
+  shortId,
+  withoutBidiControls,
+} from "../../src/text/prose.ts";
 import { ActivityChart } from "../activity/chart.tsx";
 import { Breadcrumbs, Link, type ScreenView, Section, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
@@ -274,8 +281,8 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
 /** Lists an error once for its dead jobs and once for its retrying ones, so that each count links to a single tab. */
 function TopErrors({ details: { queue, errors, hasAllErrors } }: DetailsProps): VNode {
   const rows = errors.flatMap(({ name, message, query, deadCount, retryingCount }) => [
-    { text: message || name, query, state: "dead", count: deadCount },
-    { text: message || name, query, state: "retrying", count: retryingCount },
+    { text: withoutBidiControls(message || name), query, state: "dead", count: deadCount },
+    { text: withoutBidiControls(message || name), query, state: "retrying", count: retryingCount },
   ]);
 
   return (

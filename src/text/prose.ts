@@ -1,5 +1,6 @@
 /** Builds the sentences that the dashboard, the terminal UI, and the CLI share. */
 
+import { escapeCharacter } from "../primitives/describe.ts";
 import { pluralize } from "./format.ts";
 
 const minuteMs = 60_000;
@@ -52,7 +53,16 @@ export function capitalize(text: string): string {
 
 /** Wraps right-to-left user text in Unicode bidi isolates, so it can't reorder the sentence around it. */
 export function bidiIsolate(text: string): string {
-  return /[\u0590-\u08ff\u200e\u200f\u202a-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
+  const safe = withoutBidiControls(text);
+  return /[\u0590-\u08ff\u200e\u200f\ufb1d-\ufefc]/.test(safe) ? `\u2068${safe}\u2069` : safe;
+}
+
+/**
+ * Escapes bidi overrides and embeddings, which reorder text even inside an isolate. Drops isolates, which could end the
+ * one around the text, but are often harmless formatting.
+ */
+export function withoutBidiControls(text: string): string {
+  return text.replace(/[\u202a-\u202e]/g, escapeCharacter).replace(/[\u2066-\u2069]/g, "");
 }
 
 /** Shortens a long ID for use in a sentence. Elides the middle, since IDs usually differ at the start or the end. */

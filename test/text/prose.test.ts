@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import {
+  bidiIsolate,
   formatDurationLabel,
   formatList,
   formatRoughDuration,
@@ -43,6 +44,12 @@ test("a long ID keeps both ends, and a right-to-left one is isolated", () => {
   assert.is(shortId("😀".repeat(64)), "😀".repeat(64));
   assert.is(shortId(`a${"😀".repeat(63)}z`), `a${"😀".repeat(31)}…${"😀".repeat(15)}z`);
   assert.is(shortId("\u05d0"), "\u2068\u05d0\u2069");
+});
+
+test("isolated text can't reverse itself or end its isolate", () => {
+  assert.is(bidiIsolate("eve\u202enimda"), "eve\\u202enimda");
+  assert.is(bidiIsolate("\u2069\u05d0"), "\u2068\u05d0\u2069");
+  assert.is(bidiIsolate(bidiIsolate("\u05d0")), "\u2068\u05d0\u2069");
 });
 
 test.run();
