@@ -149,7 +149,7 @@ function processesOf(
     return servesQueue ? [worker] : [];
   });
 
-  const names = nameProcesses(engine, workers);
+  const names = nameProcesses(engine, workers, owner);
   return workers
     .map((worker, at) => ({ name: names[at] as string, runningCount: runningByWorker.get(worker) ?? 0 }))
     .sort((a, b) => b.runningCount - a.runningCount);
