@@ -4,6 +4,7 @@ import { equal, is, match, not } from "uvu/assert";
 import { listProcesses, startsOf } from "../../src/api/dashboard/processes.ts";
 import { explainWait } from "../../src/api/health/explain-wait.ts";
 import { tenantSeparator } from "../../src/core/model/ids.ts";
+import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { codeOf } from "../support/runtimes.ts";
@@ -150,6 +151,37 @@ test("a tenant can't finish another's run, even under its worker's name", async 
 
   for (const tenant of ["acme", null])
     is((await service.rig.settle(work.api.report("w", tenant, [report])))[0]?.ok, false, String(tenant));
+});
+
+test("a tenant's queue only has slots of its own in that tenant's workers", async () => {
+  const service = new ServiceRig();
+  const work = new WorkerRig(service.rig);
+  const { queues } = service.rig.engine;
+  const media = (task: string) => ["media", [task], ...encodeLimits({ concurrency: 100 })] as const;
+  const slots = () =>
+    Array.from(queues.processes(), ({ worker }) => queues.concurrencyOf(queues.of("resize", "acme"), worker));
+
+  queues.declare(media("encode"));
+  for (const worker of [{ tenant: null }, { tenant: "acme", queues: [media("resize")] }])
+    await service.rig.settle(work.api.registerWorker({ id: "w", tasks: ["resize"], ...worker }));
+  equal(slots(), [0, 0, 100]);
+
+  await service.call("queue.update", { tenant: "acme", queue: "media", limits: { concurrency: 10_000 } });
+  equal(slots(), [0, 0, 10_000]);
+});
+
+test("a tenant isn't told the names of the shared processes that could run its jobs", async () => {
+  const service = new ServiceRig();
+  const work = new WorkerRig(service.rig);
+  for (const tenant of [null, "acme"])
+    await service.rig.settle(work.api.registerWorker({ id: `${tenant ?? "internal"}-host`, tenant, tasks: ["mail"] }));
+  await service.call("job.enqueue", { tenant: "acme", jobs: [{ id: "a", task: "mail" }] });
+  const hostsIn = async (name: string, input: object) =>
+    JSON.stringify(await service.call(name, input)).match(/\w+-host/g);
+
+  equal(await hostsIn("queue.details", { tenant: "acme", queue: "mail" }), ["acme-host"]);
+  equal(await hostsIn("job.explain", { id: idOf("acme", "a") }), ["acme-host"]);
+  equal(await hostsIn("queue.details", { queue: "mail" }), ["internal-host", "acme-host"]);
 });
 
 test.run();

@@ -1,10 +1,13 @@
 /** The limit on the names of a tenant's tasks and queues. */
 
 import * as assert from "uvu/assert";
+import type { WorkerRegistration } from "../../../src/api/contract/handles/work-api.ts";
 import { openApi } from "../../../src/api/handlers/engine-api.ts";
 import { internalsOf } from "../../../src/app/kron-internals.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
+import { Kind } from "../../../src/core/model/record.ts";
 import { noLimitFields } from "../../../src/core/policy/queue-limits.ts";
+import { TaskQuota } from "../../../src/engine/commands/task-quota.ts";
 import type { Kron } from "../../../src/kron.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../../support/runtimes.ts";
@@ -181,6 +184,104 @@ test.slow("logs once that there are too many issues to track", async () => {
   await kron.clock.advance("7m");
   assert.equal(logged, [{ untrackedCount: 10 }]);
   await kron.shutdown();
+});
+
+function openRegistrar(tenant: string | null = "acme") {
+  const { runtime, rig } = new ServiceRig();
+  const api = openApi(runtime);
+  const register = (id: string, declared: Partial<WorkerRegistration>) =>
+    codeOf(() => api.registerWorker({ id, tenant, tasks: [], ...declared }));
+  return { api, rig, register };
+}
+
+const queueOf = (name: string, tasks: readonly string[]) => [name, tasks, ...noLimitFields] as const;
+
+test("pairs of task and queue count across a tenant's workers", async () => {
+  const { api, rig, register } = openRegistrar();
+  const join = (id: string, queue = id) => register(id, { queues: [queueOf(queue, namesOf(100))] });
+
+  const codes = await rig.settle(Promise.all(namesOf(5).map((id) => join(id))));
+  assert.equal(codes, ["none", "none", "none", "none", full]);
+  assert.is(await rig.settle(join("a-4")), full);
+  assert.is(await rig.settle(join("replica", "a-0")), "none");
+  assert.is(await rig.settle(register("plain", { tasks: namesOf(limit) })), "none");
+
+  await rig.clock.advance("2m");
+  assert.is(await rig.settle(join("a-4")), "none");
+  api.close();
+});
+
+test("the tasks that a worker tags count", async () => {
+  const { api, rig, register } = openRegistrar();
+  const tag = (id: string, count: number) => register(id, { tags: namesOf(count, id).map((task) => [task, "x"]) });
+
+  assert.is(await rig.settle(tag("first", limit)), "none");
+  assert.is(await rig.settle(tag("second", 1)), full);
+  api.close();
+});
+
+test("no worker can repeat or inflate its declarations, even without a tenant", async () => {
+  const { api, rig, register } = openRegistrar(null);
+  const cases: Partial<WorkerRegistration>[] = [
+    { queues: [queueOf("a", ["mail"]), queueOf("b", ["mail"])] },
+    { queues: [queueOf("a", []), queueOf("a", [])] },
+    { queues: [queueOf("a", namesOf(1_000)), queueOf("b", ["mail"])] },
+    { tags: Array(2).fill(["mail", "x"]) },
+    { tags: namesOf(40).map((task) => [task, ...namesOf(20, "x".repeat(90))]) },
+  ];
+
+  for (const [at, declared] of cases.entries())
+    assert.is(await rig.settle(register("w", declared)), "KRON_OPTION_INVALID", `case ${at}`);
+  api.close();
+});
+
+test("retired tasks don't pile up in one queue, and those with jobs stay in it", async () => {
+  const { api, rig, register } = openRegistrar();
+  await rig.settle(api.call("job.enqueue", { tenant: "acme", jobs: [{ task: "z-0" }] }, "acme"));
+  for (const tasks of [["z-0"], ...namesOf(4).map((prefix) => namesOf(90, prefix)), []]) {
+    assert.is(await rig.settle(register("w", { queues: [queueOf("q", tasks)] })), "none");
+    await rig.clock.advance("1s");
+  }
+
+  const { tasks } = await rig.settle(api.call("queue.get", { tenant: "acme", queue: "q" }, "acme"));
+  assert.is(tasks.length, limit);
+  assert.ok(tasks.includes("z-0"));
+  api.close();
+});
+
+test("every worker's copy of its queues counts", async () => {
+  const quota = new TaskQuota(new ServiceRig().rig.engine.state);
+  const queues = [queueOf("a-0", namesOf(limit - 1)), queueOf("a-1", [])];
+  const register = async (id: string) =>
+    quota.reserve([[Kind.WORKER_REGISTERED, scopedId("acme", id), [], 30_000, queues]]);
+
+  for (const id of namesOf(100)) await register(id);
+  assert.is(await codeOf(() => register("new")), full);
+  await register("a-0");
+});
+
+test("listing linked queues reads each of a worker's declarations once", async () => {
+  const { api, rig, register } = openRegistrar();
+  const tasks = namesOf(20);
+  for (const shift of [0, 1]) {
+    const queues = tasks.map((task, at) => queueOf(`q-${at + shift}`, [task]));
+    await rig.settle(register(`w-${shift}`, { tasks, queues }));
+  }
+
+  const { queues } = rig.engine;
+  const limitsIn = queues.limitsIn.bind(queues);
+  const reads: string[] = [];
+  queues.limitsIn = (worker, name) => {
+    reads.push(`${worker} ${name}`);
+    return limitsIn(worker, name);
+  };
+  await rig.settle(api.call("queue.list", { tenant: "acme" }, "acme"));
+  assert.is(reads.length, new Set(reads).size);
+
+  await rig.settle(api.call("queue.update", { tenant: "acme", queue: "q-1", limits: { concurrency: 3 } }, "acme"));
+  const slots = Array.from(queues.processes(), ({ worker }) => queues.concurrencyOf(queues.of("a-9", "acme"), worker));
+  assert.equal(slots, [0, 3, 3]);
+  api.close();
 });
 
 test.run();
