@@ -6,6 +6,7 @@ import { raft } from "./raft.ts";
 import { requestData } from "./request-data.ts";
 import { reservations } from "./reservations.ts";
 import { syncs } from "./syncs.ts";
+import { tenants } from "./tenants.ts";
 
 export const mutants: readonly Mutant[] = [
   ...access,
@@ -15,4 +16,5 @@ export const mutants: readonly Mutant[] = [
   ...requestData,
   ...reservations,
   ...syncs,
+  ...tenants,
 ];
