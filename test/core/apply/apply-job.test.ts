@@ -6,62 +6,15 @@ import * as assert from "uvu/assert";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
-import {
-  chargedAttemptsOf,
-  chargedInterruptionsOf,
-  idempotencyKeyOf,
-  isBackingOff,
-  keyRunOf,
-  type Run,
-} from "../../../src/core/model/runs/run.ts";
+import { chargedAttemptsOf, chargedInterruptionsOf, isBackingOff, type Run } from "../../../src/core/model/runs/run.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { noRetry } from "../../../src/core/model/timers/retry.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
+import { JobLab, keyOf } from "./job-lab.ts";
 
 const test = suite("applying a job's records");
-
-/** A state with one job, "a", that's already due unless `dueMs` says otherwise. */
-class JobLab extends StateLab {
-  readonly timer: number;
-
-  constructor(dueMs = 9_000) {
-    super();
-    this.timer = this.create("a", onceOf(), dueMs, "old");
-  }
-
-  /** Turns the pending due time into a run. */
-  start(start: 0 | 1 = 1): Run {
-    return this.due(this.timer, this.nextAtMs("a"), 0, start);
-  }
-
-  update(dueMs: number, intent: JobIntent): LogRecord {
-    return [Kind.TIMER_UPDATED, this.timer, encodeDefinition(onceOf()), dueMs, dueMs, encodeTrusted("new"), intent];
-  }
-
-  saveCursors(run: Run, ...pages: number[]): void {
-    for (const page of pages) this.do([Kind.RUN_CURSOR_SAVED, run.id, run.token, Buffer.of(page)]);
-  }
-
-  /** Ends the attempt, and starts the next one. */
-  retryAfter(ending: "failure" | "crash", run: Run): void {
-    if (ending === "crash") this.run([Kind.RUN_LOST, run.id, run.token, 5, 10_000, 0, boom, null, 1]);
-    else this.run([Kind.RUN_FAILED, run.id, run.token, 5, 10_000, 0, boom]);
-    this.run([Kind.RUN_STARTED, run.id, run.attempt + 1]);
-  }
-
-  /** Oldest first. */
-  outcomes(): string[] {
-    return this.history("a")
-      .map(({ outcome }) => outcome)
-      .reverse();
-  }
-}
-
-function keyOf(run: Run): string {
-  return idempotencyKeyOf({ timerId: "a", keyRun: keyRunOf(run), scheduledAtMs: run.scheduledAtMs });
-}
 
 /** Ways for an attempt to end without succeeding. */
 const unsuccessfulEndings: readonly ((run: Run) => LogRecord)[] = [

@@ -80,7 +80,7 @@ test("parses whole units, and formats them in the largest one", () => {
     const interval = parseCalendarInterval(text);
     is(interval && formatCalendarInterval(interval), expected);
   }
-  for (const value of ["1m", "24h", "1.5d", "0d", "1w1d", "PT1M", 86_400_000])
+  for (const value of ["1m", "24h", "1.5d", "0d", "1w1d", "PT1M", 86_400_000, ["1d"]])
     is(parseCalendarInterval(value), undefined);
 });
 
