@@ -1,20 +1,30 @@
 import { access } from "./access.ts";
 import { authentication } from "./authentication.ts";
+import { calendar } from "./calendar.ts";
 import { calls } from "./calls.ts";
+import { declaredTimers } from "./declared-timers.ts";
 import type { Mutant } from "./mutant.ts";
+import { pendingRuns } from "./pending-runs.ts";
 import { raft } from "./raft.ts";
 import { requestData } from "./request-data.ts";
 import { reservations } from "./reservations.ts";
+import { retention } from "./retention.ts";
+import { runs } from "./runs.ts";
 import { syncs } from "./syncs.ts";
 import { tenants } from "./tenants.ts";
 
 export const mutants: readonly Mutant[] = [
   ...access,
   ...authentication,
+  ...calendar,
   ...calls,
+  ...declaredTimers,
+  ...pendingRuns,
   ...raft,
   ...requestData,
   ...reservations,
+  ...retention,
+  ...runs,
   ...syncs,
   ...tenants,
 ];
