@@ -41,7 +41,7 @@ test("a producer rejects every change that it can't store yet, and start() doesn
 
   for (const kron of [producer, producer.tenant("acme")]) {
     const changes = [
-      () => kron.schedule("once", { command: ["true"], after: "1h" }),
+      () => kron.schedule("once", { task: "report", after: "1h" }),
       () => kron.enqueue("report"),
       () => kron.timers.update("nightly", { cron: "0 3 * * *" }),
       () => kron.timers.cancel("nightly"),

@@ -59,6 +59,7 @@ export const declaredTimers: readonly Mutant[] = [
   {
     bug: "a client that repeats a declaration takes the timer over",
     file,
+    after: "const isKept =",
     from: "this.#isDeclared(id)",
     to: "false",
     killedBy: ["engine/apps/declared-timers", "a client's call takes a timer over, unless it's an edit or a worker"],
@@ -95,6 +96,7 @@ export const declaredTimers: readonly Mutant[] = [
   {
     bug: "the only worker doesn't delay the warning if it declares nothing",
     file,
+    after: "onWorkerChanged(",
     from: "this.hasWorker",
     to: "true",
     killedBy: ["engine/apps/declared-timers", "a worker that declares nothing only delays the warning if it's the"],
@@ -109,6 +111,7 @@ export const declaredTimers: readonly Mutant[] = [
   {
     bug: "an upgrade declares a removed timer",
     file,
+    after: "onFormatRaised(",
     from: "timerIndex === undefined",
     to: "false",
     killedBy: ["engine/apps/declared-timers", "a declaration in format 4 is logged after the upgrade, if it's"],
@@ -116,6 +119,7 @@ export const declaredTimers: readonly Mutant[] = [
   {
     bug: "an upgrade declares a job",
     file,
+    after: "onFormatRaised(",
     from: "state.isJob(timerIndex)",
     to: "false",
     killedBy: ["engine/apps/declared-timers", "a declaration in format 4 is logged after the upgrade, if it's"],
