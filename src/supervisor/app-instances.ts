@@ -6,7 +6,7 @@
 import { existsSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import type { CancelWait, Clock } from "../ports.ts";
-import { isKronError, messageOf } from "../primitives/errors.ts";
+import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
 import type { ChildPolicy, ChildReport, ChildState } from "./child/child.ts";
 import { ChildDriver, type ChildProcesses, type ChildProcessHandle } from "./child/child-driver.ts";
@@ -117,7 +117,7 @@ export class AppInstances {
     return this.#roll("restart", (driver) => driver.restart());
   }
 
-  /** Disables automatic restarts and stops any instances that aren't ready. The rest keep running until `stop`. */
+  /** Disables reloads and restarts, and stops any instances that aren't ready. The rest keep running until `stop`. */
   prepareStop(): void {
     this.#isStopping = true;
     for (const driver of this.#drivers) this.#stopUnlessReady(driver);
@@ -187,7 +187,15 @@ export class AppInstances {
    * Instances that exited on their own are started last. They may exit again immediately, so we don't wait for them.
    */
   async #rollEach(replace: (driver: ChildDriver) => Promise<void>): Promise<void> {
-    for (const driver of this.#drivers) if (driver.state !== "stopped" || this.#isStopping) await replace(driver);
+    for (const driver of this.#drivers) {
+      // Replacing a process would cut short the runs that the shutdown is waiting for.
+      if (this.#isStopping)
+        throw new KronError("KRON_APP_FAILED", "Cannot replace the app, because the supervisor is shutting down", {
+          hint: "Start the supervisor again once it has exited",
+        });
+      if (driver.state !== "stopped") await replace(driver);
+    }
+
     if (!this.#isStopping) this.start();
   }
 

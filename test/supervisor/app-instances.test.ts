@@ -240,6 +240,66 @@ test("a reload falls back to a restart only if that's allowed and the old proces
   assert.is(await outcomeOf(false, true), "restart it");
 });
 
+test("doesn't restart an instance whose reload for memory succeeded", async () => {
+  const rig = await Rig.ready(1);
+  rig.instances.onMemoryHigh(0, 200, 100);
+  await rig.ready(0);
+  assert.equal(rig.signals(), [[]]);
+});
+
+test("a failed reload for memory doesn't fall back to a restart during a shutdown, or after a crash", async () => {
+  const stopping = await Rig.ready(1);
+  const [old] = stopping.signals();
+  stopping.instances.onMemoryHigh(0, 200, 100);
+  stopping.instances.prepareStop();
+  await stopping.exit(0);
+  assert.equal(old, []);
+
+  const crashed = await Rig.ready(1, { restart: "never" });
+  crashed.instances.onMemoryHigh(0, 200, 100);
+  await crashed.exitFirst(0);
+  await crashed.exit(0);
+  assert.equal(crashed.counts(), [2]);
+});
+
+test("a shutdown ends a rolling reload, and rejects later ones", async () => {
+  const rig = await Rig.ready(2);
+  const { instances } = rig;
+  const rolling = instances.reload();
+  instances.prepareStop();
+  const codes = [rolling, instances.reload(), instances.restart()].map((call) => call.catch(({ code }) => code));
+  await rig.ready(0);
+
+  assert.equal(rig.counts(), [2, 1]);
+  assert.equal(await Promise.all(codes), Array(3).fill("KRON_APP_FAILED"));
+});
+
+test("a reload that ends during a shutdown doesn't start an instance that has exited", async () => {
+  const rig = await Rig.ready(2);
+  await rig.exitFirst(0);
+  const reloaded = rig.instances.reload();
+  rig.instances.prepareStop();
+  await Promise.all([reloaded, rig.ready(1)]);
+  assert.equal(rig.counts(), [1, 2]);
+});
+
+test("doesn't suspend orphaning for an app that won't be back", async () => {
+  const failed = await Rig.ready(1, { restart: "never" });
+  await failed.exit(0);
+  assert.equal(failed.awaited, [true, false]);
+
+  const stopping = await Rig.ready(2);
+  void stopping.instances.stop();
+  await stopping.exit(0);
+  assert.equal(stopping.awaited, [true, false]);
+});
+
+test("neither an attached app nor another process is a reload's candidate", async () => {
+  const { instances } = await Rig.ready(1);
+  assert.is(instances.isCandidate(undefined), false);
+  assert.is(instances.isCandidate({ pid: 1, signal: () => undefined }), false);
+});
+
 test("formats restart and failure reports", () => {
   const exit = { code: undefined, signal: "SIGSEGV", isFailure: true } as const;
   const lines = [

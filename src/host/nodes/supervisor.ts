@@ -241,7 +241,7 @@ export class Supervisor {
   async reload(mayRestart = false): Promise<void> {
     // Until the app has been ready once, the service is still starting, and `#report` announces its readiness.
     const onPhase = this.#wasReady ? this.#deps.onPhase : undefined;
-    onPhase?.("reloading");
+    if (this.#phase === "running") onPhase?.("reloading");
 
     try {
       await this.#instances.reload(mayRestart);
