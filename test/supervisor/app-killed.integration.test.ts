@@ -109,8 +109,8 @@ test("kills an app that's stuck in an infinite loop, and records a timeout", asy
 test("abandons a callback that ignores its signal, and leaves the app running", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  const cancelled = nextEvent(attached, "RUN_CANCELLED", "short");
-  await attached.jobs.cancel(`short@${await supervised.startRun("ignore", "short")}`, { abort: true });
+  const cancelled = nextEvent(attached, "RUN_CANCELLED");
+  await attached.jobs.cancel(`job@${await supervised.startRun("ignore")}`, { abort: true });
   assert.is((await cancelled).termination, "abandoned");
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.timers.trigger("job");

@@ -32,8 +32,10 @@ test("instances of a plain HTTP server share a port, and no request fails during
   const clients = Array.from({ length: 8 }, async () => {
     while (!isStopped) responders.add(await fetchText({ port }));
   });
+  await until(() => responders.size > 0, "a response from an old process");
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
+  await until(() => !supervised.appPids.slice(0, 2).some(isAlive), "the old processes have exited");
   const [old, current] = [supervised.appPids.slice(0, 2), supervised.appPids.slice(2)];
   isStopped = true;
   await Promise.all(clients);
@@ -148,6 +150,7 @@ test("a server in a worker thread shares its port between instances, and across 
     () => supervised.lines.filter((line) => line.endsWith("listening")).length === 2,
     "both instances are listening",
   );
+  for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*is ready`));
   const old = [...supervised.appPids];
   assert.ok(old.includes(Number(await fetchText({ port }))));
   supervised.signal("SIGHUP");

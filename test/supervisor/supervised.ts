@@ -60,7 +60,8 @@ export class Supervised {
     supervisors.add(this.child);
     for (const stream of [this.child.stdout, this.child.stderr]) this.#read(stream);
     this.exited = new Promise((resolve) => {
-      this.child.once("exit", (code, signal) => {
+      // Unlike `exit`, this waits for the last of the output.
+      this.child.once("close", (code, signal) => {
         supervisors.delete(this.child);
         resolve({ code, signal });
       });
@@ -98,6 +99,8 @@ export class Supervised {
   static async ready(mode = "plain", options: readonly string[] = [], directory?: string): Promise<Supervised> {
     const supervised = Supervised.start(mode, options, directory === undefined ? {} : { directory });
     await supervised.line(/app-0 .*is ready/);
+    // The app's output takes another pipe, so it can arrive later.
+    await supervised.line(/app-0 . app \d+ generation/);
     return supervised;
   }
 
@@ -111,7 +114,9 @@ export class Supervised {
 
   /** The PID of the most recently started app process. */
   get appPid(): number {
-    return this.appPids.at(-1) ?? 0;
+    const pid = this.appPids.at(-1);
+    assert.ok(pid, "no app has printed its PID yet");
+    return pid;
   }
 
   /** Returns a Kron instance that's attached to the supervisor. */
