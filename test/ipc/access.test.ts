@@ -5,7 +5,8 @@ import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { is } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import { isPrivateDirectory, readToken } from "../../src/ipc/endpoint.ts";
+import { isPrivateDirectory, readPrivateFile, readToken } from "../../src/ipc/endpoint.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { openIdleSockets } from "../support/idle-sockets.ts";
 import { suite } from "../support/suite.ts";
@@ -34,6 +35,18 @@ test("rejects a token of the wrong length", () => {
     writeFileSync(join(rig.directory, "kron.token"), Buffer.alloc(length));
     throws(() => readToken(rig.directory), { code: "KRON_TOKEN_INVALID" });
   }
+});
+
+test("doesn't read a private file that's too large", () => {
+  const read = (maxBytes: number) =>
+    readPrivateFile(
+      join(rig.directory, "kron.token"),
+      maxBytes,
+      (reason) => new KronError("KRON_TOKEN_INVALID", reason),
+    );
+
+  is(read(32)?.length, 32);
+  throws(() => read(31), { code: "KRON_TOKEN_INVALID" });
 });
 
 test("rejects a directory that's missing, or is a file", async () => {

@@ -249,4 +249,16 @@ export const authentication: readonly Mutant[] = [
     to: "true",
     killedBy: ["ui/handler", "once its login is revoked"],
   },
+  {
+    bug: "a private file of any size is read",
+    file: "src/ipc/endpoint.ts",
+    from: "stats.size > maxBytes",
+    killedBy: ["ipc/access", "a private file that's too large"],
+  },
+  {
+    bug: "streams that are requested together exceed the limit",
+    file: "src/ui/handler.ts",
+    from: "!this.#streams.tryAcquire(viewerTenant)",
+    killedBy: ["ui/handler", "limits a tenant's streams"],
+  },
 ];

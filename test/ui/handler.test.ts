@@ -131,4 +131,12 @@ test("limits a tenant's concurrent calls", async () => {
   equal([responses[0]?.status, responses.at(-1)?.status], [200, 429]);
 });
 
+test("limits a tenant's streams, even if they're all requested before any has started", async () => {
+  const dashboard = new Dashboard();
+  const responses = await Promise.all(Array.from({ length: 257 }, () => dashboard.post("pulse")));
+  const pulses = await Promise.all(responses.map(({ body }) => (body as AsyncGenerator<string, void>).next()));
+
+  equal([pulses[0]?.done, pulses.at(-1)?.done], [false, true]);
+});
+
 test.run();
