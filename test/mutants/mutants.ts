@@ -10,6 +10,8 @@ import { requestData } from "./request-data.ts";
 import { reservations } from "./reservations.ts";
 import { retention } from "./retention.ts";
 import { runs } from "./runs.ts";
+import { standby } from "./standby.ts";
+import { supervisor } from "./supervisor.ts";
 import { syncs } from "./syncs.ts";
 import { tenants } from "./tenants.ts";
 
@@ -25,6 +27,8 @@ export const mutants: readonly Mutant[] = [
   ...reservations,
   ...retention,
   ...runs,
+  ...standby,
+  ...supervisor,
   ...syncs,
   ...tenants,
 ];

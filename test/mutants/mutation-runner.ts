@@ -51,10 +51,11 @@ export class MutationRunner {
 
   /** Returns a function that restores the file. */
   #mutate(mutant: Mutant): () => void {
-    const path = join(this.#root, "dist", mutant.file.replace(/\.ts$/, ".js"));
+    const path = join(this.#root, "dist", mutant.file.replace(/ts$/, "js"));
     const built = readFileSync(path);
 
-    const { code } = transformSync(mutateSource(mutant), { loader: "ts", format: "esm" });
+    const format = path.endsWith(".cjs") ? "cjs" : "esm";
+    const { code } = transformSync(mutateSource(mutant), { loader: "ts", format, banner: '"use strict";' });
     writeFileSync(path, code.replace(/((?:from |import ?\(?)"\.[^"]*\.c?)ts"/g, '$1js"'));
     return () => writeFileSync(path, built);
   }

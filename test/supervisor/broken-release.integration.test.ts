@@ -93,5 +93,17 @@ test("one warning names the app's options that aren't in force", async () => {
   );
 });
 
+test("the timers of the running release aren't blamed on a rejected one", async () => {
+  const supervised = superviseRelease(`await kron.schedule("nightly", { every: "1d" }, () => {}); ${working}`, [
+    "--wait-ready",
+  ]);
+  await supervised.line(/is ready/);
+  writeRelease(supervised.directory, "process.exit(3);");
+
+  const { exitCode, stderr } = kron(["reload", "--data-dir", supervised.dataDir]);
+  assert.equal([exitCode, stderr.includes("nightly")], [1, false]);
+  await supervised.stop();
+});
+
 test.after(killAllSupervisors);
 test.run();

@@ -6,6 +6,7 @@ import * as assert from "uvu/assert";
 import { isAlive } from "../../scripts/harness/processes.ts";
 import { markAsCopy } from "../../src/host/storage/origin-file.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
+import { DiskSwitch } from "../support/disk-switch.ts";
 import { createKron, readStored } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";
@@ -108,6 +109,24 @@ test("the app keeps running after the scheduler fails, and gets SIGTERM when the
   await supervised.line(/the app keeps running/);
   await supervised.stop(1);
   await supervised.line(/drained/);
+  assert.not.match(supervised.lines.join("\n"), "kron: the disk");
+});
+
+test("reports a full disk and its recovery, but not as a scheduler failure", async () => {
+  const directory = scratchDirectory();
+  const disk = new DiskSwitch(join(directory, "data"));
+  const supervised = Supervised.start("send", [], { directory, environment: disk.env as Record<string, string> });
+  await supervised.line(/is ready/);
+  const attached = await supervised.kron();
+
+  disk.inject("full");
+  const enqueued = attached.enqueue("job").catch(() => undefined);
+  assert.is((await supervised.line(/kron: the disk (is|isn't) accepting/))[1], "isn't");
+  disk.heal("full");
+  await supervised.line(/kron: the disk is accepting/);
+  await enqueued;
+  await supervised.stop();
+  assert.not.match(supervised.lines.join("\n"), "the scheduler has failed");
 });
 
 test("reports a scheduler failure during startup, and still runs the app", async () => {

@@ -23,6 +23,8 @@ test("consumes the supervision variable, and ignores invalid values", () => {
   for (const text of ["", "x", "[]", "null", '{"dataDir":1}', '{"dataDir":"/d","instance":"0","key":"k"}']) {
     assert.is(takeSupervision({ [supervisionVariable]: text }), undefined, text);
   }
+  for (const name of Object.keys(supervision))
+    assert.is(takeSupervision({ [supervisionVariable]: JSON.stringify({ ...supervision, [name]: null }) }), undefined);
 });
 
 test("prints whole lines with an instance prefix, and logs the raw bytes", async () => {
@@ -152,6 +154,15 @@ test("stops a supervised app whose supervisor doesn't come back", async () => {
   reconnected.canConnect = true;
   await reconnected.clock.advance("1m");
   assert.equal([reconnected.triedAtMs.length, reconnected.exitCount], [1, 0]);
+});
+
+test("an unfinished line doesn't run into the next process's recent output", async () => {
+  const rig = new OutputRig();
+  for (const text of ["cut", "next\n"]) {
+    rig.stream(0, "stdout").end(text);
+    await flush();
+  }
+  assert.equal(rig.output.recentLines(0), ["cut", "next"]);
 });
 
 test.run();

@@ -26,6 +26,7 @@ if (skipReason !== undefined) {
     await receiver.waitFor(/^READY=1\|STATUS=Supervising .*app\.js$/);
     await receiver.waitFor(/^WATCHDOG=1$/);
     await supervised.line(/is ready/);
+    await supervised.line(/app \d+ generation/);
     assert.not.match(readFileSync(`/proc/${supervised.appPid}/environ`, "latin1"), /NOTIFY_SOCKET|WATCHDOG_USEC/);
     receiver.messages.length = 0;
     supervised.signal("SIGHUP");

@@ -174,6 +174,7 @@ test("ignores node_modules, hidden files and given patterns, but not explicitly 
     "database",
     "a.test.js",
     "a.json5",
+    "../outside.log",
   ];
   assert.equal(
     [...ignoredByDefault, ...ignoredByPattern, ...watched].filter((path) => isIgnored(resolve(path))),
@@ -214,6 +215,64 @@ test("--watch waits for a build, restarts an app that has exited, and ignores fi
     [1, 2, 3].map((version) => `app-0 | version ${version}\n`).join(""),
   );
   assert.equal(run.stderr.match(/[\w.]+ changed/g), ["app.cjs changed", "app.cjs changed"]);
+});
+
+test("a watcher that's closed during a rescan doesn't start again", async () => {
+  const directory = scratchDirectory();
+  execSync("mkdir app new", { cwd: directory });
+  const clock = new TestClock();
+  const watch = await watchIn(directory, "app", assert.unreachable, { clock });
+
+  execSync("mv app old; mv new app", { cwd: directory });
+  clock.advance(5_000);
+  // A new watcher would keep this process alive, which fails the file.
+  watch.close();
+});
+
+test("warns about an error that polling wouldn't fix", async () => {
+  const directory = scratchDirectory();
+  execSync("mkdir app", { cwd: directory });
+  const warnings: string[] = [];
+  const watch = await watchIn(directory, "app", () => undefined, { warn: (line) => warnings.push(line) });
+
+  const realWatch = fs.watch;
+  try {
+    fs.watch = () => {
+      throw Object.assign(new Error("EIO"), { code: "EIO" });
+    };
+    syncBuiltinESMExports();
+    execSync("mkdir app/lib", { cwd: directory });
+    assert.match(await until(() => warnings[0], "a warning"), "EIO");
+  } finally {
+    fs.watch = realWatch;
+    syncBuiltinESMExports();
+    watch.close();
+  }
+});
+
+test("doesn't look inside the data directory, by any of its names", async () => {
+  const directory = scratchDirectory();
+  execSync("mkdir -p app/state; ln -s app/state data; touch app/a.js app/state/journal", { cwd: directory });
+  const seen = new Set<string>();
+  const watch = await watchIn(directory, "app", () => undefined, { includesFile: (path) => seen.add(path).has(path) });
+  watch.close();
+  assert.equal([...seen], [join(directory, "app/a.js")]);
+});
+
+test("reports nothing while a build has the directory deleted", async () => {
+  const directory = scratchDirectory();
+  execSync("mkdir app new", { cwd: directory });
+  const clock = new TestClock();
+  const watch = await watchIn(directory, "app", assert.unreachable, { clock });
+
+  try {
+    execSync("mv app old; mv new app", { cwd: directory });
+    clock.advance(1_000);
+    execSync("rmdir app", { cwd: directory });
+    clock.advance(5_000);
+  } finally {
+    watch.close();
+  }
 });
 
 test.run();

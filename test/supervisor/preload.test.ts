@@ -27,6 +27,7 @@ test("discards a fallback copy that couldn't be written, and writes it again", (
     const copy = preload.path();
     assert.is.not(copy, original);
     assert.ok(fs.readFileSync(copy).equals(fs.readFileSync(original)));
+    assert.is(preload.path(), copy, "a process may still be loading it");
     preload.close();
     assert.equal([failedPath, copy].map(dirname).filter(existsSync), []);
   } finally {

@@ -100,9 +100,18 @@ test("pings the watchdog at half its interval, only while healthy and only if th
   other.notifier.watch(() => true);
   await other.clock.advance("60s");
   assert.equal(other.sent, []);
-  const none = createRig({ ...address, WATCHDOG_USEC: "-5" });
-  none.notifier.watch(() => true);
-  assert.equal(none.sent, []);
+  for (const WATCHDOG_USEC of ["-5", "soon"]) {
+    const none = createRig({ ...address, WATCHDOG_USEC });
+    none.notifier.watch(() => true);
+    assert.equal(none.sent, []);
+  }
+});
+
+test("pings a watchdog that names no PID", async () => {
+  const { notifier, sent, clock } = createRig({ ...address, WATCHDOG_USEC: "10000000" });
+  notifier.watch(() => true);
+  await clock.advance("1s");
+  assert.equal(sent, ["WATCHDOG=1"]);
 });
 
 test("sends messages one at a time, queues the newest 16, and warns once per outage", async () => {

@@ -1,10 +1,11 @@
 import { mkdirSync, realpathSync, symlinkSync } from "node:fs";
-import { availableParallelism } from "node:os";
-import { join, resolve } from "node:path";
+import { availableParallelism, homedir } from "node:os";
+import { join, relative, resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { defaultChildPolicy, initialChild, restartVerdict } from "../../src/supervisor/child/child.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
+import { findProjectDirectory } from "../../src/supervisor/project-directory.ts";
 import { parseSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
@@ -38,6 +39,8 @@ test("refers to the working directory by the symlink that points to it", () => {
   assert.is(linkedDirectory("app.js", cwd, "/"), cwd);
   assert.is(linkedDirectory("app.js", cwd, join(root, "live")), join(root, "live"));
   assert.is(linkedDirectory(join(root, "live", "dist", "app.js"), cwd, "/"), join(root, "live"));
+  const relativeLink = relative(".", join(root, "live"));
+  assert.is(linkedDirectory(join(relativeLink, "app.js"), cwd, relativeLink), cwd);
   symlinkSync(cwd, join(root, "current"));
   assert.is(linkedDirectory("app.js", cwd, "/"), join(root, "current"));
   assert.is(linkedDirectory("app.js", cwd, cwd), cwd, "the user chose this release explicitly");
@@ -85,6 +88,7 @@ test("accepts pm2's syntax for instances and sizes", () => {
 
 test("--watch watches the app's directory, and --watch-path watches the given paths", () => {
   assert.equal(parse({ watch: true }, "src/app.js").watchPaths, [resolve("src")]);
+  assert.equal(parse({ watch: true, watchIgnore: ["uploads"] }).watchIgnore, ["uploads"]);
   assert.equal(parse({ watchPath: ["lib", "conf.json"] }).watchPaths, [resolve("lib"), resolve("conf.json")]);
 });
 
@@ -114,12 +118,28 @@ test("runs a TypeScript entry point if Node.js supports it, adding any flag that
   const args = (version: string, stripsTypes: boolean, nodeArg: readonly string[] = []) =>
     parseSuperviseOptions("app.ts", [], { nodeArg }, { version, stripsTypes }).nodeArgs;
   assert.equal(args("v24.0.0", true), []);
+  assert.equal(args("v23.0.0", false), ["--experimental-strip-types"]);
   assert.equal(args("v22.6.0", false), ["--experimental-strip-types"]);
   assert.equal(args("v20.20.0", false, ["--import=tsx"]), ["--import=tsx"]);
   for (const version of ["v22.5.1", "v20.20.0"]) {
     const error = thrownBy(() => args(version, false));
     assert.ok(isKronError(error, "KRON_OPTION_INVALID"));
     assert.match(error.hint ?? "", "22.6");
+  }
+});
+
+test("a project's directory is never the home or root directory", () => {
+  for (const parent of [homedir(), resolve("/")])
+    assert.is(findProjectDirectory(join(parent, "my-app"), parent), join(parent, "my-app"));
+});
+
+test("works without PWD, which systemd doesn't set", () => {
+  const { env } = process;
+  process.env = { ...env, PWD: undefined };
+  try {
+    assert.is(linkedDirectory("app.js"), process.cwd());
+  } finally {
+    process.env = env;
   }
 });
 

@@ -233,6 +233,52 @@ test("reloads only once when memory stays high", async () => {
   assert.is(rig.driver.state, "reloading");
 });
 
+test("high memory is ignored unless the process is ready", async () => {
+  const rig = new Rig();
+  rig.driver.start();
+  const error = rig.driver.onMemoryHigh(5_000);
+  rig.last.exit(crash);
+  assert.is(await error, undefined);
+});
+
+test("a discarded process that becomes ready doesn't promote its successor", async () => {
+  const rig = await ready();
+  void rig.driver.reload();
+  const discarded = rig.last;
+  void rig.driver.reload();
+  discarded.listener.ready();
+  assert.is(rig.driver.state, "reloading");
+});
+
+test("forgets a process that exits before it has drained", async () => {
+  for (const method of ["reload", "restart"] as const) {
+    for (const isNextReady of [true, false]) {
+      const rig = await ready();
+      const old = rig.last;
+      void rig.driver[method]();
+      if (isNextReady) rig.last.listener.ready();
+      old.exit();
+      rig.last.listener.ready();
+      rig.drained[0]?.();
+
+      await rig.clock.advance(0);
+      assert.equal([old.signals, rig.clock.pendingTimeouts], [[], 0], method);
+    }
+  }
+});
+
+test("stop() waits for a replaced process too", async () => {
+  const rig = await ready();
+  const old = rig.last;
+  void rig.driver.reload();
+  rig.last.listener.ready();
+  const isFinished = rig.driver.stop().then(() => rig.driver.isFinished);
+  rig.last.exit();
+  await rig.clock.advance(0);
+  old.exit();
+  assert.is(await isFinished, true);
+});
+
 test.run();
 
 class FakeProcess implements ChildProcessHandle {
