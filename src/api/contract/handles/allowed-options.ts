@@ -45,7 +45,8 @@ export function requireAllowedOptions(caller: keyof typeof rules, options: unkno
   if (!isPlainObject(options)) return;
 
   const { subject, allowed, hint } = rules[caller];
-  for (const name of Object.keys(options)) {
+  // The parsers read inherited options too.
+  for (const name in options) {
     const isKnown = timerOptionNames.has(name) || name === "declare";
     if (isKnown && !allowed.has(name) && options[name] !== undefined)
       throw optionError(name, `${subject} can't set ${name}`, hint);
