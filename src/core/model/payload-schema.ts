@@ -35,12 +35,16 @@ export type SchemaOutput<Schema extends StandardSchema> = NonNullable<Schema["~s
 /** The most issues to include in an error's details. */
 const maxIssues = 20;
 
-/** Validates a task's `schema` option. Throws `KRON_OPTION_INVALID`. */
-export function parseSchemaOption(schema: unknown): StandardSchema {
+export function isStandardSchema(schema: unknown): schema is StandardSchema {
   // Some schemas are functions.
   const isObject = (typeof schema === "object" && schema !== null) || typeof schema === "function";
   const standard = isObject ? (schema as Partial<StandardSchema>)["~standard"] : undefined;
-  if (typeof standard?.validate === "function") return schema as StandardSchema;
+  return typeof standard?.validate === "function";
+}
+
+/** Validates a task's `schema` option. Throws `KRON_OPTION_INVALID`. */
+export function parseSchemaOption(schema: unknown): StandardSchema {
+  if (isStandardSchema(schema)) return schema;
 
   const got = isPlainObject(schema) ? "an object without ~standard" : describe(schema);
   const hint =
