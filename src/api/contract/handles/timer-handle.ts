@@ -150,7 +150,9 @@ export function createTimersHandle(backend: HandleBackend, jobs: Jobs): Timers {
     list: (query = {}) => listPage(backend, query),
     history: async (id: string, query = {}) => backend.history(parseId(id), query),
     nextRuns: async (id: string, count = 10) =>
-      (await backend.call("timer.next", { id: parseId(id), count })).map(toDate),
+      (await backend.call("timer.next", { id: parseId(id), count: parseInteger(count, "count", 0, 10_000) })).map(
+        toDate,
+      ),
     update: async (id: string, options: TimerChanges) => {
       requireAllowedOptions("update", options);
       return backend.updateTimer(parseId(id), options);

@@ -79,8 +79,8 @@ function optionsKey(options: object, isNested = false): string | undefined {
     if (nested === undefined && !primitiveTypes.has(typeof value)) return undefined;
 
     // Unlike JSON, this distinguishes NaN from Infinity.
-    const primitive = typeof value === "string" ? JSON.stringify(value) : String(value);
-    key += `\n${JSON.stringify(name)}: ${nested === undefined ? primitive : `{${nested}}`}`;
+    const quoted = typeof value === "string" ? JSON.stringify(value) : value;
+    key += `\n${JSON.stringify(name)}: ${nested === undefined ? String(quoted) : `{${nested}}`}`;
   }
   return key;
 }
