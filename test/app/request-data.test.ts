@@ -78,6 +78,47 @@ test("a bulk change only takes a filter that narrows something", async () => {
   assert.strictEqual((await app.kron.jobs.cancelMany({ timer: false, all: true })).changedCount, 1);
 });
 
+test("null or an empty list doesn't drop a condition", async () => {
+  await using app = await createApp();
+
+  for (const owner of [app.kron, app.tenant, app.client]) {
+    for (const filter of [{ prefix: null }, { task: null }, { tags: null }, { tags: [] }])
+      await assert.rejects(call(owner, "list", filter), invalidOption, JSON.stringify(filter));
+    await assert.rejects(call(owner.jobs, "cancelMany", { task: "remind", asOf: null }), invalid("asOf"));
+  }
+});
+
+test("a client checks an event filter before it connects", async () => {
+  await using app = await createApp();
+
+  for (const name of ["timerId", "jobId", "types", "signal"]) {
+    const code = name.endsWith("Id") ? "KRON_ID_INVALID" : "KRON_OPTION_INVALID";
+    for (const value of [null, false, "", [], [""], { toString: 1 }, [{ toString: 1 }]])
+      await assert.rejects(app.client.events({ signal: AbortSignal.abort(), [name]: value }).next(), { code }, name);
+  }
+});
+
+test("JSON can't pass for a task's definition", async () => {
+  await using app = await createApp();
+
+  for (const owner of [app.kron, app.tenant, app.client]) {
+    for (const schema of [null, 1, {}, { "~standard": { validate: 1 } }]) {
+      const task = { name: "remind", schema };
+      await assert.rejects(call(owner.jobs, "cancelMany", { task }), invalidOption);
+      await assert.rejects(call(owner, "enqueue", task), invalidOption);
+    }
+  }
+});
+
+test("an object is never converted to a string", async () => {
+  await using app = await createApp();
+  await assert.rejects(call(app.task, "enqueue", null, { priority: { toString: 1 } }), invalid("priority"));
+  await assert.rejects(call(app.client.timers, "nextRuns", "timer", { toString: 1 }), invalid("count"));
+
+  // GraphQL and query string parsers create objects with no prototype.
+  await app.task.enqueue(null, { history: Object.assign(Object.create(null), { age: "1h" }) });
+});
+
 /** Each of these chooses code or a URL, changes how that code is run, or makes the call a declaration. */
 const url = "http://127.0.0.1:1/";
 const privilegedOptions = {
@@ -155,6 +196,17 @@ test("only a definition can choose code or a URL", async () => {
       }
     }
   }
+});
+
+test("a prototype doesn't get an option past the allowlist", async () => {
+  await using app = await createApp();
+  const inherited = Object.create(Object.assign(Object.create(null), { every: "1d", command: ["id"] }));
+  await assert.rejects(call(app.tenant, "schedule", "shell", inherited), invalid("command"));
+
+  await using producer = new Kron({ role: "producer", store: "postgres://127.0.0.1:1/unused", logger: false });
+  const remind = producer.task("remind", noop).within({ query: () => assert.fail("It reached the database") });
+  const body = Object.assign({}, JSON.parse('{ "__proto__": {}, "every": "1d", "task": "refund" }'));
+  await assert.rejects(remind.schedule("timer", body), invalid("options"));
 });
 
 test("an update can't remove a heartbeat or an onDead task, and keeps them", async () => {

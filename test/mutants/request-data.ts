@@ -10,6 +10,20 @@ export const requestData: readonly Mutant[] = [
     killedBy: ["app/request-data", "a bulk change only takes"],
   },
   {
+    bug: "a class instance chooses another task in a transaction",
+    file: "src/app/outbox/outbox.ts",
+    from: "!isPlainObject(options)",
+    to: "false",
+    killedBy: ["app/request-data", "a prototype doesn't get"],
+  },
+  {
+    bug: "JSON passes for a task's definition",
+    file: "src/core/options/job-options.ts",
+    from: "isStandardSchema(task.schema)",
+    to: "true",
+    killedBy: ["app/request-data", "JSON can't pass"],
+  },
+  {
     bug: "id:* counts as a condition",
     file: "src/core/views/search-syntax.ts",
     from: 'value === "*"',

@@ -40,6 +40,15 @@ test("an attached worker's declarations count, but a producer isn't a worker", (
   equal(status(), [true, false]);
 });
 
+test("a timer stays declared while no worker is running to say otherwise", () => {
+  const { apps, declared } = createLeader();
+  const declaredIds = () => ["declared", "dynamic", "new"].filter((id) => declared.has(id));
+
+  equal(declaredIds(), ["declared"]);
+  apps.push({ timers: new Set() });
+  equal(declaredIds(), []);
+});
+
 test("a declared job keeps its time, and isn't tracked", () => {
   const declarer = new Set<string>();
   is(createLeader().schedule("job", { definition: onceOf(), atMs: 20_000, isDeclared: true, declarer }), 20_000);

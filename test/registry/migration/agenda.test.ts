@@ -190,7 +190,7 @@ test.scenario("insertOnly runs a job once", {
 
 test.scenario("one-time jobs are cancelled, disabled, and enabled by name", {
   quotes: [
-    "| `disable()`, `enable()`, `cancel()` one-time jobs | `kron.jobs.pauseMany({ task })`, `resume({ task })`, `cancel({ task })` |",
+    "| `disable()`, `enable()`, `cancel()` one-time jobs | `kron.jobs.pauseMany({ task })`, `resumeMany(…)`, `cancelMany(…)` |",
   ],
   async peer(context) {
     const { agenda, runJobs } = await open(context);
