@@ -34,6 +34,7 @@ export function runtimeFactsOf(context: HealthContext): RuntimeFacts {
     isDiskFull: isLive(context) && logWriter.isRejecting,
     isDiskStalled: logWriter.isStalled,
     isClockBehind: state.untrustedClock !== undefined,
+    payloadFaults: state.payloadFiles?.countFaults(),
     lowFreeBytes: lowFreeBytes(context),
     backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
     outbox: outboxFactsOf(context.engine),

@@ -187,6 +187,20 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: "It shows a time that has already passed, so scheduled work is waiting.",
         nextStep: `${untrustedClockHint}.`,
       };
+    case "payloads-damaged":
+      return {
+        label: "Payloads damaged",
+        title: issue.count === 1 ? "A payload file is damaged" : `${issue.count} payload files are damaged`,
+        cause: "Jobs that have lost their payloads will die instead of running.",
+        nextStep: "Run `kron doctor` to list them, and check the disk.",
+      };
+    case "payloads-unreadable":
+      return {
+        label: "Payloads unreadable",
+        title: issue.count === 1 ? "A payload file can't be read" : `${issue.count} payload files can't be read`,
+        cause: "Jobs are waiting for their payloads.",
+        nextStep: "Fix the error in Kron's log, and they'll start automatically.",
+      };
     case "disk-low":
       return {
         label: "Disk nearly full",
@@ -371,6 +385,8 @@ export function describeResolved(issue: ResolvedIssue): string {
     "disk-full": "Writes resumed",
     "disk-stalled": "Writes resumed",
     "clock-behind": "The clock was trusted again",
+    "payloads-damaged": "The damaged payload files are no longer in use",
+    "payloads-unreadable": "No payload file is unreadable anymore",
     "disk-low": "Disk space was freed",
     "backlog-limit": "The backlog had room again",
     "node-down": "A node outage ended",

@@ -37,6 +37,8 @@ export interface RuntimeFacts {
   readonly isDiskStalled?: boolean | undefined;
   /** Whether the leader distrusts its clock. */
   readonly isClockBehind?: boolean;
+  /** How many of the payload files in use have lost payloads, and how many can't be read for now. */
+  readonly payloadFaults?: { readonly damaged: number; readonly unreadable: number } | undefined;
   /** Set if the disk is nearly full. */
   readonly lowFreeBytes?: number | undefined;
   /** The resource that the backlog is closest to using up. */

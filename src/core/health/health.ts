@@ -120,6 +120,8 @@ export type IssueDetails =
    */
   | { readonly kind: "tenant-issues"; readonly count: number }
   | { readonly kind: "stopped" | "no-leader" | "disk-full" | "disk-stalled" | "clock-behind" }
+  /** `count` payload files have lost some payloads, or can't be read for now. */
+  | { readonly kind: "payloads-damaged" | "payloads-unreadable"; readonly count: number }
   | { readonly kind: "disk-low"; readonly freeBytes: number }
   /**
    * Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs

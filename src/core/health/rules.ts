@@ -118,6 +118,10 @@ function checkRuntime({ runtime, workloads, tenants, nowMs, openIssue }: RuleInp
     add(isFull ? "critical" : "warning", { kind: "backlog-limit", ...backlog });
   }
 
+  const { damaged = 0, unreadable = 0 } = runtime.payloadFaults ?? {};
+  if (damaged > 0) add("critical", { kind: "payloads-damaged", count: damaged });
+  if (unreadable > 0) add("critical", { kind: "payloads-unreadable", count: unreadable });
+
   if (role === "leading") {
     if (runtime.isClockBehind) add("critical", { kind: "clock-behind" });
     for (const issue of runtime.outbox === undefined ? [] : checkOutbox(runtime.outbox)) add("warning", issue);
