@@ -68,7 +68,7 @@ async function finish(): Promise<void> {
 
 /** Resolves to false if the backlog is full. */
 async function tryEnqueue(): Promise<boolean> {
-  // Those with the lower priority stay behind, and keep the spill files sparse.
+  // Those with the lower priority stay behind, and keep the payload files sparse.
   const jobs = Array.from({ length: batchSize }, (_, at) => ({
     payload: { number: nextNumber + at, data: randomBytes(payloadBytes) },
     priority: (nextNumber + at) % 3 === 0 ? 0 : 1,

@@ -21,7 +21,7 @@ test.skipRest(process.platform === "linux" && process.getuid?.() === 0 ? undefin
 const scenarios = [
   { mebibytes: 256, payloadBytes: 20_000, profile: "edge" },
   { mebibytes: 256, payloadBytes: 2_000, profile: "edge" },
-  // Nearly all of this backlog is in spill files.
+  // Nearly all of this backlog is in payload files.
   { mebibytes: 1024, payloadBytes: 200_000, profile: "edge" },
   // About the largest and the smallest that get twice the backlog by default.
   { mebibytes: 288, payloadBytes: 200_000, profile: "standard" },

@@ -1,8 +1,8 @@
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, FileHandle } from "../../src/ports.ts";
 
-/** The real disk, with faults that only affect spill files. */
-export class SpillDisk {
+/** The real disk, with faults that only affect payload files. */
+export class PayloadDisk {
   fault: "write" | "read" | "damage" | undefined;
   readonly #open = new Set<FileHandle>();
 
@@ -10,7 +10,7 @@ export class SpillDisk {
     ...nodeDisk,
     openWrite: (path, options) => {
       const file = nodeDisk.openWrite(path, options);
-      if (path.includes("kron.spill-") || path.includes("payloads")) this.#open.add(file);
+      if (path.includes("kron.temporary-") || path.includes("payloads")) this.#open.add(file);
       return file;
     },
     close: (file) => {
@@ -29,12 +29,12 @@ export class SpillDisk {
     },
   };
 
-  /** How many spill files are open. */
+  /** How many payload files are open. */
   get openCount(): number {
     return this.#open.size;
   }
 
-  #faultOf(file: FileHandle): SpillDisk["fault"] {
+  #faultOf(file: FileHandle): PayloadDisk["fault"] {
     return this.#open.has(file) ? this.fault : undefined;
   }
 }
