@@ -4,6 +4,7 @@ import { calendar } from "./calendar.ts";
 import { calls } from "./calls.ts";
 import { declaredTimers } from "./declared-timers.ts";
 import type { Mutant } from "./mutant.ts";
+import { payloadFiles } from "./payload-files.ts";
 import { pendingRuns } from "./pending-runs.ts";
 import { raft } from "./raft.ts";
 import { requestData } from "./request-data.ts";
@@ -21,6 +22,7 @@ export const mutants: readonly Mutant[] = [
   ...calendar,
   ...calls,
   ...declaredTimers,
+  ...payloadFiles,
   ...pendingRuns,
   ...raft,
   ...requestData,

@@ -1,0 +1,111 @@
+import type { Mutant } from "./mutant.ts";
+
+/** The rules for saving and deleting payload files. */
+export const payloadFiles: readonly Mutant[] = [
+  {
+    bug: "a payload file isn't synced",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "await syncFile(this.#disk, this.#writers.get(file) as FileHandle)",
+    killedBy: ["snapshot/payload-files", "a power cut at any point"],
+  },
+  {
+    bug: "a checkpoint doesn't wait for its payload files' syncs",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "await this.#flushing",
+    killedBy: ["snapshot/payload-files", "a file and its directories are synced"],
+  },
+  {
+    bug: "a full payload file is never synced",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "this.#finishNewest();\n      this.#disk",
+    to: "this.#disk",
+    killedBy: ["snapshot/payload-files", "a full file is synced"],
+  },
+  {
+    bug: "a payload file's name isn't synced",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "this.#disk.syncDirectory(payloadsPath(directory))",
+    killedBy: ["snapshot/payload-files", "a file and its directories are synced"],
+  },
+  {
+    bug: "the payload directory's name isn't synced",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "this.#disk.syncDirectory(directory)",
+    killedBy: ["snapshot/payload-files", "a file and its directories are synced"],
+  },
+  {
+    bug: "a payload file's failed sync is ignored",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "if (this.#files.has(file.id)) this.#fail(file, error)",
+    killedBy: ["snapshot/payload-files", "no snapshot refers to a file that couldn't be saved"],
+  },
+  {
+    bug: "a sealed payload file is deleted as soon as it's empty",
+    file: "src/snapshot/payloads/disk-payload-files.ts",
+    from: "file.liveBytes === 0 && isDisposable(file)",
+    to: "file.liveBytes === 0",
+    killedBy: ["snapshot/payload-files", "emptied during a checkpoint"],
+  },
+  {
+    bug: "the newest snapshot's payload files are deleted",
+    file: "src/snapshot/checkpointer.ts",
+    from: "needed.has(id)",
+    to: "false",
+    killedBy: ["snapshot/payload-files", "emptied during a checkpoint"],
+  },
+  {
+    bug: "a payload file is deleted while a peer needs it",
+    file: "src/snapshot/checkpointer.ts",
+    from: "journal.needsPayloadFile?.(id) === true",
+    to: "false",
+    killedBy: ["snapshot/payload-files", "once a peer no longer needs"],
+  },
+  {
+    bug: "payload files are deleted before the older snapshot is replaced",
+    file: "src/snapshot/checkpointer.ts",
+    from: 'progress?.begin("copying the snapshot", "bytes")',
+    to: "this.#collectPayloadFiles()",
+    killedBy: ["snapshot/payload-files", "stays for the older snapshot"],
+  },
+  {
+    bug: "startup deletes the older snapshot's payload files",
+    file: "src/snapshot/checkpointer.ts",
+    from: "readFileIds(backend, emptiedFilesKey)",
+    to: "[]",
+    killedBy: ["snapshot/payload-files", "stays for the older snapshot"],
+  },
+  {
+    bug: "startup leaves orphaned payload files",
+    file: "src/snapshot/checkpointer.ts",
+    from: "this.#collectOrphans()",
+    killedBy: ["snapshot/payload-files", "don't pile up files"],
+  },
+  {
+    bug: "a failed reclaim waits for an entry",
+    file: "src/snapshot/checkpointer.ts",
+    from: "this.#stuckBytes === 0 && !this.#isReclaimDue",
+    to: "this.#stuckBytes === 0",
+    killedBy: ["snapshot/payload-files", "after many failures"],
+  },
+  {
+    bug: "stragglers are moved on a full disk",
+    file: "src/snapshot/checkpoint.ts",
+    from: "context.isShortOfRoom !== true",
+    to: "true",
+    killedBy: ["snapshot/payload-files", "on a full disk"],
+  },
+  {
+    bug: "a format 5 snapshot refers to payload files",
+    file: "src/snapshot/checkpoint.ts",
+    from: "state.format >= payloadFilesSinceFormat",
+    to: "true",
+    killedBy: ["snapshot/payload-files", "self-contained until format 6"],
+  },
+  {
+    bug: "a reader opens its payload files late",
+    file: "src/snapshot/load.ts",
+    from: "readFileIds(backend)",
+    to: "[]",
+    killedBy: ["snapshot/payload-files", "a reader changes nothing"],
+  },
+];
