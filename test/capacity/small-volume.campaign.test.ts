@@ -8,6 +8,9 @@ import { join } from "node:path";
 import { until } from "../../scripts/harness/deadline.ts";
 import { LoopVolume } from "../../scripts/harness/loop-volume.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { maxSmallBytes } from "../../src/core/state/timers/payload-table.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { listPayloadFiles, parsePayloadFileName } from "../../src/snapshot/payloads/payload-paths.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 import type { Round } from "./small-volume-app.ts";
@@ -21,8 +24,9 @@ test.skipRest(process.platform === "linux" && process.getuid?.() === 0 ? undefin
 const scenarios = [
   { mebibytes: 256, payloadBytes: 20_000, profile: "edge" },
   { mebibytes: 256, payloadBytes: 2_000, profile: "edge" },
-  // Nearly all of this backlog is in payload files.
   { mebibytes: 1024, payloadBytes: 200_000, profile: "edge" },
+  // The journal has its whole share.
+  { mebibytes: 640, payloadBytes: 200_000, profile: "standard" },
   // About the largest and the smallest that get twice the backlog by default.
   { mebibytes: 288, payloadBytes: 200_000, profile: "standard" },
   { mebibytes: 160, payloadBytes: 200, profile: "standard" },
@@ -37,15 +41,24 @@ for (const { mebibytes, payloadBytes, profile } of scenarios) {
     const ledgers = { accepted: join(volume.directory, "accepted"), finished: join(volume.directory, "finished") };
     for (const path of Object.values(ledgers)) writeFileSync(path, "");
 
+    const usesFiles = payloadBytes > maxSmallBytes;
+    const savedFiles = () => listPayloadFiles(options.dataDir, nodeDisk).filter(parsePayloadFileName);
+    const seenFiles = new Set<string>();
+
     // A little more than the backlog holds.
-    const attemptCount = Math.round((mebibytes * 2 ** 20) / 7 / (payloadBytes + 100));
+    const attemptCount = Math.round((mebibytes * 2 ** 20) / (usesFiles ? 1.5 : 7) / (payloadBytes + 100));
     const kinds = [...Array.from({ length: cycleCount }, () => cycle).flat(), "drain"] as const;
 
     try {
       for (const kind of kinds) {
         const peak = await runRound(volume, { kind, options, payloadBytes, attemptCount, ledgers });
         process.stdout.write(`${name}: ${kind} peaked at ${Math.round(100 * peak)}% of the disk\n`);
+        for (const file of savedFiles()) seenFiles.add(file);
       }
+
+      // Files take 4 MiB, so this many only fit if earlier ones were deleted.
+      if (usesFiles) assert.ok(seenFiles.size > mebibytes / 4, `only ${seenFiles.size} payload files were saved`);
+      assert.ok(savedFiles().length <= seenFiles.size / 10, "the drain left its payload files behind");
 
       const finished = readFileSync(ledgers.finished);
       const firstLost = readFileSync(ledgers.accepted).findIndex(

@@ -9,6 +9,8 @@ import { type Fact, formatFact, readLedger } from "./ledger.ts";
 export interface AppPlan {
   readonly goal: "work" | "drain";
   readonly options: KronOptions;
+  /** Whether to keep enough large payloads waiting that they go to files. */
+  readonly hasBacklog: boolean;
   readonly ledgerPath: string;
   /** The file to create once the work is under way. */
   readonly workingPath: string;
@@ -18,22 +20,27 @@ export interface AppPlan {
 
 const callerCount = 6;
 const warmUpJobs = 20;
-const purposes = ["due", "due", "due", "delayed", "unwanted"] as const;
 
 const plan = JSON.parse(process.argv[2] ?? "") as AppPlan;
+// In a backlog, unwanted jobs wait until they're in a file, and then leave the delayed ones behind as stragglers.
+const { purposes, paddingBytes, maxUnwanted } = plan.hasBacklog
+  ? { purposes: ["due", "delayed", "unwanted", "unwanted", "unwanted"], paddingBytes: 200_000, maxUnwanted: 30 }
+  : { purposes: ["due", "due", "due", "delayed", "unwanted"], paddingBytes: 0, maxUnwanted: 0 };
+
 const note = (fact: Fact): void => appendFileSync(plan.ledgerPath, formatFact(fact));
-const orderOf = (id: string): Order => createOrder(Number(id.split("-")[1]));
+const orderOf = (id: string) => ({ ...createOrder(Number(id.split("-")[1])), padding: "".padEnd(paddingBytes, id) });
+const unwantedIds: string[] = [];
 const unfinishedIds: string[] = [];
 let jobCount = 0;
 
 const kron = new Kron(plan.options);
 const retry = { maxAttempts: 5, base: "10ms", maxInterruptions: 100 };
-const ship = kron.task<Order, Order>("ship", { retry }, ({ payload, attempt, fencingToken, jobId: id }) => {
+const ship = kron.task<Order, Order | undefined>("ship", { retry }, ({ payload, attempt, fencingToken, jobId: id }) => {
   note({ id, kind: "started", token: fencingToken });
   if (!isDeepStrictEqual(payload, orderOf(id))) note({ id, kind: "corrupt" });
 
   if (attempt === 1 && payload.seed % 10 === 0) throw createOrderError(payload);
-  return payload;
+  return plan.hasBacklog ? undefined : payload;
 });
 await kron.schedule("tick", { every: "1s" }, () => undefined);
 await kron.start({ setup: lookUpJobs });
@@ -72,12 +79,15 @@ async function work(): Promise<never> {
     note({ id, kind: "enqueued" });
 
     if (purpose === "due") await awaitCompletion(id);
-    if (purpose === "unwanted") {
-      note({ id, kind: "cancelling" });
-      await kron.jobs.cancel(id);
-      note({ id, kind: "cancelled" });
-    }
+    if (purpose === "unwanted") unwantedIds.push(id);
+    if (unwantedIds.length > maxUnwanted) await cancel(unwantedIds.shift() as string);
   }
+}
+
+async function cancel(id: string): Promise<void> {
+  note({ id, kind: "cancelling" });
+  await kron.jobs.cancel(id);
+  note({ id, kind: "cancelled" });
 }
 
 async function awaitCompletion(id: string): Promise<void> {

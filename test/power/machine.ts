@@ -37,6 +37,8 @@ export class Machine {
   readonly dataDir: string;
   readonly ledgerPath: string;
   cutCount = 0;
+  /** See `AppPlan`. */
+  hasBacklog = false;
   readonly #workingPath: string;
   readonly #power: PowerSwitch;
   readonly #options: KronOptions;
@@ -88,6 +90,7 @@ export class Machine {
   #appArgs(goal: AppPlan["goal"]): string[] {
     const plan: AppPlan = {
       goal,
+      hasBacklog: this.hasBacklog,
       options: this.#options,
       ledgerPath: this.ledgerPath,
       workingPath: this.#workingPath,

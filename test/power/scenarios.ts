@@ -17,6 +17,8 @@ export interface Scenario {
 /** Makes rolls and checkpoints come every few dozen jobs. */
 const smallFiles = { segmentSize: "64KiB", checkpoint: { size: "64KiB" }, snapshot: "file" } as const;
 
+const largeBacklog = { checkpoint: { size: "2MiB" }, history: { size: "16MiB" } } as const;
+
 const commit: Cut = { before: "^(write|sync) .*aof$", within: 60 };
 const tornCommit: Cut = { before: "^sync .*aof$", within: 50, survival: "random pages" };
 const early = (within: number): Cut => ({ before: "^(sync|rename|truncate)", within, isFromStart: true });
@@ -53,6 +55,8 @@ export const scenarios: readonly Scenario[] = [
   },
   { name: "recovery", options: smallFiles, run: cutAt(tornCommit, early(6), early(8)) },
   { name: "backup and restore", options: smallFiles, run: backUpAndRestore },
+  { name: "payload files", options: { ...largeBacklog, snapshot: "file" }, run: churnPayloadFiles },
+  { name: "payload files with LMDB", options: { ...largeBacklog, snapshot: "lmdb" }, run: churnPayloadFiles },
 ];
 
 /** Shows that the cuts are real, and that the ledger notices: without the journal's syncs, jobs must be lost. */
@@ -73,6 +77,19 @@ function cutAt(...cuts: readonly Cut[]): Scenario["run"] {
     for (const cut of cuts) await machine.work(cut);
     await machine.verify();
   };
+}
+
+/** A cut that never comes is a failure, so this also proves that files are written, emptied, and deleted. */
+async function churnPayloadFiles(machine: Machine): Promise<void> {
+  machine.hasBacklog = true;
+  await cutAt(
+    { before: "^unlink .*payloads/[0-9a-f]+$", within: 3 },
+    { before: "^(sync|rename) .*payloads", within: 9 },
+    { before: "^(sync|rename) .*snapshot", within: 12 },
+    { before: "^write .*payloads", within: 60 },
+  )(machine);
+
+  assert.notDeepEqual(readdirSync(join(machine.dataDir, "payloads")), []);
 }
 
 async function backUpAndRestore(machine: Machine): Promise<void> {
