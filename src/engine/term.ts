@@ -178,7 +178,8 @@ export class Term {
         isEnabled: canTrustDeadlines,
       },
       {
-        run: () => dependencyFailures.pump(),
+        run: (now) => dependencyFailures.pump(now.monotonicMs),
+        dueInMs: (now) => dependencyFailures.retryAtMs - now.monotonicMs,
         isEager: true,
         isEnabled: () => engine.isInService && !engine.isStorageBehind,
       },

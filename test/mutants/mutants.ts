@@ -5,6 +5,7 @@ import { calls } from "./calls.ts";
 import { declaredTimers } from "./declared-timers.ts";
 import type { Mutant } from "./mutant.ts";
 import { payloadFiles } from "./payload-files.ts";
+import { payloadReads } from "./payload-reads.ts";
 import { pendingRuns } from "./pending-runs.ts";
 import { raft } from "./raft.ts";
 import { requestData } from "./request-data.ts";
@@ -23,6 +24,7 @@ export const mutants: readonly Mutant[] = [
   ...calls,
   ...declaredTimers,
   ...payloadFiles,
+  ...payloadReads,
   ...pendingRuns,
   ...raft,
   ...requestData,

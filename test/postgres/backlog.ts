@@ -26,6 +26,20 @@ export async function checkBacklog(options: KronOptions): Promise<void> {
   equal(damaged, [], `The backlog has lost ${damaged.join(", ")}`);
 }
 
+/** Runs the backlog now, and asserts that each job got its payload. Resolves to how many attempts each one took. */
+export async function runBacklog(kron: Kron): Promise<unknown[]> {
+  const { jobs } = kron.tenant("backlog");
+  kron.task("parked", ({ payload, jobId, attempt }) => payload === payloadOf(jobId) && attempt);
+  for (const id of ids) await jobs.promote(id);
+
+  const attempts = await Promise.all(ids.map(async (id) => (await jobs.finished(id)).result));
+  equal(
+    ids.filter((_, at) => !attempts[at]),
+    [],
+  );
+  return attempts;
+}
+
 /** Whether a log message says that its process has caught up as the standby. */
 export function isStandbyMessage(message: string): boolean {
   return message.includes("is the standby");

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { fileURLToPath } from "node:url";
-import { equal, is, match } from "uvu/assert";
+import { equal, is, match, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
@@ -14,9 +14,11 @@ import type { PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
+import { listPayloadRows } from "../../src/postgres/tables/payload-rows.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { Relay } from "../support/link.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
+import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { checkNoDuplicateRuns, killApplication, linesAfter, startApplication } from "./applications.ts";
 import { addBacklog } from "./backlog.ts";
@@ -254,5 +256,102 @@ for (const signal of ["SIGKILL", "SIGQUIT"] as const) {
     await checkLoad(server.url, crash, { hasStandby: true });
   });
 }
+
+const largePayloadOf = (id: string): string => "".padEnd(100_000, `${id} `);
+
+/** Adds jobs with consecutive IDs, 42 to a payload file. Every tenth one is for `straggle`, and the rest for `send`. */
+async function addLargeJobs(kron: Kron, from: number, to: number): Promise<void> {
+  for (let first = from; first < to; first += 10) {
+    const ids = Array.from({ length: 10 }, (_, at) => `job-${first + at}`);
+    await kron.enqueueMany(
+      ids.map((id, at) => ({ task: at === 0 ? "straggle" : "send", id, payload: largePayloadOf(id) })),
+    );
+  }
+}
+
+/** Leaves jobs in a store, and resolves to the IDs of their files. */
+async function fillStore(schema: string, jobCount: number): Promise<number[]> {
+  const kron = new Kron({ store: { url: server.url, schema, lease: "1h" }, logger: quiet });
+  await kron.start();
+  await addLargeJobs(kron, 0, jobCount);
+  await kron.checkpoint();
+  await kron.shutdown();
+  return withTable(schema, listFiles);
+}
+
+async function withTable<Result>(schema: string, read: (table: LogTable) => Promise<Result>): Promise<Result> {
+  const database = Database.open(server.url);
+  return read(new LogTable(database, schema, 0)).finally(() => database.close());
+}
+
+async function listFiles(table: LogTable): Promise<number[]> {
+  return [...(await listPayloadRows(table)).keys()];
+}
+
+test("payload files are written, fetched, moved, and deleted through crashes and a handover", async () => {
+  const store = { url: server.url, schema: "payloads", lease: "2s" };
+  const original = await fillStore(store.schema, 400);
+  ok(original.length >= 8);
+
+  const isIntact = new Map<string, boolean>();
+  let allowedCount = 0;
+  const handle = async ({ jobId, payload }: { jobId: string; payload: unknown }): Promise<void> => {
+    await until(() => isIntact.size < allowedCount, "the next round");
+    isIntact.set(jobId, isIntact.get(jobId) !== false && payload === largePayloadOf(jobId));
+  };
+  const [first, second] = [new Kron({ store, logger: quiet }), new Kron({ store, logger: quiet })];
+  for (const kron of [first, second]) {
+    kron.task("send", handle, { concurrency: 4 });
+    await kron.start();
+  }
+
+  for (let round = 0; round < 3; round++) {
+    await addLargeJobs(second, 400 + 100 * round, 500 + 100 * round);
+    const checkpoint = second.checkpoint().catch(() => undefined);
+    allowedCount += 150;
+    await until(() => isIntact.size >= allowedCount - 100, "the round is under way");
+
+    if (round === 1) await first.shutdown({ drain: 100 });
+    await server.stop("SIGKILL");
+    await server.restart();
+    await checkpoint;
+    await until(() => isIntact.size >= allowedCount, "the round has finished");
+  }
+
+  allowedCount = Number.POSITIVE_INFINITY;
+  await until(() => isIntact.size === 630, "only the stragglers are left");
+  await until(async () => {
+    await second.enqueue("unhandled");
+    await second.checkpoint();
+    const current = await withTable(store.schema, listFiles);
+    return current.length > 0 && !current.some((id) => original.includes(id));
+  }, "the stragglers have moved to new files");
+  await second.shutdown();
+
+  const last = new Kron({ store, logger: quiet });
+  last.task("straggle", handle);
+  await last.start();
+  await until(() => isIntact.size === 700, "the stragglers have run");
+  await last.shutdown();
+  ok([...isIntact.values()].every(Boolean));
+});
+
+test("a bulk cancel across 100 payload files, 20 ms away, doesn't cost the lease", async () => {
+  const schema = "distant";
+  ok((await fillStore(schema, 4_300)).length >= 100);
+
+  const relay = await Relay.to(server.port);
+  relay.link.delayMs = 10;
+  const kron = new Kron({ store: { url: urlThrough(relay), schema, lease: "4s" }, logger: quiet });
+  await kron.start();
+  const readEpoch = () => withTable(schema, async (table) => (await table.head()).epoch);
+  const epoch = await readEpoch();
+
+  is((await kron.jobs.cancelMany({ task: "straggle" })).changedCount, 430);
+  is((await kron.jobs.get("job-2000"))?.payload, largePayloadOf("job-2000"));
+  is(await readEpoch(), epoch);
+  await kron.shutdown();
+  relay.close();
+});
 
 test.run();

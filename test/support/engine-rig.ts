@@ -14,6 +14,7 @@ import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
+import type { PayloadFiles } from "../../src/core/state/timers/payload-files.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import type { Message } from "../../src/engine/apps/app-protocol.ts";
@@ -59,6 +60,8 @@ export interface RigOptions {
   readonly start?: string;
   readonly idleTurns?: number;
   readonly limits?: Partial<StateLimits>;
+  /** Opens each process's payload files. By default, payloads stay in memory. */
+  readonly payloadFiles?: () => PayloadFiles;
   /** An additional event sink. */
   readonly events?: EventSink;
   /** Start as a follower, which only applies entries from `replicate` until the test makes it the leader. */
@@ -179,7 +182,7 @@ export class EngineRig {
   start(): void {
     const { concurrency = 64, orphanAfterMs = 5_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
-    const state = new State({ ...defaultStateLimits, ...this.#options.limits });
+    const state = new State({ ...defaultStateLimits, ...this.#options.limits }, this.#options.payloadFiles?.());
     this.runHistory = new History({ state, retention: defaultRetention, clock: this.clock });
     const { successor } = this;
     const runner = new CallbackRunner(

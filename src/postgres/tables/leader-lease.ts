@@ -1,4 +1,4 @@
-import type { Clock } from "../../ports.ts";
+import type { Clock, PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import { throwStoreError } from "../database.ts";
@@ -59,6 +59,7 @@ export class LeaderLease {
     this.#times.fill(acquiredAtMs);
     this.#checkedMs = clock.monotonicMs();
     this.#scheduleCheck();
+    table.lease = this;
   }
 
   /** Why this process is no longer the leader. Undefined while it still is. */
@@ -81,6 +82,19 @@ export class LeaderLease {
     return { statement: this.#table.renewSql, epoch: this.epoch, leaseMs: this.#table.leaseMs, times: this.#times };
   }
 
+  /** Renews the lease if that's due, for a caller that's blocking the event loop. Throws what `query` does. */
+  renewBlocking(query: (text: string, values: readonly unknown[]) => PgResult): void {
+    const { renewSql, confirmedSeq, leaseMs } = this.#table;
+    const sentMs = this.#clock.monotonicMs();
+    if (sentMs - (this.#times[RenewalTime.main] ?? 0) <= leaseMs / 4) return;
+    if (query(renewSql, [this.epoch, confirmedSeq]).rowCount === 1) this.#recordRenewal(sentMs);
+  }
+
+  #stopRenewing(): void {
+    this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
+    if (this.#table.lease === this) this.#table.lease = undefined;
+  }
+
   /** Records that a statement sent at `sentMs` extended the lease. */
   #recordRenewal(sentMs: number): void {
     if (this.#lost === undefined) this.#times[RenewalTime.main] = Math.max(this.#times[RenewalTime.main] ?? 0, sentMs);
@@ -92,7 +106,7 @@ export class LeaderLease {
     if (this.#lost !== undefined) return;
 
     this.#lost = notLeaderError(reason);
-    this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
+    this.#stopRenewing();
     this.#cancelCheck();
     for (const listener of this.#listeners) listener(this.#lost);
   }
@@ -103,7 +117,7 @@ export class LeaderLease {
     if (this.#lost !== undefined) return;
 
     this.#lost = new KronError("KRON_STOPPED", "The log was closed");
-    this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
+    this.#stopRenewing();
 
     // The first retry is immediate, because it's often only one connection that has failed.
     const send = (): Promise<void> => this.#table.release(this.epoch);

@@ -1,0 +1,72 @@
+/**
+ * A job only starts once its payload is in memory. While its file is on its way from the database, or can't be read, the
+ * job keeps its place and its attempts, and its lane is closed. A lost payload passes, and fails its attempt.
+ */
+
+import type { LargePayloads } from "../../core/state/timers/large-payloads.ts";
+import { isKronError, messageOf } from "../../primitives/errors.ts";
+import type { Lane, Lanes } from "./lanes.ts";
+import type { SchedulerDeps } from "./scheduler-deps.ts";
+
+/** How long work waits before it tries to read a payload again. */
+export const payloadRetryMs = 1_000;
+
+/** Closes and reopens the lanes that are waiting for a payload, for one leader's term. */
+export class PayloadGate {
+  /** The monotonic time at which `advance` next has work, or Infinity. */
+  retryAtMs = Number.POSITIVE_INFINITY;
+  readonly #deps: SchedulerDeps;
+  readonly #lanes: Lanes;
+  readonly #payloads: LargePayloads;
+  readonly #failed = new Set<Lane>();
+
+  constructor(deps: SchedulerDeps, lanes: Lanes) {
+    this.#deps = deps;
+    this.#lanes = lanes;
+    this.#payloads = deps.state.timers.payloads.large;
+  }
+
+  /** Holds the payload of a lane's first job (see `LargePayloads.hold`), or else closes the lane and returns false. */
+  admit(lane: Lane, timerIndex: number): boolean {
+    const fetching = this.#payloads.fetch(timerIndex);
+    if (fetching !== undefined) {
+      this.#lanes.setPayloadDelay(lane, "fetching a payload from the database");
+      fetching.then(
+        () => this.#onFetched(lane),
+        (error: unknown) => this.#retryLater(lane, error),
+      );
+      return false;
+    }
+
+    try {
+      this.#payloads.hold(timerIndex);
+      return true;
+    } catch (error) {
+      if (!isKronError(error, "KRON_PAYLOAD_UNREADABLE")) throw error;
+      this.#retryLater(lane, error);
+      return false;
+    }
+  }
+
+  /** Reopens the lanes whose payloads were unreadable, if it's time for another try. */
+  advance(monotonicMs: number): void {
+    if (monotonicMs < this.retryAtMs) return;
+
+    this.retryAtMs = Number.POSITIVE_INFINITY;
+    for (const lane of this.#failed) this.#lanes.setPayloadDelay(lane, undefined);
+    this.#failed.clear();
+  }
+
+  #onFetched(lane: Lane): void {
+    this.#lanes.setPayloadDelay(lane, undefined);
+    this.#deps.wakeSoon();
+  }
+
+  #retryLater(lane: Lane, error: unknown): void {
+    this.#lanes.setPayloadDelay(lane, `a payload is unreadable (${messageOf(error)})`);
+    this.#failed.add(lane);
+    this.retryAtMs = Math.min(this.retryAtMs, this.#deps.clock.monotonicMs() + payloadRetryMs);
+    // This may be outside of `pump`, which sets the alarm.
+    this.#deps.wakeSoon();
+  }
+}

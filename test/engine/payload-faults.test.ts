@@ -1,0 +1,334 @@
+/** An unreadable payload makes its job wait. Only one that's gone kills it, and it never runs without one. */
+
+import { deepStrictEqual as equal, ok } from "node:assert/strict";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, truncateSync } from "node:fs";
+import type { InputOf } from "../../src/api/contract/operations.ts";
+import { executeOperation } from "../../src/api/handlers/handlers.ts";
+import { Kind } from "../../src/core/model/record.ts";
+import type { Location, RemoteFiles } from "../../src/core/state/timers/payload-files.ts";
+import { findTimer } from "../../src/engine/commands/find-timer.ts";
+import { EventHub } from "../../src/engine/events/event-hub.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import type { Disk } from "../../src/ports.ts";
+import { DiskPayloadFiles } from "../../src/snapshot/payloads/disk-payload-files.ts";
+import { payloadFileName, payloadsPath } from "../../src/snapshot/payloads/payload-paths.ts";
+import { EngineRig } from "../support/engine-rig.ts";
+import { codeOf, freshDirectory, noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("payload faults");
+const payloadOf = (id: string): string => id.repeat(1_000);
+const bytes = new Uint8Array(1_000).fill(7);
+
+/** A directory whose reads fail with `fault`, or return the wrong bytes `flipCount` times. */
+class Volume {
+  readonly directory = freshDirectory();
+  fault: string | undefined;
+  flipCount = 0;
+  readonly #disk: Disk = {
+    ...nodeDisk,
+    read: (file, into, position) => {
+      if (this.fault !== undefined) throw Object.assign(new Error("Cannot read"), { code: this.fault });
+      const count = nodeDisk.read(file, into, position);
+      if (this.flipCount-- > 0) into[0] = ~(into[0] ?? 0);
+      return count;
+    },
+  };
+
+  open(retained: readonly Location[] = [], remote?: RemoteFiles): DiskPayloadFiles {
+    const { directory } = this;
+    const files = new DiskPayloadFiles({
+      directory,
+      remote,
+      disk: this.#disk,
+      isOwner: true,
+      budgetBytes: 0,
+      report: noop,
+    });
+    for (const location of retained) files.retain(location);
+    return files;
+  }
+
+  /** Saves `count` files with one value each. */
+  async save(count: number): Promise<[Location, ...Location[]]> {
+    const files = this.open();
+    const locations = Array.from({ length: count }, () => {
+      const location = files.write(bytes);
+      files.seal();
+      return location;
+    });
+    await files.sync();
+    files.close();
+    return locations as [Location];
+  }
+
+  pathOf({ file }: Location): string {
+    return payloadsPath(this.directory, payloadFileName(file));
+  }
+}
+
+/** Starts an engine with two waiting jobs, `a` and `b`. Their task has no handler until `work`. */
+async function startEngine(options: object = {}) {
+  const volume = new Volume();
+  const rig = new EngineRig({ payloadFiles: () => volume.open() });
+  const events = new EventHub({ has: () => false, emit: noop });
+  const call = <Name extends Parameters<typeof executeOperation>[1]>(name: Name, input: InputOf<Name>) => {
+    const context = { engine: rig.engine, commands: rig.commands, history: rig.runHistory, events };
+    return rig.settle(executeOperation(context, name, input, null));
+  };
+
+  const ran: unknown[] = [];
+  const work = (): Promise<unknown> => {
+    rig.task("send", ({ payload, attempt }) => void ran.push([payload, attempt]));
+    return rig.clock.advance("2s");
+  };
+  await call("job.enqueue", {
+    jobs: ["a", "b"].map((id) => ({ id, task: "send", payload: payloadOf(id), ...options })),
+  });
+  return { volume, rig, call, ran, work };
+}
+
+for (const fault of ["EIO", "EACCES", "EMFILE"]) {
+  test(`jobs wait out ${fault} in order, without using an attempt`, async () => {
+    const { volume, rig, call, ran, work } = await startEngine();
+    const issues = async () => (await call("health", {})).issues.filter(({ kind }) => kind === "payloads-unreadable");
+    volume.fault = fault;
+    await work();
+
+    equal(ran, []);
+    equal(
+      (await call("job.table", { state: "waiting" })).rows.map(({ delayedBy }) => delayedBy?.includes(fault)),
+      [true, true],
+    );
+    equal(
+      (await issues()).map(({ severity }) => severity),
+      ["critical"],
+    );
+    equal(await codeOf(() => call("job.get", { id: "a" })), "KRON_PAYLOAD_UNREADABLE");
+    equal(await codeOf(() => call("job.act", { id: "a", action: "cancel" })), "KRON_PAYLOAD_UNREADABLE");
+
+    volume.fault = undefined;
+    await rig.clock.advance("1s");
+    equal(
+      ran,
+      ["a", "b"].map((id) => [payloadOf(id), 1]),
+    );
+    await rig.clock.advance("10s");
+    equal(await issues(), []);
+  });
+}
+
+test("an attempt finishes without the disk, and then releases its payload", async () => {
+  const { volume, rig, call } = await startEngine();
+  rig.task("send", () => {
+    volume.fault = "EIO";
+  });
+  await rig.clock.advance("1s");
+
+  equal(
+    (await call("job.table", { state: "completed" })).rows.map(({ state }) => state),
+    ["completed", "completed"],
+  );
+  equal(await codeOf(() => call("job.get", { id: "a" })), "KRON_PAYLOAD_UNREADABLE");
+});
+
+test("an unreadable payload can be replaced", async () => {
+  const { volume, rig, call, ran, work } = await startEngine();
+  volume.fault = "EIO";
+  await work();
+  await call("job.update", { id: "a", options: { payload: "new" } });
+  await rig.clock.advance("1s");
+  equal(ran, [["new", 1]]);
+});
+
+test("a job that expires while it's unreadable keeps its payload", async () => {
+  const { volume, rig, call, ran, work } = await startEngine({ expireAfter: "1s" });
+  volume.fault = "EIO";
+  await work();
+  volume.fault = undefined;
+  await rig.clock.advance("1s");
+
+  const job = await call("job.get", { id: "a" });
+  equal([job?.state, job?.payload, ran], ["missed", payloadOf("a"), []]);
+});
+
+test("a dependent that fails while it's unreadable keeps its payload", async () => {
+  const { volume, rig, call } = await startEngine({ payload: "small" });
+  await call("job.enqueue", { jobs: [{ id: "c", task: "send", payload: payloadOf("c"), dependsOn: ["a"] }] });
+  volume.fault = "EIO";
+  await call("job.act", { id: "a", action: "cancel" });
+  await rig.clock.advance("2s");
+  volume.fault = undefined;
+  await rig.clock.advance("1s");
+
+  const job = await call("job.get", { id: "c" });
+  ok(job?.finishedAtMs);
+  equal(job.payload, payloadOf("c"));
+});
+
+test("a triggered run waits for its timer's payload", async () => {
+  const { volume, rig, call, ran } = await startEngine();
+  await rig.add("tick", { every: "1h", payload: payloadOf("t") }, ({ payload }) => void ran.push(payload));
+  volume.fault = "EIO";
+  await call("timer.trigger", { id: "tick" });
+  volume.fault = undefined;
+  await rig.clock.advance("1s");
+  equal(ran, [payloadOf("t")]);
+});
+
+test("a read that fails inside apply stops the engine, and a restart completes the change", async () => {
+  const { volume, rig, call } = await startEngine();
+  const { logWriter } = rig.engine;
+  const committed = logWriter.committed.bind(logWriter);
+  logWriter.committed = (...args) => {
+    volume.fault = "EIO";
+    committed(...args);
+  };
+  equal(await codeOf(() => call("job.act", { id: "a", action: "cancel" })), "KRON_OUTCOME_UNKNOWN");
+  equal(rig.engine.phase, "failed");
+
+  volume.fault = undefined;
+  rig.restart();
+  const job = await call("job.get", { id: "a" });
+  equal([job?.state, job?.payload], ["cancelled", payloadOf("a")]);
+});
+
+for (const isEvicted of [false, true]) {
+  test(`a lost job only runs once it has a new payload${isEvicted ? ", even after eviction" : ""}`, async () => {
+    const { volume, rig, call, ran, work } = await startEngine();
+    const { state, logWriter } = rig.engine;
+    volume.flipCount = Number.POSITIVE_INFINITY;
+    await work();
+    if (isEvicted)
+      await rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, [state.timers.reference(findTimer(state, "a"))]]));
+    equal(state.timers.indexOf("a") === undefined, isEvicted);
+
+    equal(await codeOf(() => call("job.copy", { id: "a", copyId: "copy" })), "KRON_PAYLOAD_LOST");
+    equal(await codeOf(() => call("job.update", { id: "a", options: { priority: 1 } })), "KRON_PAYLOAD_LOST");
+    await call("job.act", { id: "a", action: "retry" });
+    await rig.clock.advance("1s");
+    const job = await call("job.get", { id: "a" });
+    equal([job?.state, job?.error?.code, ran], ["dead", "KRON_PAYLOAD_LOST", []]);
+
+    await call("job.update", { id: "a", options: { payload: "new" } });
+    await call("job.act", { id: "a", action: "retry" });
+    await rig.clock.advance("1s");
+    equal(ran, [["new", 1]]);
+  });
+}
+
+test("a recurring timer doesn't run until its lost payload is replaced", async () => {
+  const { volume, rig, call, ran } = await startEngine();
+  await rig.add("tick", { every: "1s", payload: payloadOf("t") }, ({ payload }) => void ran.push(payload));
+  volume.flipCount = Number.POSITIVE_INFINITY;
+  await rig.clock.advance("2s");
+  equal(await codeOf(() => call("timer.update", { id: "tick", options: { every: "2s" } })), "KRON_PAYLOAD_LOST");
+
+  await call("timer.update", { id: "tick", options: { payload: "new" } });
+  await rig.clock.advance("1s");
+  equal(ran, ["new"]);
+});
+
+test("one garbled read loses nothing", async () => {
+  const volume = new Volume();
+  const saved = await volume.save(1);
+  volume.flipCount = 1;
+  equal(volume.open(saved).read(saved[0]), bytes);
+});
+
+for (const moment of ["before", "after"]) {
+  const openAround = (volume: Volume, saved: Location[], fault: () => void): DiskPayloadFiles => {
+    if (moment === "before") fault();
+    const files = volume.open(saved);
+    if (moment === "after") fault();
+    return files;
+  };
+
+  test(`a file that's deleted ${moment} loading is lost`, async () => {
+    const volume = new Volume();
+    const saved = await volume.save(2);
+    const files = openAround(volume, saved, () => rmSync(volume.pathOf(saved[0])));
+    equal(
+      saved.map((location) => files.read(location)),
+      [undefined, bytes],
+    );
+    equal(files.countFaults(), { damaged: 1, unreadable: 0 });
+  });
+
+  test(`many files that go missing ${moment} loading are only unreadable`, async () => {
+    const volume = new Volume();
+    const saved = await volume.save(4);
+    const files = openAround(volume, saved, () => {
+      for (const location of saved.slice(0, 3)) rmSync(volume.pathOf(location));
+    });
+    equal(await codeOf(() => files.read(saved[0])), "KRON_PAYLOAD_UNREADABLE");
+  });
+
+  test(`a volume that goes missing ${moment} loading may come back a file at a time`, async () => {
+    const volume = new Volume();
+    const saved = await volume.save(2);
+    const path = payloadsPath(volume.directory);
+    const files = openAround(volume, saved, () => renameSync(path, `${path}.away`));
+    equal([files.write(bytes), existsSync(path)], [undefined, false]);
+
+    mkdirSync(path);
+    for (const location of saved) {
+      equal(await codeOf(() => files.read(location)), "KRON_PAYLOAD_UNREADABLE");
+      cpSync(`${path}.away/${payloadFileName(location.file)}`, volume.pathOf(location));
+    }
+    equal(files.countFaults(), { damaged: 0, unreadable: 0 });
+    equal([files.read(saved[0]), files.localBytes], [bytes, 2 * bytes.length]);
+  });
+}
+
+/** Opens a file that only a database has. */
+async function openRemote() {
+  const [source, volume] = [new Volume(), new Volume()];
+  const [location] = await source.save(1);
+  const database = { row: readFileSync(source.pathOf(location)) as Buffer | undefined, isDown: false };
+  const fetchBlocking = (): Uint8Array | undefined => {
+    if (database.isDown) throw new Error("The database is down");
+    return database.row;
+  };
+  const sizes = new Map([[location.file, location.size]]);
+  const remote = { sizes, checksums: new Map(), fetchBlocking, fetch: async () => fetchBlocking(), close: noop };
+  return { volume, location, database, files: volume.open([location], remote) };
+}
+
+test("a database's file is fetched once it's reachable, and kept until it's empty", async () => {
+  const { volume, location, database, files } = await openRemote();
+  database.isDown = true;
+  equal(await codeOf(() => files.fetch(location)), "KRON_PAYLOAD_UNREADABLE");
+  equal(await codeOf(() => files.read(location)), "KRON_PAYLOAD_UNREADABLE");
+
+  database.isDown = false;
+  await Promise.all([files.fetch(location), files.read(location)]);
+  database.isDown = true;
+  equal([files.read(location), files.localBytes], [bytes, bytes.length]);
+
+  files.free(location);
+  files.collect(() => false);
+  equal([readdirSync(payloadsPath(volume.directory)), files.localBytes], [[], 0]);
+});
+
+test("a damaged row loses its payload", async () => {
+  const { location, database, files } = await openRemote();
+  database.row?.fill(0);
+  equal(files.read(location), undefined);
+});
+
+test("a bad copy of a row, or a row that has disappeared, calls for loading the state again", async () => {
+  for (const spoil of [truncateSync, rmSync, noop]) {
+    const { volume, location, files } = await openRemote();
+    await files.fetch(location);
+    spoil(volume.pathOf(location));
+    volume.flipCount = 2;
+    equal(await codeOf(() => files.read(location)), "KRON_JOURNAL_FAILED");
+  }
+
+  const { location, database, files } = await openRemote();
+  database.row = undefined;
+  equal(await codeOf(() => files.fetch(location)), "KRON_JOURNAL_FAILED");
+});
+
+test.run();

@@ -1,0 +1,114 @@
+/** Payload files that only the database has. */
+
+import { deepStrictEqual as equal, ok, rejects, throws } from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import { Database } from "../../src/postgres/database.ts";
+import { PayloadFetcher } from "../../src/postgres/payload-fetcher.ts";
+import { LeaderLease } from "../../src/postgres/tables/leader-lease.ts";
+import { LogTable } from "../../src/postgres/tables/log-table.ts";
+import { listPayloadRows, uploadPayloadFiles } from "../../src/postgres/tables/payload-rows.ts";
+import { deleteBefore, manifestPart, partBytes } from "../../src/postgres/tables/snapshots.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { Relay } from "../support/link.ts";
+import { Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+import { addBacklog, runBacklog } from "./backlog.ts";
+
+const test = suite("payload files in PostgreSQL");
+const leaseMs = 3_600_000;
+let server: PostgresServer;
+let database: Database;
+
+test.skipRest(postgresMissing);
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+  database = Database.open(server.url);
+});
+test.after(async () => {
+  await database.close();
+  await server.remove();
+});
+
+/** Creates a store, becomes its leader, and uploads file 1. */
+async function leadWithFile(schema: string, bytes = randomBytes(10)) {
+  const kron = new Kron({ store: { url: server.url, schema }, logger: quiet });
+  await kron.start();
+  await kron.shutdown();
+
+  const table = new LogTable(database, schema, leaseMs);
+  const epoch = (await table.acquire())?.epoch as number;
+  await uploadPayloadFiles(table, epoch, [1], () => bytes);
+  return { table, epoch, bytes, fetcher: new PayloadFetcher(table, await listPayloadRows(table)) };
+}
+
+test("jobs wait while their files can't be fetched, and then run", async () => {
+  const schema = "refused";
+  await addBacklog({ store: { url: server.url, schema } });
+  const relay = await Relay.to(server.port);
+  relay.onRequest = (chunk, clientSocket) => {
+    if (chunk.includes("substr(bytes")) clientSocket.destroy();
+  };
+  const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
+  const kron = new Kron({ store: { url, schema, lease: "1h" }, logger: quiet });
+  await kron.start();
+
+  const ran = runBacklog(kron);
+  const hasIssue = async () => (await kron.health()).issues.some(({ kind }) => kind === "payloads-unreadable");
+  await until(hasIssue, "the issue has opened");
+  relay.onRequest = undefined;
+  equal(new Set(await ran), new Set([1]));
+
+  await kron.shutdown();
+  relay.close();
+});
+
+test("a blocking fetch renews the lease, until that's closed", async () => {
+  const { table, epoch, bytes, fetcher } = await leadWithFile("blocking", randomBytes(partBytes + 1));
+  const expiry = async () =>
+    Number((await database.query("select last_value from blocking.lease")).rows[0]?.last_value);
+  const clock = new VirtualClock();
+  const lease = new LeaderLease(table, clock, epoch, clock.monotonicMs() - leaseMs / 2);
+
+  const before = await expiry();
+  equal(fetcher.fetchBlocking(1), bytes);
+  ok((await expiry()) > before);
+
+  await lease.close();
+  const released = await expiry();
+  equal(fetcher.fetchBlocking(1), bytes);
+  equal(await expiry(), released);
+  fetcher.close();
+});
+
+test("once a blocking fetch has failed, the next load doesn't rely on one", async () => {
+  const fetcher = new PayloadFetcher(new LogTable(database, "absent", leaseMs), new Map([[1, 10]]));
+  equal(fetcher.canBlock, true);
+  throws(() => fetcher.fetchBlocking(1));
+  equal(fetcher.canBlock, false);
+});
+
+test("only the leader's newest snapshot deletes files, and only the leader uploads them", async () => {
+  const { table, epoch, bytes, fetcher } = await leadWithFile("fenced");
+  const snapshot = { epoch, seq: 0, position: 0, kind: "file", parts: 0 } as const;
+  const insert = `insert into fenced.snapshot (epoch, number, part, bytes) values ($1, $2, ${manifestPart}, '{}')`;
+  for (const number of [1, 2]) await database.query(insert, [epoch, number]);
+  await deleteBefore(table, { ...snapshot, number: 1 });
+  equal(await fetcher.fetch(1), bytes);
+
+  const next = (await table.acquire(epoch))?.epoch as number;
+  await deleteBefore(table, { ...snapshot, number: 2 });
+  await rejects(
+    uploadPayloadFiles(table, epoch, [2], () => bytes),
+    { code: "KRON_NOT_LEADER" },
+  );
+  equal([...(await listPayloadRows(table)).keys()], [1]);
+
+  await database.query(insert, [next, 1]);
+  await deleteBefore(table, { ...snapshot, epoch: next, number: 1 });
+  equal(await fetcher.fetch(1), undefined);
+});
+
+test.run();
