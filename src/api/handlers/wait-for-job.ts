@@ -9,7 +9,6 @@ import type { EventHub } from "../../engine/events/event-hub.ts";
 import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { getOrCreate, increment } from "../../primitives/maps.ts";
-import { BurstLimiter } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { findFinishedJob, findLiveJob } from "../jobs/timer-jobs.ts";
 import type { QueryContext } from "./query-context.ts";
@@ -46,13 +45,7 @@ class TimerWaiters {
 
 const waitersByHub = new WeakMap<EventHub, TimerWaiters>();
 
-/** Reading a row may inflate a whole block, and `Promise.all` asks for thousands at once. */
-const rowReads = new BurstLimiter(4);
-/** A small burst doesn't take turns, because an app that's shutting down disconnects right after its last jobs. */
-const maxImmediateReads = 64;
-let pendingReadCount = 0;
-
-/** Each wait for a timer's job scans the timer's runs and history, so the total cost is quadratic. */
+/** Each change to a timer wakes all of its waiters, so the total cost is quadratic. */
 const maxWaitsPerTimer = 1_000;
 const waitCountsByHub = new WeakMap<EventHub, Map<string, number>>();
 
@@ -113,15 +106,8 @@ async function waitForOneTimeJob(
   return readRow(history, id, timers.lastRow.get(timerIndex));
 }
 
-async function readRow(history: HistorySource, timerId: string, seq = 0): Promise<FinishedRun | undefined> {
-  const read = () => newestRun(history, { timerId, above: Math.max(0, seq - 1), below: seq + 1 });
-
-  pendingReadCount += 1;
-  try {
-    return await (pendingReadCount <= maxImmediateReads ? read() : rowReads.run(read));
-  } finally {
-    pendingReadCount -= 1;
-  }
+function readRow(history: HistorySource, timerId: string, seq = 0): Promise<FinishedRun | undefined> {
+  return newestRun(history, { timerId, above: Math.max(0, seq - 1), below: seq + 1 });
 }
 
 /** Whether the job would be due now, if its last run hadn't used this millisecond. See `unusedDueMs`. */

@@ -8,7 +8,6 @@ import * as assert from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
-import { History } from "../../../src/history/history.ts";
 import { isKronError, Kron, KronError, type RunEvent } from "../../../src/index.ts";
 import { IpcClient } from "../../../src/ipc/client.ts";
 import { defaultLimits } from "../../../src/ipc/protocol.ts";
@@ -67,29 +66,6 @@ test("waiting for thousands of jobs leaves room for other calls and waits", asyn
   await attached.jobs.cancelMany({ task: "mail" });
   assert.ok((await waits).every(({ state }) => state === "cancelled"));
   await close(attached, leader);
-});
-
-test("reading many finished jobs' results doesn't block the leader's event loop", async () => {
-  const { leader, attached } = await startPair();
-  const job = await leader.task("one", () => 1).enqueue();
-  await job.finished();
-
-  const { read } = History.prototype;
-  let readCount = 0;
-  History.prototype.read = function (filter) {
-    readCount += 1;
-    return read.call(this, filter);
-  };
-
-  try {
-    const results = Promise.all(Array.from({ length: 500 }, () => leader.jobs.finished(job.id)));
-    await new Promise(setImmediate);
-    assert.ok(readCount < 100, `${readCount} reads in one iteration`);
-    assert.ok((await results).every(({ result }) => result === 1));
-  } finally {
-    History.prototype.read = read;
-    await close(attached, leader);
-  }
 });
 
 for (const refusal of ["KRON_IPC_OVERLOADED", "KRON_TOO_MANY_WRITES"] as const) {
