@@ -3,6 +3,7 @@ import { authentication } from "./authentication.ts";
 import { calendar } from "./calendar.ts";
 import { calls } from "./calls.ts";
 import { declaredTimers } from "./declared-timers.ts";
+import { historyReads } from "./history-reads.ts";
 import type { Mutant } from "./mutant.ts";
 import { payloadFiles } from "./payload-files.ts";
 import { payloadReads } from "./payload-reads.ts";
@@ -25,6 +26,7 @@ export const mutants: readonly Mutant[] = [
   ...declaredTimers,
   ...payloadFiles,
   ...payloadReads,
+  ...historyReads,
   ...pendingRuns,
   ...raft,
   ...requestData,

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { overlapPolicies } from "../../../src/core/model/timers/definition.ts";
+import { History } from "../../../src/history/history.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
@@ -62,6 +63,45 @@ test("at most 1,000 calls wait for one timer's jobs at a time", async () => {
   const outcomes = (await waits).map((wait) => (wait.status === "fulfilled" ? wait.value : wait.reason.code));
   assert.deepEqual(outcomes, [...Array(1_000).fill("done"), "KRON_LIMIT_REACHED", "done"]);
   assert.strictEqual(await busy.result(), "done");
+});
+
+test("a completed job is found without reading the timer's later runs", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.schedule("poll", { cron: "7 * * * *" }, ({ jobId }) => jobId);
+  const triggered = await kron.timers.trigger("poll");
+  await kron.clock.advance("1d");
+
+  const { read } = History.prototype;
+  const seen = new Set<number>();
+  History.prototype.read = async function* (filter) {
+    for await (const batch of read.call(this, filter)) {
+      for (const { seq } of batch.rows) seen.add(seq);
+      yield batch;
+    }
+  };
+
+  try {
+    for (const id of [triggered.id, "poll@20260101T030700.000Z"]) assert.equal((await kron.jobs.get(id))?.result, id);
+    assert.equal(seen.size, 2);
+  } finally {
+    History.prototype.read = read;
+  }
+});
+
+test("a job that succeeds long after it died is found, and only by its own ID", async () => {
+  await using kron = await createTestKron({ logger: false });
+  let isDown = true;
+  await kron.task("report", { retry: false }, () => assert.ok(!isDown)).schedule("nightly", { cron: "0 2 * * *" });
+  const ids = [(await kron.timers.trigger("nightly")).id, "nightly@20260101T020000.000Z"];
+  await kron.clock.advance("12h");
+
+  isDown = false;
+  for (const id of ids) await kron.jobs.retry(id);
+  await kron.clock.advance("1d");
+
+  for (const id of ids) assert.equal((await kron.jobs.get(id))?.state, "completed");
+  // Hour 26 would be the next day's occurrence.
+  assert.equal(await kron.jobs.get("nightly@20260101T260000.000Z"), undefined);
 });
 
 test("text matches any part of a finished job's ID", async () => {
