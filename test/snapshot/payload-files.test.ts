@@ -16,6 +16,13 @@ function failOn({ disk }: PayloadRig, operation: RegExp, code = "EIO"): void {
   disk.failIf = (call, path) => (operation.test(`${call} ${path}`) ? code : undefined);
 }
 
+/** Flips a byte of the last payload in the only file. */
+function damage({ disk, fileNames }: PayloadRig): void {
+  const file = disk.openWrite(`/data/payloads/${fileNames[0]}`, { create: false });
+  disk.write(file, Uint8Array.of(0xff), disk.size(file) - 1);
+  disk.close(file);
+}
+
 /** Both snapshots refer to one file, in which only job `a` is left. */
 async function openWithStraggler(bytes = 1_000): Promise<PayloadRig> {
   const rig = await PayloadRig.open();
@@ -282,6 +289,28 @@ test("the backlog's disk use is reported at its real size", async () => {
     [usage?.usedBytes, usage?.limitBytes].map((bytes) => Math.round(Number(bytes) / mebibyte)),
     [8, 16],
   );
+});
+
+test("the scrub finds damage within a day, outlasts read errors, and only reads", async () => {
+  const rig = await PayloadRig.open();
+  rig.set("abcdefghijklmnopqrstuvwxyz");
+  await rig.checkpointer.compact();
+  damage(rig);
+  rig.disk.trace.length = 0;
+
+  failOn(rig, /^read/);
+  await rig.clock.advance("1h");
+  deepEqual(rig.files.countFaults(), { damaged: 0, unreadable: 1 });
+
+  rig.disk.failIf = undefined;
+  await rig.clock.advance("24h");
+  deepEqual(rig.files.countFaults(), { damaged: 1, unreadable: 0 });
+  ok(!rig.disk.trace.some((call) => /write|sync|rename|remove/i.test(call)));
+
+  await rig.checkpointer.abandon();
+  const { calls } = rig.disk;
+  await rig.clock.advance("24h");
+  strictEqual(rig.disk.calls, calls);
 });
 
 test.run();
