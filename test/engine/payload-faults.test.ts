@@ -67,6 +67,12 @@ class Volume {
   }
 }
 
+/** Saves the files as a checkpoint would, after which they have the only copy. */
+async function saveFiles({ engine }: EngineRig): Promise<void> {
+  engine.state.payloadFiles?.seal();
+  await engine.state.payloadFiles?.sync();
+}
+
 /** Starts an engine with two waiting jobs, `a` and `b`. Their task has no handler until `work`. */
 async function startEngine(options: object = {}) {
   const volume = new Volume();
@@ -197,6 +203,7 @@ for (const isEvicted of [false, true]) {
   test(`a lost job only runs once it has a new payload${isEvicted ? ", even after eviction" : ""}`, async () => {
     const { volume, rig, call, ran, work } = await startEngine();
     const { state, logWriter } = rig.engine;
+    await saveFiles(rig);
     volume.flipCount = Number.POSITIVE_INFINITY;
     await work();
     if (isEvicted)
@@ -220,6 +227,7 @@ for (const isEvicted of [false, true]) {
 test("a recurring timer doesn't run until its lost payload is replaced", async () => {
   const { volume, rig, call, ran } = await startEngine();
   await rig.add("tick", { every: "1s", payload: payloadOf("t") }, ({ payload }) => void ran.push(payload));
+  await saveFiles(rig);
   volume.flipCount = Number.POSITIVE_INFINITY;
   await rig.clock.advance("2s");
   equal(await codeOf(() => call("timer.update", { id: "tick", options: { every: "2s" } })), "KRON_PAYLOAD_LOST");

@@ -238,6 +238,33 @@ test("a snapshot is self-contained until format 6", async () => {
   await next.verifyRecovery();
 });
 
+for (const format of [5, 6]) {
+  test(`damage to a file that no snapshot refers to loses nothing (format ${format})`, async () => {
+    const rig = await PayloadRig.open({ format });
+    rig.set("a");
+    damage(rig);
+
+    throws(() => rig.state.timers.payloads.get(0), { code: "KRON_JOURNAL_FAILED" });
+    await rejects(rig.checkpointer.checkpoint(), { code: "KRON_JOURNAL_FAILED" });
+    (await rig.restart({ format })).verify();
+  });
+}
+
+test("a straggler that can't be read keeps its file, and moves later", async () => {
+  const rig = await openWithStraggler(10_000);
+  const { fileNames } = rig;
+  failOn(rig, /^read .*payloads/);
+  await rig.checkpointer.compact();
+  deepEqual(rig.fileNames, fileNames);
+
+  rig.disk.failIf = undefined;
+  await rig.clock.advance("30s");
+  await rig.idle();
+
+  strictEqual(rig.files.gapBytes, 0);
+  await rig.verifyRecovery();
+});
+
 test("a checkpoint only moves payloads out of memory once over 4 MiB are waiting, and bulk calls wait for it", async () => {
   const rig = await PayloadRig.open({ budgetBytes: 16 * mebibyte });
   rig.set("a");

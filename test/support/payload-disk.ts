@@ -8,11 +8,8 @@ export class PayloadDisk {
 
   readonly disk: Disk = {
     ...nodeDisk,
-    openWrite: (path, options) => {
-      const file = nodeDisk.openWrite(path, options);
-      if (path.includes("kron.temporary-") || path.includes("payloads")) this.#open.add(file);
-      return file;
-    },
+    openRead: (path) => this.#track(path, nodeDisk.openRead(path)),
+    openWrite: (path, options) => this.#track(path, nodeDisk.openWrite(path, options)),
     close: (file) => {
       this.#open.delete(file);
       nodeDisk.close(file);
@@ -32,6 +29,11 @@ export class PayloadDisk {
   /** How many payload files are open. */
   get openCount(): number {
     return this.#open.size;
+  }
+
+  #track(path: string, file: FileHandle): FileHandle {
+    if (path.includes("kron.temporary-") || path.includes("payloads")) this.#open.add(file);
+    return file;
   }
 
   #faultOf(file: FileHandle): PayloadDisk["fault"] {
