@@ -1,0 +1,215 @@
+/** Payload files on their way from one node to another, and repairs. */
+
+import assert from "node:assert/strict";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { prepareNode } from "../../src/cluster/open-node.ts";
+import { fetchState, isBehind, markBehind, markForRepair, replaceState } from "../../src/cluster/replace-state.ts";
+import { readVote } from "../../src/journal/replica/vote-file.ts";
+import type { Disk } from "../../src/ports.ts";
+import { codeOf } from "../../src/primitives/errors.ts";
+import { findLostPayloads } from "../../src/snapshot/payloads/move-payloads.ts";
+import { payloadsPath } from "../../src/snapshot/payloads/payload-paths.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
+import { assertSteps, traceFiles } from "../support/file-trace.ts";
+import { payloadFilesIn } from "../support/payload-load.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { context, Node } from "./runtime-node.ts";
+
+const test = suite("payload files in a cluster", 120_000);
+const { disk } = context;
+let leader: Node;
+let nodes: Node[];
+
+test.beforeEach(async () => {
+  leader = await Node.create([], freshDirectory());
+  nodes = [leader];
+  await until(() => leader.isLeading, "the first node is the leader");
+  await setPayloads("first");
+});
+
+test.afterEach(() => Promise.allSettled(nodes.map(({ host }) => host.close(0))).then(() => undefined));
+
+async function setPayloads(version: string): Promise<void> {
+  for (let index = 0; index < 12; index++)
+    await leader.schedule(`timer-${index}`, { every: "30d", payload: "".padEnd(500_000, `${version} ${index}`) });
+  await leader.host.snapshots.compact();
+}
+
+/** Adds a member that isn't running. */
+async function addStoppedNode() {
+  const directory = freshDirectory();
+  const address = `127.0.0.1:${await freePort()}`;
+  const settings = { ...leader.settings, listen: address, address, join: [leader.settings.listen] };
+  await prepareNode(directory, settings, context);
+  const { identity } = readVote(directory, disk) ?? assert.fail("The node has no vote");
+  const fetch = (minIndex = 1) => fetchState(directory, settings, context, identity, minIndex);
+  const replace = (path = directory, own = disk) => replaceState(path, settings, { ...context, disk: own }, identity);
+  return { directory, fetch, replace };
+}
+
+async function addFollowers(): Promise<Node> {
+  while (nodes.length < 3) nodes.push(await Node.create([leader], freshDirectory()));
+  await waitForSameState();
+  return nodes[1] as Node;
+}
+
+async function waitForSameState(): Promise<void> {
+  await until(() => nodes.every(({ digest }) => digest === leader.digest), "all nodes have the same state");
+}
+
+function flipByte({ directory }: Node): void {
+  const path = payloadsPath(directory, payloadFilesIn(directory)[0]);
+  writeFileSync(path, readFileSync(path).fill(0, 99, 100));
+}
+
+async function failureOf(node: Node): Promise<unknown> {
+  return codeOf(await until(() => node.failures.shift(), "the node stops"));
+}
+
+async function restart(node: Node): Promise<void> {
+  await Promise.allSettled([node.host.close(0)]);
+  await node.start();
+}
+
+test("payload files are synced before each step of a replacement", async () => {
+  const { directory, replace } = await addStoppedNode();
+  assert.strictEqual(payloadFilesIn(directory).length, 2);
+
+  markBehind(directory, disk);
+  const steps = await traceFiles(directory, () => replace());
+
+  assertSteps(steps, "sync payloads/*.fetched", "sync payloads", "rename kron.needs-snapshot");
+  assertSteps(steps, "remove payloads/*", "sync payloads", "rename kron.snapshot.pages", "sync .", "rename payloads/*");
+  assertSteps(steps, "rename payloads/*", "sync payloads", "remove kron.needs-snapshot");
+});
+
+test("a replacement that crashes at any step ends up with exactly the new files", async () => {
+  const { directory, fetch, replace } = await addStoppedNode();
+  const oldFiles = payloadFilesIn(directory);
+  await setPayloads("second");
+  const newFiles = payloadFilesIn(leader.directory).filter((name) => !oldFiles.includes(name));
+  await fetch(leader.host.engine.state.appliedIndex);
+  markBehind(directory, disk, "file");
+
+  for (let crashAt = 1, steps = 1; crashAt <= steps + 1; crashAt++) {
+    const copy = freshDirectory();
+    copyDirectory(directory, copy);
+    steps = 0;
+    const step = (): Disk => (++steps < crashAt ? disk : assert.fail("Crashed"));
+    const crashing: Disk = {
+      ...disk,
+      remove: (path) => step().remove(path),
+      rename: (from, to) => step().rename(from, to),
+    };
+
+    await replace(copy, crashing).catch(() => replace(copy));
+    assert.deepEqual(disk.list(payloadsPath(copy)).sort(), newFiles);
+    rmSync(copy, { recursive: true });
+  }
+});
+
+test("a download keeps the files that it has, except for wrong and unwanted ones", async () => {
+  const { directory, fetch } = await addStoppedNode();
+  await fetch();
+  const [kept, wrong] = payloadFilesIn(leader.directory);
+  for (const name of [wrong, "000000000001"]) writeFileSync(payloadsPath(directory, `${name}.fetched`), "garbage");
+
+  const steps = await traceFiles(payloadsPath(directory), () => fetch());
+
+  assert.ok(!steps.includes(`write ${kept}.fetched`));
+  assertSteps(steps, "remove 000000000001.fetched");
+  assert.ok(
+    readFileSync(payloadsPath(directory, `${wrong}.fetched`)).equals(
+      readFileSync(payloadsPath(leader.directory, wrong)),
+    ),
+  );
+});
+
+test("the leader keeps the files of a snapshot that's on offer", async () => {
+  const { directory } = await addStoppedNode();
+  await setPayloads("second");
+
+  for (const name of payloadFilesIn(directory)) assert.ok(disk.exists(payloadsPath(leader.directory, name)));
+});
+
+test("a leader repairs itself instead of sending a damaged payload, even from an earlier offer", async () => {
+  const { directory, fetch } = await addStoppedNode();
+  flipByte(leader);
+  await assert.rejects(fetch());
+
+  const abort = new AbortController();
+  const { identity } = readVote(directory, disk) ?? assert.fail();
+  const settings = { ...leader.settings, join: [leader.settings.listen] };
+  const refused = assert.rejects(fetchState(directory, settings, { ...context, signal: abort.signal }, identity, 1));
+  assert.strictEqual(await failureOf(leader), "KRON_NODE_BEHIND");
+  abort.abort();
+  await refused;
+});
+
+test("a read error on the leader only delays a transfer", async () => {
+  const { openRead } = disk;
+  let count = 0;
+  disk.openRead = (path) => {
+    // The first error hits the offer, and the second one the download.
+    const isHit =
+      path.startsWith(payloadsPath(leader.directory, payloadFilesIn(leader.directory)[0])) && [1, 4].includes(++count);
+    if (isHit) throw Object.assign(new Error("I/O error"), { code: "EIO" });
+    return openRead(path);
+  };
+
+  await addFollowers().finally(() => Object.assign(disk, { openRead }));
+
+  assert.ok(count > 4);
+  assert.deepEqual([leader.failures, isBehind(leader.directory, disk)], [[], false]);
+});
+
+test("a node repairs a damaged payload, and accepts the loss if that happens again soon", async () => {
+  const follower = await addFollowers();
+  flipByte(follower);
+  await assert.rejects(findLostPayloads(follower.host.engine.state));
+  assert.strictEqual(await failureOf(follower), "KRON_NODE_BEHIND");
+  await restart(follower);
+  await waitForSameState();
+
+  flipByte(follower);
+  assert.strictEqual((await findLostPayloads(follower.host.engine.state)).length, 1);
+
+  const clock = new VirtualClock(Date.now() + 601_000);
+  markBehind(follower.directory, disk, "file");
+  assert.strictEqual(markForRepair(follower.directory, { disk, clock }), true);
+  assert.strictEqual(readFileSync(join(follower.directory, "kron.needs-snapshot"), "utf8"), "file");
+});
+
+test("a node that starts without its payload files fetches them", async () => {
+  const follower = await addFollowers();
+  await follower.host.close(0);
+  rmSync(payloadsPath(follower.directory), { recursive: true });
+
+  await follower.start();
+  assert.strictEqual(await failureOf(follower), "KRON_NODE_BEHIND");
+  await restart(follower);
+  await waitForSameState();
+});
+
+test("a node that can't begin a repair stops, instead of losing the payload", async () => {
+  await addStoppedNode();
+  mkdirSync(join(leader.directory, "kron.repaired"));
+  flipByte(leader);
+
+  await assert.rejects(findLostPayloads(leader.host.engine.state));
+  assert.strictEqual(await failureOf(leader), "KRON_JOURNAL_FAILED");
+});
+
+test("a node with no peers accepts a loss", async () => {
+  flipByte(leader);
+
+  assert.strictEqual((await findLostPayloads(leader.host.engine.state)).length, 1);
+  assert.strictEqual(isBehind(leader.directory, disk), false);
+});
+
+test.run();

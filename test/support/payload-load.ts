@@ -1,0 +1,97 @@
+/**
+ * A backlog that keeps payload files busy during a campaign. Its jobs are never due, and their payloads are checked and
+ * replaced in turn, which fills new files and leaves gaps in old ones. Some are never replaced, so Kron can only delete
+ * one of the first files by moving them.
+ */
+
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
+import type { TenantKron } from "../../src/index.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { codeOf } from "../../src/primitives/errors.ts";
+import { listPayloadFiles, parsePayloadFileName } from "../../src/snapshot/payloads/payload-paths.ts";
+
+type Target = Pick<TenantKron, "enqueue" | "jobs">;
+
+/** Keeps the backlog out of other checkers' lists. */
+export const payloadTenant = "payloads";
+
+const ids = Array.from({ length: 48 }, (_, index) => `filed-${index}`);
+const stragglerInterval = 6;
+/** What a fault may do to a request. */
+const faultCodes: readonly unknown[] = [
+  "KRON_OUTCOME_UNKNOWN",
+  "KRON_UNREACHABLE",
+  "KRON_DISCONNECTED",
+  "KRON_STOPPED",
+  "KRON_DISK_FULL",
+  "KRON_JOURNAL_FAILED",
+  "KRON_STORE_FAILED",
+];
+
+const payloadOf = (id: string, version: number) => ({ version, text: "".padEnd(150_000, `${id}/${version} `) });
+
+/** Whether a job belongs to this backlog. */
+export function isPayloadJob(id: string | undefined): boolean {
+  return id !== undefined && ids.includes(id);
+}
+
+/** Enqueues 7 MB, which the next checkpoint moves to two files. */
+export async function addPayloads(target: Target): Promise<void> {
+  for (const id of ids) await target.enqueue("filed", payloadOf(id, 0), { id, after: "365d" });
+}
+
+/** Checks and replaces payloads, starting with job number `from`. Rejects if one is wrong. */
+export async function churnPayloads(
+  target: Target,
+  { from = 0, pauseMs = 200 },
+  isRunning: () => boolean,
+): Promise<void> {
+  for (let turn = from; isRunning(); turn++) {
+    const id = ids[turn % ids.length] as string;
+    try {
+      const version = await checkPayload(target, id);
+      if (turn % stragglerInterval !== 0) await target.jobs.update(id, { payload: payloadOf(id, version + 1) });
+    } catch (error) {
+      if (!faultCodes.includes(codeOf(error))) throw error;
+    }
+    await sleep(pauseMs);
+  }
+}
+
+/** Asserts that every payload is intact. */
+export async function checkPayloads(target: Target): Promise<void> {
+  for (const id of ids) await checkPayload(target, id);
+}
+
+/** Resolves to the payload's version. */
+async function checkPayload({ jobs }: Target, id: string): Promise<number> {
+  const { version, text } = Object((await jobs.get(id))?.payload);
+  assert.ok(text === payloadOf(id, version).text, `${id} has lost its payload`);
+  return version;
+}
+
+/** The names of a directory's finished payload files. */
+export function payloadFilesIn(directory: string): string[] {
+  return listPayloadFiles(directory, nodeDisk)
+    .filter((name) => parsePayloadFileName(name) !== undefined)
+    .sort();
+}
+
+/** Counts the payload files that have appeared and disappeared since its first look. */
+export class PayloadFileWatch {
+  written = 0;
+  deleted = 0;
+  #last: readonly string[] | undefined;
+
+  /** Takes a database, or the data directories. */
+  async look(place: PostgresServer | readonly string[]): Promise<void> {
+    const query = "select epoch from kron.snapshot where number = 0";
+    const names = "sql" in place ? ((await place.sql(query)).match(/\d+/g) ?? []) : place.flatMap(payloadFilesIn);
+    const [now, last]: [readonly string[], readonly string[]] = [names, this.#last ?? names];
+    this.written += now.filter((name) => !last.includes(name)).length;
+    this.deleted += last.filter((name) => !now.includes(name)).length;
+    this.#last = now;
+  }
+}
