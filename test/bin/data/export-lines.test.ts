@@ -14,7 +14,7 @@ test("a job with an unfinished run is left out", async () => {
   await rig.add("retrying", { task: "fail", after: 0, maxAttempts: 2, retry: { base: "1d" } });
   await rig.clock.advance(1);
 
-  assert.equal(selectTimers(rig.engine.state), { timerIndexes: [0], omittedIds: ["running", "retrying"] });
+  assert.equal(selectTimers(rig.engine.state), { timerIndexes: [0], omittedIds: ["running", "retrying"], lostIds: [] });
   rig.crash();
 });
 
