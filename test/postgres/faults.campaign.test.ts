@@ -301,7 +301,7 @@ test("payload files are written, fetched, moved, and deleted through crashes and
   };
   const [first, second] = [new Kron({ store, logger: quiet }), new Kron({ store, logger: quiet })];
   for (const kron of [first, second]) {
-    kron.task("send", handle, { concurrency: 4 });
+    kron.task("send", { concurrency: 4 }, handle);
     await kron.start();
   }
 
