@@ -1,11 +1,12 @@
 /**
  * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its chart, and the tables in the docs.
  *
- *     npm run bench -- [--quick] [--render] [workload …]
+ *     npm run bench -- [--quick] [--row id …] [--render] [workload …]
  *
  * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or just
  * `--render` the report. The report says when and where each workload was measured.
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
+ * `--row kron` measures only that row, to compare two builds. It also writes to `.bench/`.
  */
 
 import { spawn } from "node:child_process";
@@ -28,6 +29,7 @@ import { type Context, type Sample, sampleCount, type Workload } from "./workloa
 import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as batches } from "./workloads/batches.ts";
 import { workload as capacity } from "./workloads/capacity.ts";
+import { workload as distantDatabase } from "./workloads/distant-database.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as health } from "./workloads/health.ts";
 import { workload as importing } from "./workloads/import.ts";
@@ -54,6 +56,7 @@ const workloads = [
   startup,
   failover,
   takeover,
+  distantDatabase,
   ordered,
   batches,
   backlog,
@@ -65,17 +68,20 @@ const workloads = [
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
-  options: { quick: { type: "boolean" }, render: { type: "boolean" } },
+  options: { quick: { type: "boolean" }, render: { type: "boolean" }, row: { type: "string", multiple: true } },
 });
 const unknown = names.find((name) => !workloads.some((workload) => workload.name === name));
 if (unknown !== undefined)
   throw new Error(`Unknown workload: ${unknown}. Choose from ${workloads.map(({ name }) => name).join(", ")}`);
-const root = repositoryPath(flags.quick ? ".bench" : ".");
+const unknownRow = flags.row?.find((row) => !workloads.some(({ rows }) => row in rows));
+if (unknownRow !== undefined) throw new Error(`Unknown row: ${unknownRow}`);
+
+const root = repositoryPath(flags.quick || flags.row ? ".bench" : ".");
 if (flags.render) writeReport(root, workloads, loadResults(root));
 else await run(workloads.filter(({ name }) => names.length === 0 || names.includes(name)));
 
 async function run(selected: readonly Workload[]): Promise<void> {
-  const rowIds = new Set(selected.flatMap(({ rows }) => Object.keys(rows)));
+  const rowIds = new Set(selected.flatMap(selectedRowsOf));
   const installErrors = new Map([...rowIds].map((row) => [row, preparePeer(row)]));
 
   for (const workload of selected) {
@@ -96,6 +102,10 @@ async function run(selected: readonly Workload[]): Promise<void> {
   }
 
   console.log(`Wrote ${join(root, "bench/RESULTS.md")}`);
+}
+
+function selectedRowsOf({ rows }: Workload): string[] {
+  return Object.keys(rows).filter((row) => flags.row?.includes(row) ?? true);
 }
 
 /** Each workload starts its own servers, so that they have the same sync delay as the app. */
@@ -131,7 +141,7 @@ async function runRounds(
   measureRow: (row: string) => Promise<readonly Sample[]>,
 ): Promise<Record<string, RowResult>> {
   const rows: Record<string, RowResult> = Object.fromEntries(
-    Object.keys(workload.rows).map((row) => [row, { samples: [] }]),
+    selectedRowsOf(workload).map((row) => [row, { samples: [] }]),
   );
   for (let round = 1; round <= (flags.quick ? 1 : sampleCount); round++) {
     for (const [row, result] of Object.entries(rows)) {

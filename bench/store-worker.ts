@@ -12,8 +12,8 @@ import { fileURLToPath } from "node:url";
 import { createPayload, type Payload } from "./peers/peer.ts";
 import { loaderOf } from "./peers/peers.ts";
 
-export const payloadBytes = 2_000;
-const batchSize = 500;
+const payloadBytes = 2_000;
+const batchBytes = 1_000_000;
 
 /** One process, with its own temporary directory. If it exits unasked, the measurement fails. */
 export class StoreWorker {
@@ -58,7 +58,7 @@ export class StoreWorker {
     return Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${this.pid}/status`, "utf8"))?.[1]) * 1_024;
   }
 
-  /** Includes deleted files that are still open, which is where Kron keeps payloads. */
+  /** Includes deleted files that are still open. */
   readTempBytes(): number {
     const isDeleted = (path: string) => unlessGone(() => readlinkSync(path))?.endsWith("(deleted)");
     const paths = [...list(this.#directory, true), ...list(`/proc/${this.pid}/fd`, false).filter(isDeleted)];
@@ -67,11 +67,12 @@ export class StoreWorker {
 }
 
 /** Yields `count` payloads in batches. They're random, so compression barely helps. */
-export function* createBatches(count: number): Generator<Payload[]> {
+export function* createBatches(count: number, bytes = payloadBytes): Generator<Payload[]> {
+  const batchSize = Math.ceil(batchBytes / bytes);
   for (let first = 0; first < count; first += batchSize) {
     yield Array.from({ length: Math.min(batchSize, count - first) }, (_, i) => ({
       ...createPayload(first + i),
-      template: randomBytes(0.75 * payloadBytes).toString("base64"),
+      template: randomBytes(0.75 * bytes).toString("base64"),
     }));
   }
 }

@@ -69,7 +69,8 @@ async function measureOneCaller(peer: Peer, kilobytes: number): Promise<number> 
   return (count * 1_000) / (performance.now() - startMs);
 }
 
-async function measureDrain(peer: Peer, count: number): Promise<DrainResult> {
+/** Starts a worker, and stops it after `count` jobs. */
+export async function measureDrain(peer: Peer, count: number): Promise<DrainResult> {
   // The clock starts once the worker has, so that analyzing tables doesn't count, but fetching the first batch does.
   const meter = new DrainMeter();
   let drained: Promise<DrainResult> | undefined;

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type DatabaseProxy, startDatabaseProxy } from "../database-proxy.ts";
 import { openPeer } from "../peers/peers.ts";
-import { createBatches, payloadBytes, StoreWorker } from "../store-worker.ts";
+import { createBatches, StoreWorker } from "../store-worker.ts";
 import { type Column, type Context, type Sample, sampleCount, timeMs, type Workload } from "../workload.ts";
 
 const maxBacklog = 100_000;
@@ -22,13 +22,15 @@ const events = {
 const outageMs = 12_000;
 const quietMs = 2_000;
 const standbyTimeoutMs = 30_000;
+/** A standby downloads the snapshot, but not the payloads. */
+const minSnapshotBytesPerJob = 20;
 const megabyte = 2 ** 20;
 
 export const workload: Workload = {
   name: "takeover",
   title: "A large backlog on PostgreSQL",
   description: `Each job has 2 KB of random text. A cold start is the time from launching the only worker, with default settings, until a handler starts. Kron
-loads the whole backlog first, while Graphile Worker leaves it in the database. Memory and temporary space are the peaks for one process.
+loads every job first, apart from large payloads, while Graphile Worker leaves them in the database. Memory and temporary space are the peaks for one process.
 
 With ${backlogs[maxBacklog]} in a paused queue, we then disrupt two Kron workers on one machine, and measure the longest gap between the runs of a
 one-second timer, so 1,000 ms is perfect. In an outage, a proxy drops every connection for ${outageMs / 1_000} seconds. A deploy stops each old worker as soon as
@@ -37,6 +39,7 @@ a new one has started, with the default \`drain\`. This workload requires Linux.
     ...createColumns("start", "Cold start", "ms", backlogs),
     ...createColumns("memory", "Memory", "MB", backlogs),
     ...createColumns("temp", "Temporary space", "MB", backlogs),
+    ...createColumns("read", "Read in a cold start", "MB", backlogs),
     ...createColumns("gap", "Longest gap", "ms", events),
     ...createColumns("read", "Read from the database", "MB", events),
     ...createColumns("temp", "Temporary space in a takeover", "MB", events),
@@ -117,13 +120,15 @@ class Deployment {
   async measureColdStart(): Promise<Sample> {
     for (const worker of this.#workers) await this.#stop(worker, "SIGKILL");
     this.#peakTempBytes = 0;
+    const { readBytes } = this.#proxy;
 
     const worker = this.#launch();
     const start = await timeMs(() => worker.waitFor("worked"));
     if (this.#peer === "graphile-worker") return { start, memory: worker.readPeakRssBytes() / megabyte };
 
     await this.#settle();
-    return { start, memory: worker.readPeakRssBytes() / megabyte, temp: this.#peakTempBytes / megabyte };
+    const read = (this.#proxy.readBytes - readBytes) / megabyte;
+    return { start, read, memory: worker.readPeakRssBytes() / megabyte, temp: this.#peakTempBytes / megabyte };
   }
 
   /** Measures `disrupt`, and the recovery from it. */
@@ -185,7 +190,7 @@ class Deployment {
 
     // A standby may not start loading right away.
     const deadlineMs = performance.now() + standbyTimeoutMs;
-    const hasBacklog = (worker: StoreWorker) => worker.readTempBytes() > (this.#jobCount * payloadBytes) / 2;
+    const hasBacklog = (worker: StoreWorker) => worker.readTempBytes() > this.#jobCount * minSnapshotBytesPerJob;
     while (workers.length > 1 && !workers.every(hasBacklog) && performance.now() < deadlineMs) await sleep(200);
 
     for (;;) {
