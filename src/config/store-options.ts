@@ -70,7 +70,7 @@ const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 const maxAppConnections = 3;
 const heartbeatConnections = 1;
 /** One listens, and one writes the log while the outbox's reader holds the third. */
-const minEngineConnections = 3;
+export const minEngineConnections = 3;
 const defaultMaxConnections = 12;
 
 /** Parses the `store` option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */

@@ -7,6 +7,7 @@
  */
 
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
+import { minEngineConnections } from "../config/store-options.ts";
 import type { RemoteFiles } from "../core/state/timers/payload-files.ts";
 import type { PgResult } from "../ports.ts";
 import { leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
@@ -48,11 +49,13 @@ export class PayloadFetcher implements RemoteFiles {
       from "${table.schema}".snapshot where epoch = $1 and number = 0`;
   }
 
-  /** Whether `fetchBlocking` is expected to work. */
-  get canBlock(): boolean {
+  /** Sets aside a connection for `fetchBlocking`, and returns whether that's expected to work. */
+  prepareToBlock(): boolean {
     const { database } = this.#table;
     if (database.hasHooks || failedTables.has(this.#table)) return false;
-    return threadEntry() !== undefined && database.forThread() !== undefined;
+    return (
+      threadEntry() !== undefined && database.forThread() !== undefined && database.lendConnection(minEngineConnections)
+    );
   }
 
   fetch(file: number): Promise<Uint8Array | undefined> {

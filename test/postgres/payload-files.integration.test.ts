@@ -85,9 +85,19 @@ test("a blocking fetch renews the lease, until that's closed", async () => {
 
 test("once a blocking fetch has failed, the next load doesn't rely on one", async () => {
   const fetcher = new PayloadFetcher(new LogTable(database, "absent", leaseMs), new Map([[1, 10]]));
-  equal(fetcher.canBlock, true);
+  equal(fetcher.prepareToBlock(), true);
   throws(() => fetcher.fetchBlocking(1));
-  equal(fetcher.canBlock, false);
+  equal(fetcher.prepareToBlock(), false);
+});
+
+test("blocking needs a connection that the pool can spare", async () => {
+  for (const size of [3, 4]) {
+    const small = Database.open(server.url, size);
+    const fetcher = new PayloadFetcher(new LogTable(small, "small", leaseMs), new Map());
+    equal([fetcher.prepareToBlock(), fetcher.prepareToBlock()], [size === 4, size === 4]);
+    equal(small.forThread()?.options.max, 3);
+    await small.close();
+  }
 });
 
 test("only the leader's newest snapshot deletes files, and only the leader uploads them", async () => {
