@@ -15,6 +15,7 @@ import { payloadFileName, payloadsPath } from "../../src/snapshot/payloads/paylo
 import { EngineRig } from "../support/engine-rig.ts";
 import { codeOf, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
+import { WorkerRig } from "../support/worker-rig.ts";
 
 const test = suite("payload faults");
 const payloadOf = (id: string): string => id.repeat(1_000);
@@ -223,6 +224,23 @@ for (const isEvicted of [false, true]) {
     equal(ran, [["new", 1]]);
   });
 }
+
+test("an HTTP worker waits for an unreadable job, and never hears of a lost one", async () => {
+  const { volume, rig, call } = await startEngine();
+  volume.fault = "EIO";
+  const claims = new WorkerRig(rig).requestWork("worker", { tasks: ["send"], max: 2, waitMs: 10_000 });
+  await rig.clock.advance("2s");
+
+  volume.fault = undefined;
+  const location = rig.engine.state.timers.payloads.large.locationOf(findTimer(rig.engine.state, "b")) as Location;
+  truncateSync(`${volume.pathOf(location)}.next`, location.position);
+  await rig.clock.advance("10s");
+  equal(
+    (await claims).map(({ payload, attempt }) => [payload, attempt]),
+    [[payloadOf("a"), 1]],
+  );
+  equal((await call("job.get", { id: "b" }))?.error?.code, "KRON_PAYLOAD_LOST");
+});
 
 test("a recurring timer doesn't run until its lost payload is replaced", async () => {
   const { volume, rig, call, ran } = await startEngine();

@@ -347,7 +347,13 @@ test("a bulk cancel across 100 payload files, 20 ms away, doesn't cost the lease
   const readEpoch = () => withTable(schema, async (table) => (await table.head()).epoch);
   const epoch = await readEpoch();
 
-  is((await kron.jobs.cancelMany({ task: "straggle" })).changedCount, 430);
+  // On a slow machine, the change outlasts the call.
+  match(await codeOf(() => kron.jobs.cancelMany({ task: "straggle" })), /^(none|KRON_OUTCOME_UNKNOWN)$/);
+  for (let count = 10; count <= 430; count += 10)
+    await until(
+      async () => (await kron.jobs.count({ task: "straggle", state: "waiting" })) <= 430 - count,
+      `${count} jobs are cancelled`,
+    );
   is((await kron.jobs.get("job-2000"))?.payload, largePayloadOf("job-2000"));
   is(await readEpoch(), epoch);
   await kron.shutdown();
