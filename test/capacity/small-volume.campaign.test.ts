@@ -46,7 +46,7 @@ for (const { mebibytes, payloadBytes, profile } of scenarios) {
     const seenFiles = new Set<string>();
 
     // A little more than the backlog holds.
-    const attemptCount = Math.round((mebibytes * 2 ** 20) / (usesFiles ? 1.5 : 7) / (payloadBytes + 100));
+    const attemptCount = Math.round((mebibytes * 2 ** 20) / (usesFiles ? 2 : 7) / (payloadBytes + 100));
     const kinds = [...Array.from({ length: cycleCount }, () => cycle).flat(), "drain"] as const;
 
     try {

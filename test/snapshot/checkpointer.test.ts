@@ -444,4 +444,26 @@ test("on a full disk, skips the backoff once pruning has made room", async () =>
   assert.is(fixture.written, 12);
 });
 
+test("on a small disk, a growing history starts a checkpoint, and then holds back runs", async () => {
+  const ignore = async (): Promise<void> => undefined;
+  const history = {
+    addedBytes: 500,
+    droppedCount: 0,
+    closeBlocks: () => undefined,
+    onFull: () => undefined,
+    flush: ignore,
+    acceptMissingRows: ignore,
+    close: ignore,
+    prune: async () => Number.POSITIVE_INFINITY,
+  };
+  const fixture = new Fixture(undefined, history, { maxJournalBytes: 1_000 });
+  fixture.change(1);
+  assert.is(fixture.checkpointer.catchingUp, undefined);
+
+  history.addedBytes += 500;
+  await fixture.checkpointer.catchingUp;
+
+  assert.equal([fixture.written, fixture.checkpointer.catchingUp], [1, undefined]);
+});
+
 test.run();

@@ -304,7 +304,7 @@ test("files on a tmpfs still count as memory", async () => {
   strictEqual(state.timers.payloads.residentBytes, residentBytes + files.localBytes);
 });
 
-test("the backlog's disk use is reported at its real size", async () => {
+test("the backlog's disk use is reported at its real size, and files beyond their share count in full", async () => {
   const rig = await PayloadRig.open({ budgetBytes: 16 * mebibyte });
   rig.set("abcd", 2 * mebibyte);
 
@@ -316,6 +316,11 @@ test("the backlog's disk use is reported at its real size", async () => {
     [usage?.usedBytes, usage?.limitBytes].map((bytes) => Math.round(Number(bytes) / mebibyte)),
     [8, 16],
   );
+
+  const limits = { ...noBacklogLimits, disk: 6 * mebibyte, payloadWeight: 1 / 4 };
+  const isOver = (payloadFileBytes: number) =>
+    new BackPressure(rig.state, { ...limits, payloadFileBytes }).isOverDiskLimit;
+  deepEqual([isOver(4 * mebibyte), isOver(2 * mebibyte)], [false, true]);
 });
 
 test("the scrub finds damage within a day, outlasts read errors, and only reads", async () => {
