@@ -9,7 +9,9 @@ import type { State } from "../../../src/core/state/state.ts";
 import { hex } from "../../../src/journal/format/base.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { createPreflightCheck } from "../../../src/runners/preflight.ts";
+import { findLostPayloads } from "../../../src/snapshot/payloads/move-payloads.ts";
 import { pluralize } from "../../../src/text/format.ts";
+import { warnOfLostPayloads } from "../../connect/notes.ts";
 import type { CommandContext } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
@@ -26,6 +28,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
   const backup = await openBackup(path, progress);
   const { meta, state } = backup;
   try {
+    warnOfLostPayloads(context, (await findLostPayloads(state)).length);
     const { uuid, kind } =
       store === undefined
         ? await restoreDirectory(backup, dataDir, progress)

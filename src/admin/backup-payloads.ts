@@ -1,0 +1,77 @@
+/**
+ * Presents a backup's large payloads as the payload files that a restore creates, without writing them anywhere. A file
+ * is assembled from the backup when it's needed, so verifying one takes no temporary space.
+ */
+
+import { randomInt } from "node:crypto";
+import type { Location } from "../core/state/timers/payload-files.ts";
+import { crc32 } from "../journal/format/frame.ts";
+import type { SnapshotBackend } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
+import { keyRangeOf, numberOfKey, payloadKeyOf } from "../snapshot/codec/keys.ts";
+import { DiskPayloadFiles, fullFileBytes } from "../snapshot/payloads/disk-payload-files.ts";
+
+interface PlannedFile {
+  readonly id: number;
+  /** In ascending order. */
+  readonly timerIndexes: number[];
+  bytes: number;
+}
+
+/** Only the last file is cached, so read payloads in the order of their timer indexes. */
+export class BackupPayloads extends DiskPayloadFiles {
+  readonly #store: SnapshotBackend;
+  readonly #planned = new Map<number, PlannedFile>();
+  #last: PlannedFile | undefined;
+  #cached: { readonly id: number; readonly contents: Uint8Array } | undefined;
+
+  constructor(store: SnapshotBackend) {
+    super();
+    this.#store = store;
+  }
+
+  get plannedIds(): number[] {
+    return [...this.#planned.keys()];
+  }
+
+  /** Assigns a place to the backup's next payload. */
+  plan(timerIndex: number, payload: Uint8Array): Location {
+    if (this.#last === undefined || this.#last.bytes >= fullFileBytes) {
+      this.#last = { id: randomInt(1, 2 ** 48), timerIndexes: [], bytes: 0 };
+      this.#planned.set(this.#last.id, this.#last);
+    }
+
+    const { id, bytes: position, timerIndexes } = this.#last;
+    timerIndexes.push(timerIndex);
+    this.#last.bytes += payload.length;
+    return { file: id, position, size: payload.length, checksum: crc32(payload, 0, payload.length) };
+  }
+
+  /** Returns a planned file's contents. Throws like `SnapshotBackend.visit`. */
+  assemble(id: number): Uint8Array {
+    if (this.#cached?.id === id) return this.#cached.contents;
+
+    const { timerIndexes, bytes } = this.#planned.get(id) as PlannedFile;
+    const contents = new Uint8Array(bytes);
+    let [count, position] = [0, 0];
+    this.#store.visit({ ...keyRangeOf("payload"), from: payloadKeyOf(timerIndexes[0] as number) }, (key, value) => {
+      if (numberOfKey(key) !== timerIndexes[count]) return true;
+
+      contents.set(value, position);
+      position += value.length;
+      return ++count < timerIndexes.length;
+    });
+    assert(position === bytes, "a backup doesn't change while it's open");
+
+    this.#cached = { id, contents };
+    return contents;
+  }
+
+  override read(location: Location): Uint8Array | undefined {
+    const { file, position, size } = location;
+    return this.#planned.has(file) ? this.assemble(file).subarray(position, position + size) : super.read(location);
+  }
+
+  /** A backup refers to no file on disk, so there's none to look for. */
+  override retain(): void {}
+}
