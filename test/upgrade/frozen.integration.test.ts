@@ -12,9 +12,11 @@ import { suite } from "../support/suite.ts";
 import { instancesIn } from "./frozen-backlog.ts";
 import { checkFrozenData, frozenOptions, releasesPath, runCli } from "./frozen-data.ts";
 import { loadDirectory } from "./frozen-files.ts";
+import { checkFrozenPayloads } from "./frozen-payloads.ts";
 
 const test = suite("data from earlier releases");
 const versions = readdirSync(releasesPath);
+const versionsWithPayloadFiles = versions.filter((version) => !["1.0.0-rc.2", "1.0.0-format.5"].includes(version));
 
 async function check(version: string, flag: "--data-dir" | "--store", location: string): Promise<void> {
   await runCli("doctor", flag, location);
@@ -41,6 +43,14 @@ for (const version of versions) {
     const dataDir = freshDirectory();
     await runCli("restore", join(releasesPath, version, "backup.kron"), "--data-dir", dataDir);
     await check(version, "--data-dir", dataDir);
+  });
+}
+
+for (const version of versionsWithPayloadFiles) {
+  test(`reads a payload file in a directory from ${version}`, async () => {
+    const dataDir = freshDirectory();
+    loadDirectory(join(releasesPath, version, "payload-file", "directory"), dataDir);
+    await checkFrozenPayloads({ dataDir });
   });
 }
 
@@ -126,6 +136,18 @@ for (const version of versions) {
     try {
       await server.restore("kron", readFileSync(join(releasesPath, version, "postgres.sql"), "utf8"));
       await check(version, "--store", server.url);
+    } finally {
+      await server.remove();
+    }
+  });
+}
+
+for (const version of versionsWithPayloadFiles) {
+  test(`reads a payload file in PostgreSQL from ${version}`, async () => {
+    const server = await PostgresServer.start("fsync=off");
+    try {
+      await server.restore("kron", readFileSync(join(releasesPath, version, "payload-file", "postgres.sql"), "utf8"));
+      await checkFrozenPayloads({ store: server.url });
     } finally {
       await server.remove();
     }
