@@ -14,7 +14,13 @@ import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import { IpcClient } from "../ipc/client.ts";
 import type { IpcSocket } from "../ipc/connection.ts";
 import { PostgresLog } from "../postgres/postgres-log.ts";
-import { historyOfStore, readStoreState, type StoreReadResult, scanStoreLog } from "../postgres/read-store.ts";
+import {
+  historyOfStore,
+  readStoreState,
+  readStoreStateLazily,
+  type StoreReadResult,
+  scanStoreLog,
+} from "../postgres/read-store.ts";
 import { StoreNode } from "../postgres/store-node.ts";
 import { LeaderLease } from "../postgres/tables/leader-lease.ts";
 import { KronError } from "../primitives/errors.ts";
@@ -79,21 +85,24 @@ export class PostgresStorage implements Storage {
     }
   }
 
-  async read(): Promise<Offline> {
-    return this.#toOffline(await readStoreState(this.#node));
+  async read({ withPayloads = false } = {}): Promise<Offline> {
+    return this.#toOffline(await (withPayloads ? readStoreState : readStoreStateLazily)(this.#node));
   }
 
   async readState(): Promise<State> {
-    const offline = await this.replay({});
+    // The state outlives the connection.
+    const offline = await this.read({ withPayloads: true });
     await offline.snapshot.file?.backend.close();
     return offline.state;
   }
 
   async replay({ onReplayStart }: ReadDirectoryOptions): Promise<Offline> {
-    const onApplied = onReplayStart?.();
-    const result = await readStoreState(this.#node, (state) => (index, term, entry) => {
-      const applied = apply(state, index, term, checkEntry(entry, `index ${index}`));
-      onApplied?.(state, entry, applied);
+    const result = await readStoreStateLazily(this.#node, (state) => {
+      const onApplied = onReplayStart?.();
+      return (index, term, entry) => {
+        const applied = apply(state, index, term, checkEntry(entry, `index ${index}`));
+        onApplied?.(state, entry, applied);
+      };
     });
     return this.#toOffline(result);
   }
@@ -156,7 +165,7 @@ export class PostgresStorage implements Storage {
 
   async backUp(path: string): Promise<WrittenBackup> {
     const { backUpLoaded } = await import("./backup.ts");
-    const offline = await this.read();
+    const offline = await this.read({ withPayloads: true });
     return backUpLoaded(offline, path, this.#options.progress).finally(() => offline.close());
   }
 

@@ -28,9 +28,9 @@ export interface Storage {
   findRuntime(): Promise<DialedRuntime | undefined>;
   /**
    * Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result before
-   * closing the storage.
+   * closing the storage. Pass `withPayloads` to read most of them, which a running leader could otherwise delete first.
    */
-  read(): Promise<Offline>;
+  read(options?: { readonly withPayloads?: boolean }): Promise<Offline>;
   /** Reads only the state. It's empty if the data directory hasn't been created yet. */
   readState(): Promise<State>;
   /** Like `read`, but passes as many past entries as possible to `watch`, and doesn't load their history. */

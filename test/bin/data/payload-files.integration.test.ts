@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { backUpDirectory, openBackup } from "../../../src/admin/backup.ts";
+import { PostgresStorage } from "../../../src/admin/postgres-storage.ts";
 import { restoreDirectory } from "../../../src/admin/restore.ts";
 import { restoreStore } from "../../../src/admin/restore-store.ts";
 import { readDirectory, readFromOlderSnapshot } from "../../../src/host/storage/read-directory.ts";
@@ -200,6 +201,38 @@ test("a restore into PostgreSQL uploads the payloads without a temporary copy", 
 
     await server.sql("update kron.snapshot set bytes = set_byte(bytes, 99, 0) where number = 0");
     assert.strictEqual(problemsIn("--store", server.url).length, 6);
+  } finally {
+    await server.remove();
+  }
+});
+
+test("an offline command on PostgreSQL only fetches the files that it reads", async () => {
+  const server = await PostgresServer.start("fsync=off");
+  try {
+    await withKron({ store: server.url }, (app) => addPayloads(app).then(() => app.checkpoint()));
+    assert.ok(JSON.stringify(kronJson(["job", "status", "filed-7", "--store", server.url])).includes("filed-7/0"));
+    kronJson(["job", "cancel", "filed-8", "--store", server.url]);
+
+    const ignore = (): void => undefined;
+    const storage = await PostgresStorage.open(server.url, {
+      dataDir: "",
+      progress,
+      nowMs: Date.now,
+      onWarning: ignore,
+      onNotice: ignore,
+    });
+    const [lazy, whole] = [await storage.read(), await storage.read({ withPayloads: true })];
+    try {
+      assert.ok(lazy.state.timers.payload(7));
+      assert.strictEqual(payloadFilesIn(lazy.directory).length, 1);
+
+      // A file that a leader has deleted in the meantime isn't lost.
+      await server.sql("delete from kron.snapshot where number = 0");
+      await assert.rejects(findLostPayloads(lazy.state));
+      assert.deepEqual(await findLostPayloads(whole.state), []);
+    } finally {
+      for (const opened of [lazy, whole, storage]) await opened.close();
+    }
   } finally {
     await server.remove();
   }
