@@ -11,6 +11,7 @@
  */
 
 import { parseArgs } from "node:util";
+import { PayloadFileWatch } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { ClusterLab } from "./cluster-lab.ts";
 import { embeddedFaults, wrongClockSkipReason } from "./embedded-faults.ts";
@@ -57,6 +58,21 @@ console.log(`${summary}, in ${Math.round(performance.now() / 1_000)} s`);
 console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
 
+/** Injects a round's faults while the nodes keep checkpointing, and counts the payload files that came and went. */
+async function injectFaults(nodes: readonly { readonly dataDir: string }[], injectOne: () => Promise<void>) {
+  const directories = nodes.map(({ dataDir }) => dataDir);
+  const watch = new PayloadFileWatch();
+  await watch.whileCompacting(directories, async () => {
+    for (let remaining = count; remaining > 0; remaining -= 1) {
+      await injectOne();
+      await watch.look(directories);
+    }
+  });
+
+  const { payloadFilesWritten, payloadFilesDeleted } = watch.counts;
+  return { "payload files written": payloadFilesWritten, "payload files deleted": payloadFilesDeleted };
+}
+
 /** Like `runRound`, for an embedded cluster. */
 async function runEmbeddedRound(roundSeed: number): Promise<[label: string, number: number][]> {
   const random = new Seeded(roundSeed);
@@ -75,13 +91,13 @@ async function runEmbeddedRound(roundSeed: number): Promise<[label: string, numb
   try {
     const workload = await lab.withLogsOnFailure(async () => {
       await lab.startLoad();
-      while (injected.length < count) {
+      const payloadFiles = await injectFaults(lab.apps, async () => {
         const [name, inject] = random.pick(available);
         injected.push(name);
         await inject(lab, random, network);
         await lab.waitUntilHealthy();
-      }
-      return lab.stopAndVerify();
+      });
+      return { ...(await lab.stopAndVerify()), ...payloadFiles };
     });
     console.log(
       `seed ${roundSeed}: ${workload.jobs} jobs, ${workload.occurrences} occurrences, ${injected.join(", ")}`,
@@ -111,12 +127,13 @@ async function runRound(roundSeed: number): Promise<[label: string, number: numb
   const lab = await ClusterLab.start(nodes, random, syncMs, machineNetwork ?? new ProxyNetwork());
   try {
     const workload = await lab.withLogsOnFailure(async () => {
-      while (injected.length < count) {
+      await lab.startPayloadLoad();
+      const payloadFiles = await injectFaults(lab.nodes, async () => {
         const [name, inject] = random.pick(availableFaults);
         injected.push(name);
         await inject(lab);
-      }
-      return lab.stopAndVerify();
+      });
+      return { ...(await lab.stopAndVerify()), ...payloadFiles };
     });
     const counts = Object.entries(workload);
     const seconds = Math.round((performance.now() - startedMs) / 1_000);

@@ -8,6 +8,7 @@ import { equal, is, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker } from "../../src/client.ts";
 import { activeJobs, cancelHeldOccurrences } from "../support/inspect.ts";
+import { addPayloads, checkPayloads, churnPayloads } from "../support/payload-load.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
 import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./history-checks.ts";
@@ -64,6 +65,7 @@ export class ClusterLab {
   readonly #timerCreation: Promise<void>;
   readonly #registers: RegisterLoad;
   readonly #claims: ClaimLoad;
+  #churn: Promise<void> | undefined;
   #isStopping = false;
 
   private constructor(network: NodeNetwork, nodes: readonly ServerProcess[], client: Client, random: Seeded) {
@@ -104,6 +106,14 @@ export class ClusterLab {
     return new ClusterLab(network, nodes, client, random);
   }
 
+  /** Adds a backlog of large payloads to the workload. */
+  async startPayloadLoad(): Promise<void> {
+    await addPayloads(this.client);
+    this.#churn = churnPayloads(this.client, { pauseMs: 100 }, () => !this.#isStopping);
+    // `stopAndVerify` rethrows any error.
+    this.#churn.catch(noop);
+  }
+
   /** Waits for a leader, and returns it along with the other nodes. */
   async roles(): Promise<{ readonly leader: ServerProcess; readonly others: readonly ServerProcess[] }> {
     const leader = await leaderOf(this.nodes);
@@ -137,6 +147,7 @@ export class ClusterLab {
     const { client, nodes } = this;
     this.#isStopping = true;
     await this.#timerCreation;
+    await this.#churn?.then(() => checkPayloads(client));
     for (const id of [...recurringIds, claimedTimerId]) await client.timers.pause(id);
     await cancelHeldOccurrences(client);
     await until(async () => ((await activeJobs(client)).length === 0 ? true : undefined), "all runs have finished");

@@ -7,6 +7,7 @@ import { appendFileSync } from "node:fs";
 import { Ledger } from "../races/ledger.ts";
 import { Racer } from "../races/racer.ts";
 import { cancelHeldOccurrences, liveRuns } from "../support/inspect.ts";
+import { addPayloads, checkPayloads, churnPayloads, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { isKronError, Kron, type KronOptions, type RunContext } from "../support/shipped.ts";
 
@@ -29,6 +30,7 @@ const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: 10, backoff: 
 const transientCodes = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_STOPPED", "KRON_DISK_FULL"];
 const loadPauseMs = 200;
 let load: Promise<void> | undefined;
+let churn: Promise<void> | undefined;
 let isLoading = false;
 
 const record = (line: LedgerLine): void => appendFileSync(ledger, `${JSON.stringify(line)}\n`);
@@ -82,16 +84,24 @@ const methods = {
       note,
     );
     load ??= keepEnqueuing();
+    if (racer !== undefined)
+      churn ??= churnPayloads(
+        kron.tenant(payloadTenant),
+        { from: Number(raceSeed), pauseMs: 400 },
+        () => isLoading && kron.state === "running",
+      );
     void racer?.race();
   },
   async stopLoad() {
     isLoading = false;
-    await Promise.all([load, racer?.stop()]);
+    await Promise.all([load, churn, racer?.stop()]);
     if ((await kron.status("tick"))?.state !== "paused") await kron.timers.pause("tick");
     await cancelHeldOccurrences(kron);
   },
   /** Blocks the event loop, like a CPU-bound handler. */
   block: async (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms),
+  addPayloads: () => addPayloads(kron.tenant(payloadTenant)),
+  checkPayloads: () => checkPayloads(kron.tenant(payloadTenant)),
   drainRaces: async () => racer?.drain(),
   runCount: async () => (await liveRuns(kron)).length,
 };

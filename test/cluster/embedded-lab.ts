@@ -124,7 +124,7 @@ export class EmbeddedLab {
 
   /**
    * Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. With
-   * `raceSeed`, the load includes the racing workload.
+   * `raceSeed`, the load includes the racing workload and a backlog of large payloads.
    */
   static async start(options: KronOptions = {}, network?: NodeNetwork, raceSeed?: number): Promise<EmbeddedLab> {
     const allocate = async (name: string) => [name, await (network?.allocate() ?? allocateEndpoints())] as const;
@@ -149,6 +149,7 @@ export class EmbeddedLab {
   async startLoad(): Promise<void> {
     this.#isLoaded = true;
     await this.apps[0]?.call("scheduleLater", laterId);
+    if (this.#raceLedger !== undefined) await this.apps[0]?.call("addPayloads");
     for (const app of this.apps) await app.call("startLoad", everyMs);
   }
 
@@ -210,6 +211,7 @@ export class EmbeddedLab {
     for (const app of this.apps) await app.call("stopLoad");
     const { leader } = await this.roles();
     await leader.call("drainRaces");
+    if (this.#raceLedger !== undefined) await leader.call("checkPayloads");
     const races = checkRaces(this.#raceLedger?.read() ?? []);
     assert.deepEqual(races.problems, [], `${races.problems.join("\n")}\nSee ${this.#raceLedger?.path}`);
 

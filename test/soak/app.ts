@@ -8,6 +8,7 @@ import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import type * as Package from "../../src/index.ts";
 import { activeJobs, cancelHeldOccurrences, search } from "../support/inspect.ts";
+import { addPayloads, checkPayloads, churnPayloads, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { onceRate, type ReplicaFact } from "../torture/replica-checker.ts";
 import { reportFact } from "../torture/report-fact.ts";
@@ -38,6 +39,7 @@ const tenants = [kron, kron.tenant("acme")];
 const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 100, maxDelay: 1_000 };
 /** After these errors, a request may or may not have taken effect. */
 const unknownOutcomeCodes = ["KRON_OUTCOME_UNKNOWN", "KRON_UNREACHABLE", "KRON_STOPPED"];
+let churn: Promise<void> | undefined;
 let jobCount = 0;
 let isGeneratingLoad = true;
 
@@ -83,9 +85,21 @@ const methods = {
     return rows;
   },
 
+  async addPayloads() {
+    await addPayloads(kron.tenant(payloadTenant));
+    await kron.checkpoint();
+  },
+
+  async churnPayloads() {
+    const isRunning = (): boolean => isGeneratingLoad && kron.state === "running";
+    churn = churnPayloads(kron.tenant(payloadTenant), { from: random.int(0, 999), pauseMs: 2_000 }, isRunning);
+  },
+
+  checkPayloads: () => checkPayloads(kron.tenant(payloadTenant)),
+
   async stopLoad() {
     isGeneratingLoad = false;
-    await load;
+    await Promise.all([load, churn]);
     for (const { timers } of tenants) await timers.pause("tick");
   },
 

@@ -12,6 +12,7 @@ import type { KronOptions } from "../../src/index.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { allocatePeers } from "../support/modes.ts";
+import { PayloadFileWatch } from "../support/payload-load.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { ReplicaChecker } from "../torture/replica-checker.ts";
 import type { AppFact, AppMethods, AppPlan } from "./app.ts";
@@ -65,6 +66,7 @@ export class App {
     // `close` fires only after all output has been read.
     this.#closed = once(child, "close");
     await this.#response();
+    if (this.#fleet.hasPayloads) await this.call("churnPayloads");
   }
 
   /** Only one call can be in flight. Rejects if the process has exited. */
@@ -99,6 +101,8 @@ export class Fleet {
   readonly apps: App[] = [];
   /** The start delays since the caller last emptied this array. */
   readonly delaysMs: number[] = [];
+  readonly payloadFiles = new PayloadFileWatch();
+  hasPayloads = false;
   #server: PostgresServer | undefined;
   readonly #auditedRows = new Set<string>();
   #auditedAtMs = 0;
@@ -132,10 +136,15 @@ export class Fleet {
     }
   }
 
-  /** Starts every app on this build. */
+  /** Starts every app on this build, with a backlog in payload files. */
   async start(): Promise<void> {
     this.#auditedAtMs = Date.now();
     await Promise.all(this.apps.map((app) => app.start()));
+
+    await this.#countPayloadFiles();
+    await (await this.leader()).call("addPayloads");
+    this.hasPayloads = true;
+    for (const app of this.apps) await app.call("churnPayloads");
     await this.waitForProgress();
   }
 
@@ -175,6 +184,11 @@ export class Fleet {
       this.#auditedRows.add(key);
     }
     this.#auditedAtMs = nowMs;
+    await this.#countPayloadFiles();
+  }
+
+  async #countPayloadFiles(): Promise<void> {
+    await this.payloadFiles.look(this.#server ?? this.locations.map(([, directory]) => directory));
   }
 
   /** The size of Kron's tables, or of one data directory. */
@@ -193,6 +207,7 @@ export class Fleet {
     const leader = await this.leader();
     await until(() => leader.call("isIdle"), "all runs finish");
     await this.audit();
+    await leader.call("checkPayloads");
     for (const app of [...this.apps.filter((app) => app !== leader), leader]) await app.stop("SIGTERM");
     this.ledger.finish();
     return this.ledger.problems;

@@ -105,6 +105,9 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     `${ledger.acknowledgedCount} jobs, ${ledger.startCount} attempts, ${faultCounts.SIGTERM} graceful restarts, ${faultCounts.SIGKILL} kills. ` +
       `The ledger and kron doctor found ${problems.length} problems`,
   );
+  const { payloadFilesWritten, payloadFilesDeleted } = fleet.payloadFiles.counts;
+  console.log(`${payloadFilesWritten} payload files written, ${payloadFilesDeleted} deleted`);
+  if (!fleet.payloadFiles.hasSeenBoth) problems.push("No payload file was replaced");
   if (flags.store && samples.some((sample) => sample["engine thread heap MB"] === 0))
     problems.push("The spared leader had no engine thread to measure");
   if (flags.store && samples.some((sample) => sample["standby thread heap MB"] === 0))

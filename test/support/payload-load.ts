@@ -7,10 +7,12 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
-import type { TenantKron } from "../../src/index.ts";
+import { Kron, type KronOptions, type TenantKron } from "../../src/index.ts";
+import { IpcClient } from "../../src/ipc/client.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { codeOf } from "../../src/primitives/errors.ts";
 import { listPayloadFiles, parsePayloadFileName } from "../../src/snapshot/payloads/payload-paths.ts";
+import { systemClock } from "../../src/system/system.ts";
 
 type Target = Pick<TenantKron, "enqueue" | "jobs">;
 
@@ -19,6 +21,7 @@ export const payloadTenant = "payloads";
 
 const ids = Array.from({ length: 48 }, (_, index) => `filed-${index}`);
 const stragglerInterval = 6;
+const compactionPauseMs = 4_000;
 /** What a fault may do to a request. */
 const faultCodes: readonly unknown[] = [
   "KRON_OUTCOME_UNKNOWN",
@@ -40,6 +43,14 @@ export function isPayloadJob(id: string | undefined): boolean {
 /** Enqueues 7 MB, which the next checkpoint moves to two files. */
 export async function addPayloads(target: Target): Promise<void> {
   for (const id of ids) await target.enqueue("filed", payloadOf(id, 0), { id, after: "365d" });
+}
+
+/** Leaves the backlog in files, under `payloadTenant`, before any other process starts. */
+export async function seedPayloads(options: KronOptions): Promise<void> {
+  await using kron = new Kron({ ...options, logger: false });
+  await kron.start();
+  await addPayloads(kron.tenant(payloadTenant));
+  await kron.checkpoint();
 }
 
 /** Checks and replaces payloads, starting with job number `from`. Rejects if one is wrong. */
@@ -81,17 +92,47 @@ export function payloadFilesIn(directory: string): string[] {
 
 /** Counts the payload files that have appeared and disappeared since its first look. */
 export class PayloadFileWatch {
-  written = 0;
-  deleted = 0;
+  readonly counts = { payloadFilesWritten: 0, payloadFilesDeleted: 0 };
   #last: readonly string[] | undefined;
 
+  get hasSeenBoth(): boolean {
+    return Object.values(this.counts).every((count) => count > 0);
+  }
+
+  /** Runs `work`, while making running nodes checkpoint far more often than their defaults would. */
+  async whileCompacting(directories: readonly string[], work: () => Promise<void>): Promise<void> {
+    await Promise.all(directories.map(tryCompact));
+    await this.look(directories);
+
+    let isWorking = true;
+    const loops = directories.map(async (directory) => {
+      for (; isWorking; await sleep(compactionPauseMs)) await tryCompact(directory);
+    });
+    try {
+      await work();
+    } finally {
+      isWorking = false;
+      await Promise.all(loops);
+    }
+  }
+
   /** Takes a database, or the data directories. */
-  async look(place: PostgresServer | readonly string[]): Promise<void> {
+  async look(place: PostgresServer | readonly string[]): Promise<PayloadFileWatch["counts"]> {
     const query = "select epoch from kron.snapshot where number = 0";
     const names = "sql" in place ? ((await place.sql(query)).match(/\d+/g) ?? []) : place.flatMap(payloadFilesIn);
     const [now, last]: [readonly string[], readonly string[]] = [names, this.#last ?? names];
-    this.written += now.filter((name) => !last.includes(name)).length;
-    this.deleted += last.filter((name) => !now.includes(name)).length;
+    this.counts.payloadFilesWritten += now.filter((name) => !last.includes(name)).length;
+    this.counts.payloadFilesDeleted += last.filter((name) => !now.includes(name)).length;
     this.#last = now;
+    return this.counts;
   }
+}
+
+/** Does nothing if a fault has hit the node. */
+async function tryCompact(directory: string): Promise<void> {
+  const client = await IpcClient.connect(directory, { clock: systemClock(), deadlineMs: 10_000 }).catch(
+    () => undefined,
+  );
+  await client?.call("journal.compact", { acceptMissingRows: false }).catch(() => undefined);
+  await client?.close();
 }

@@ -2,6 +2,7 @@
 
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { PayloadFileWatch, seedPayloads } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { checkWithDoctor } from "./doctor-check.ts";
 import type { Fact } from "./facts.ts";
@@ -9,7 +10,7 @@ import { HistoryLedger } from "./history-ledger.ts";
 import { finalProcessPlan, type ProcessPlan, randomProcessPlan } from "./process-plan.ts";
 import { Recorder } from "./recorder.ts";
 import { type ProcessResult, runProcess } from "./run-process.ts";
-import { randomDirectoryPlan } from "./runtime-options.ts";
+import { randomDirectoryPlan, runtimeOptions } from "./runtime-options.ts";
 import { addStats, emptyStats, type TortureStats } from "./stats.ts";
 import { tear } from "./tear.ts";
 
@@ -34,6 +35,7 @@ const deepSurveyRows = 1_000;
 /** Runs `rounds` processes in a new directory under `root`, checking after each, and then one more to drain it. */
 export async function runChain(root: string, seed: number, rounds: number, keepFiles: boolean): Promise<ChainResult> {
   const chain = new Chain(root, seed);
+  await chain.prepare();
   for (let round = 1; round <= rounds + 1; round++) {
     const problems = await chain.round(round > rounds);
     if (problems.length === 0) continue;
@@ -60,6 +62,7 @@ class Chain {
   #mayHaveFailedSync = false;
   /** Whether the last process died before its survey. Its runs may have pushed unreported rows out of a short history. */
   #hasMissedSurvey = false;
+  readonly #payloadFiles = new PayloadFileWatch();
   readonly #ledger: HistoryLedger;
   /** Every fact, plan, and injected fault, for debugging. */
   readonly #trace: (
@@ -73,9 +76,15 @@ class Chain {
     this.#directory = join(this.caseDirectory, "data");
     mkdirSync(this.caseDirectory);
     this.#random = new Seeded(seed);
-    this.#plan = randomDirectoryPlan(this.#random);
+    this.#plan = randomDirectoryPlan(this.#random, seed % 2 === 0);
     this.#recorder = new Recorder(this.#plan.historyRows);
     this.#ledger = new HistoryLedger(this.#plan.isPruned);
+  }
+
+  async prepare(): Promise<void> {
+    if (this.#plan.hasPayloadFiles)
+      await seedPayloads({ ...runtimeOptions(this.#random, this.#plan), dataDir: this.#directory });
+    await this.#payloadFiles.look([this.#directory]);
   }
 
   /** Runs one process and checks the result. */
@@ -95,6 +104,7 @@ class Chain {
     this.#recorder.onProcessExit();
     this.#hasMissedSurvey = !result.facts.some(({ kind }) => kind === "survey");
     this.#updateStats(result, isFinal);
+    if (!isFinal) Object.assign(this.stats, await this.#payloadFiles.look([this.#directory]));
     this.#tear(result);
     // The recorder needs each timer's latest rows, so a pruned directory is left to the ledger and the doctor.
     const { isPruned } = this.#plan;

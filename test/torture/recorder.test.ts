@@ -305,7 +305,7 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     checkpoints: 9,
     lost: 9,
   };
-  assert.equal(findCoverageGaps(long), ["no periods"]);
+  assert.equal(findCoverageGaps(long), ["no periods", "no payloadFilesWritten", "no payloadFilesDeleted"]);
 });
 
 test.run();

@@ -12,6 +12,7 @@ import { Racer } from "../races/racer.ts";
 import { Sequencer } from "../races/sequencer.ts";
 import { cancelHeldOccurrences, liveRuns, search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
+import { checkPayloads, churnPayloads, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
@@ -128,6 +129,7 @@ await start();
 if (shouldDrain) await drain();
 else {
   void racer.race();
+  void churnPayloads(kron.tenant(payloadTenant), { from: seed }, () => kron.state === "running");
   void sequencer?.run();
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
@@ -324,6 +326,7 @@ async function drain(): Promise<void> {
       }
     }
   }
+  await checkPayloads(kron.tenant(payloadTenant));
   await racer.drain();
   await sequencer?.drain();
   await kron.shutdown();

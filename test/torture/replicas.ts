@@ -25,6 +25,7 @@ import { Ledger } from "../races/ledger.ts";
 import { DiskSwitch } from "../support/disk-switch.ts";
 import { Relay } from "../support/link.ts";
 import { listAll } from "../support/list-all.ts";
+import { PayloadFileWatch, seedPayloads } from "../support/payload-load.ts";
 import { type Pooler, startRequestedPooler } from "../support/pooler.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { ChainResult } from "./chain.ts";
@@ -88,6 +89,7 @@ class Fleet {
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
   readonly #checker = new ReplicaChecker();
+  readonly #payloadFiles = new PayloadFileWatch();
   readonly #disk: DiskSwitch;
   readonly #ledger: Ledger;
   readonly #replicas = new Map<string, Replica>();
@@ -109,11 +111,19 @@ class Fleet {
     try {
       this.#pooler = this.#server && (await startRequestedPooler(this.#server));
       if (this.#server !== undefined) await addBacklog({ store: this.#server.url });
+      await seedPayloads(this.#server === undefined ? { dataDir: this.#directory } : { store: this.#server.url });
+      await this.#countPayloadFiles();
       for (let n = 0; n < replicaCount; n += 1) await this.#start();
       await this.#waitForProgress("at the start");
       if (this.#server !== undefined) await until(() => this.stats.standbys > 0, "there is a standby");
 
       while (this.stats.rounds < rounds && problems.length === 0) await this.#round();
+      // A short series may end before any file has been emptied.
+      this.#heal();
+      await until(async () => {
+        await this.#countPayloadFiles();
+        return problems.length > 0 || this.#payloadFiles.hasSeenBoth;
+      }, "payload files are written and deleted");
       if (problems.length === 0) await this.#drain();
     } catch (error) {
       problems.push(error instanceof Error ? error.message : String(error));
@@ -241,6 +251,11 @@ class Fleet {
     if (random.chance(0.7)) await this.#waitForProgress(`after round ${this.stats.rounds} (${fault} ${victim})`);
     await new Promise((resolve) => setTimeout(resolve, random.int(0, maxPauseMs)));
     if (random.chance(0.5)) this.#heal();
+    await this.#countPayloadFiles();
+  }
+
+  async #countPayloadFiles(): Promise<void> {
+    Object.assign(this.stats, await this.#payloadFiles.look(this.#server ?? [this.#directory]));
   }
 
   /** Sometimes kills a process halfway, so that another has to take over on the bad disk. */

@@ -13,15 +13,18 @@ export interface DirectoryPlan {
   readonly hasBulkLoad: boolean;
   /** Whether `history.size` is so small that history is pruned all the time. */
   readonly isPruned: boolean;
+  /** Whether it has a backlog in payload files. */
+  readonly hasPayloadFiles: boolean;
 }
 
 /** Picks the settings shared by all of a directory's processes. */
-export function randomDirectoryPlan(random: Seeded): DirectoryPlan {
+export function randomDirectoryPlan(random: Seeded, hasPayloadFiles: boolean): DirectoryPlan {
   return {
     hasFaultyDisk: random.chance(0.6),
     historyRows: random.pick([20, 50, 100]),
     hasBulkLoad: random.chance(0.06),
     isPruned: random.chance(0.25),
+    hasPayloadFiles,
   };
 }
 

@@ -26,6 +26,9 @@ export interface TortureStats {
   /** Terms whose leader already had the state. */
   keptStates: number;
   checkpoints: number;
+  /** Payload files that appeared and disappeared during the faults. */
+  payloadFilesWritten: number;
+  payloadFilesDeleted: number;
   /** Facts that were checked. For replicas, only acknowledged jobs and changes count. */
   facts: number;
   /** Acknowledged calls of the racing workload. */
@@ -57,6 +60,8 @@ export function emptyStats(): TortureStats {
     standbys: 0,
     keptStates: 0,
     checkpoints: 0,
+    payloadFilesWritten: 0,
+    payloadFilesDeleted: 0,
     facts: 0,
     racingCalls: 0,
     orderedSteps: 0,
@@ -94,7 +99,12 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   } = stats;
   const isLong = rounds >= fullCoverageRounds;
   const { tears, fullDisks, checkpoints, lost, periods } = stats;
+  const payloadFiles = {
+    payloadFilesWritten: stats.payloadFilesWritten,
+    payloadFilesDeleted: stats.payloadFilesDeleted,
+  };
   const replicaCounts = {
+    ...payloadFiles,
     racingCalls: stats.racingCalls,
     ...(shared === "store" && { orderedSteps: stats.orderedSteps, standbys: stats.standbys }),
     facts,
@@ -113,7 +123,11 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
       }),
     }),
   };
-  const directoryCounts = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, periods }) };
+  const directoryCounts = {
+    kills,
+    facts,
+    ...(isLong && { tears, fullDisks, checkpoints, lost, periods, ...payloadFiles }),
+  };
   const missing = Object.entries(shared === undefined ? directoryCounts : replicaCounts).filter(
     ([, count]) => count === 0,
   );
@@ -140,6 +154,8 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   standbys: "standbys",
   keptStates: "takeovers with a kept state",
   checkpoints: "checkpoints",
+  payloadFilesWritten: "payload files written",
+  payloadFilesDeleted: "payload files deleted",
   facts: "facts checked",
   racingCalls: "racing calls",
   orderedSteps: "ordered steps",

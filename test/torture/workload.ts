@@ -5,6 +5,7 @@
 
 import { isKronError, Kron, type RunContext, type ScheduleOptions } from "../../src/index.ts";
 import { liveRuns } from "../support/inspect.ts";
+import { checkPayloads, churnPayloads, isPayloadJob, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { Mark } from "./facts.ts";
 import { faultyDisk } from "./faulty-disk.ts";
@@ -38,7 +39,7 @@ kron.on("run", ({ type, jobId, timerId = jobId, runId, attempt, atMs, scheduledA
   reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs, scheduledAtMs } }),
 );
 kron.on("missed", ({ timerId = "", ...event }) => reportFact({ kind: "missed", event: { timerId, ...event } }));
-kron.on("timer", (event) => reportFact({ kind: "timer", event }));
+kron.on("timer", (event) => isPayloadJob(event.timerId) || reportFact({ kind: "timer", event }));
 kron.on("error", ({ code, message }) => reportFact({ kind: "failed", code, message }));
 process.on("uncaughtException", (error) => reportError(error));
 process.on("unhandledRejection", (error) => reportError(error));
@@ -61,6 +62,13 @@ async function main(): Promise<void> {
   reportFact({ kind: "open" });
   await reregisterHandlers();
   if (processPlan.shouldDrain) return drain();
+  // The process has well under a second to live.
+  for (let n = 0; processPlan.plan.hasPayloadFiles && n < 4; n++)
+    void churnPayloads(
+      kron.tenant(payloadTenant),
+      { from: random.int(0, 999), pauseMs: 0 },
+      () => kron.state === "running",
+    );
   if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
   if (processPlan.checkpointsAfterMs !== undefined)
     setTimeout(() => void requester.checkpoint(), processPlan.checkpointsAfterMs);
@@ -151,6 +159,7 @@ function nextMark(): string {
 
 /** Pauses all timers, waits until no runs or writes are pending, and shuts down. */
 async function drain(): Promise<void> {
+  if (processPlan.plan.hasPayloadFiles) await checkPayloads(kron.tenant(payloadTenant));
   for (const { id, state } of await kron.list()) {
     if (!["cancelled", "completed", "dead", "missed"].includes(state))
       void requester.change("pause", id, () => kron.timers.pause(id));

@@ -81,6 +81,7 @@ async function upgrade(fleet: Fleet, mode: FleetMode): Promise<void> {
   assert.strictEqual(timer.options[newOption], 2);
   assert.ok((await nextKron("journal", "dump", ...location)).includes(newRecord));
   assert.deepEqual(await fleet.finish(), []);
+  assert.ok(fleet.payloadFiles.counts.payloadFilesWritten > 0, "the backlog is in payload files");
   await assert.rejects(first.start(), /KRON_DATA_VERSION/, "the old build can't open the data");
   for (const location of fleet.locations) {
     assert.match((await kronAsync(["doctor", "--json", ...location])).stderr, /KRON_DATA_VERSION/);
