@@ -6,7 +6,7 @@ import type { DirectoryPlan } from "./runtime-options.ts";
 
 /** Kills the process `afterMs` after it's spawned, or after it reports the given step. */
 export interface KillPlan {
-  readonly when: "spawned" | "loaded" | "open" | "checkpointing" | "closing" | "closed";
+  readonly when: "spawned" | "loaded" | "open" | "churned" | "checkpointing" | "closing" | "closed";
   readonly afterMs: number;
 }
 
@@ -42,6 +42,9 @@ export function randomProcessPlan(random: Seeded, directory: string, plan: Direc
     ...base,
     kill: { when, afterMs: random.int(minMs, maxMs) },
   });
+  // The others rarely live long enough to fill a payload file.
+  if (plan.hasPayloadFiles && random.chance(0.4)) return kill("churned", 0, 100);
+
   const chance = random.fraction();
   // Give the faulty disk time to reach its kill point.
   if (isKilledByDisk) return kill("open", 250, 350);

@@ -32,8 +32,9 @@ export async function runProcess(plan: ProcessPlan): Promise<ProcessResult> {
   const { kill } = plan;
   const timers: NodeJS.Timeout[] = [];
   const killIn = (ms: number): void => void timers.push(setTimeout(() => child.kill("SIGKILL"), ms));
-  const deadline = new Deadline(kill === undefined ? maxProcessMs : maxKillMs + kill.afterMs, () =>
-    child.kill("SIGKILL"),
+  const deadline = new Deadline(
+    kill === undefined || kill.when === "churned" ? maxProcessMs : maxKillMs + kill.afterMs,
+    () => child.kill("SIGKILL"),
   );
   const reach = (when: string): void => {
     if (kill?.when === when) killIn(kill.afterMs);

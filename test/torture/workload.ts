@@ -62,13 +62,7 @@ async function main(): Promise<void> {
   reportFact({ kind: "open" });
   await reregisterHandlers();
   if (processPlan.shouldDrain) return drain();
-  // The process has well under a second to live.
-  for (let n = 0; processPlan.plan.hasPayloadFiles && n < 4; n++)
-    void churnPayloads(
-      kron.tenant(payloadTenant),
-      { from: random.int(0, 999), pauseMs: 0 },
-      () => kron.state === "running",
-    );
+  if (processPlan.plan.hasPayloadFiles) void churn();
   if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
   if (processPlan.checkpointsAfterMs !== undefined)
     setTimeout(() => void requester.checkpoint(), processPlan.checkpointsAfterMs);
@@ -82,6 +76,22 @@ async function main(): Promise<void> {
     for (let n = random.int(0, 4); n > 0; n--) sendRandomRequest();
     await sleep(random.int(1, 8));
   }
+}
+
+/** Keeps replacing large payloads, and reports once that's been enough to fill a file. */
+async function churn(): Promise<void> {
+  const first = random.int(0, 999);
+  const churnWhile = (condition: () => boolean) => {
+    const isRunning = (): boolean => kron.state === "running" && condition();
+    const run = (offset: number) =>
+      churnPayloads(kron.tenant(payloadTenant), { from: first + offset, pauseMs: 0 }, isRunning);
+    return Promise.all([0, 12, 24, 36].map(run));
+  };
+
+  let turns = random.int(30, 60);
+  await churnWhile(() => turns-- > 0);
+  reportFact({ kind: "churned" });
+  await churnWhile(() => true);
 }
 
 /** Re-registers handlers for existing timers, as a restarted app would. Some are left orphaned on purpose. */
