@@ -40,6 +40,7 @@ for (const snapshot of ["file", "lmdb"] as const) {
 
 const payloadsDir = freshDirectory();
 await writeFrozenPayloads({ dataDir: payloadsDir });
+await runCli("journal", "compact", "--data-dir", payloadsDir);
 assert.strictEqual(payloadFilesIn(payloadsDir).length, 1);
 saveDirectory(payloadsDir, join(target, "payload-file", "directory"));
 
