@@ -54,6 +54,8 @@ async function addStoppedNode() {
 
 async function addFollowers(): Promise<Node> {
   while (nodes.length < 3) nodes.push(await Node.create([leader], freshDirectory()));
+  // A repair needs a quorum without the damaged node.
+  await until(() => nodes.every(({ journal }) => journal.membership?.isVoter), "all nodes are voters");
   await waitForSameState();
   return nodes[1] as Node;
 }
@@ -146,7 +148,7 @@ test("a leader repairs itself instead of sending a damaged payload, even from an
   const { identity } = readVote(directory, disk) ?? assert.fail();
   const settings = { ...leader.settings, join: [leader.settings.listen] };
   const refused = assert.rejects(fetchState(directory, settings, { ...context, signal: abort.signal }, identity, 1));
-  assert.strictEqual(await failureOf(leader), "KRON_NODE_BEHIND");
+  assert.strictEqual(await Promise.race([failureOf(leader), refused]), "KRON_NODE_BEHIND");
   abort.abort();
   await refused;
 });

@@ -5,6 +5,7 @@ import { calls } from "./calls.ts";
 import { declaredTimers } from "./declared-timers.ts";
 import { historyReads } from "./history-reads.ts";
 import type { Mutant } from "./mutant.ts";
+import { payloadCopies } from "./payload-copies.ts";
 import { payloadFiles } from "./payload-files.ts";
 import { payloadReads } from "./payload-reads.ts";
 import { pendingRuns } from "./pending-runs.ts";
@@ -24,6 +25,7 @@ export const mutants: readonly Mutant[] = [
   ...calendar,
   ...calls,
   ...declaredTimers,
+  ...payloadCopies,
   ...payloadFiles,
   ...payloadReads,
   ...historyReads,
