@@ -17,8 +17,8 @@ export const payloadFiles: readonly Mutant[] = [
   {
     bug: "a full payload file is never synced",
     file: "src/snapshot/payloads/disk-payload-files.ts",
-    from: "this.#finishNewest();\n      this.#disk",
-    to: "this.#disk",
+    after: "#create(phase: ",
+    from: "this.#finishNewest()",
     killedBy: ["snapshot/payload-files", "a full file is synced"],
   },
   {
