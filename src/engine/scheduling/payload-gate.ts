@@ -3,10 +3,17 @@
  * job keeps its place and its attempts, and its lane is closed. A lost payload passes, and fails its attempt.
  */
 
+import type { State } from "../../core/state/state.ts";
 import type { LargePayloads } from "../../core/state/timers/large-payloads.ts";
+import type { Clock } from "../../ports.ts";
 import { isKronError, messageOf } from "../../primitives/errors.ts";
 import type { Lane, Lanes } from "./lanes.ts";
-import type { SchedulerDeps } from "./scheduler-deps.ts";
+
+export interface PayloadGateDeps {
+  readonly state: State;
+  readonly clock: Clock;
+  readonly wakeSoon: () => void;
+}
 
 /** How long work waits before it tries to read a payload again. */
 export const payloadRetryMs = 1_000;
@@ -15,12 +22,12 @@ export const payloadRetryMs = 1_000;
 export class PayloadGate {
   /** The monotonic time at which `advance` next has work, or Infinity. */
   retryAtMs = Number.POSITIVE_INFINITY;
-  readonly #deps: SchedulerDeps;
+  readonly #deps: PayloadGateDeps;
   readonly #lanes: Lanes;
   readonly #payloads: LargePayloads;
   readonly #failed = new Set<Lane>();
 
-  constructor(deps: SchedulerDeps, lanes: Lanes) {
+  constructor(deps: PayloadGateDeps, lanes: Lanes) {
     this.#deps = deps;
     this.#lanes = lanes;
     this.#payloads = deps.state.timers.payloads.large;
