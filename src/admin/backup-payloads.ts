@@ -72,6 +72,7 @@ export class BackupPayloads extends DiskPayloadFiles {
     return this.#planned.has(file) ? this.assemble(file).subarray(position, position + size) : super.read(location);
   }
 
-  /** A backup refers to no file on disk, so there's none to look for. */
-  override retain(): void {}
+  override retain(): void {
+    // A backup refers to no file on disk, so there's none to look for.
+  }
 }
