@@ -72,9 +72,9 @@ async function appendPages(): Promise<void> {
   for (const letter of "abcdefghijkl") await leader.enqueue("parked", letter.repeat(60_000), { after: "1d" });
 }
 
-function failSpill({ state }: StandbyState): void {
-  ok(state.spill);
-  Object.assign(state.spill, { failure: new KronError("KRON_SNAPSHOT_FAILED", "The disk has failed") });
+function failPayloadFiles({ state }: StandbyState): void {
+  ok(state.payloadFiles);
+  Object.assign(state.payloadFiles, { failure: new KronError("KRON_SNAPSHOT_FAILED", "The disk has failed") });
 }
 
 test.before(async () => {
@@ -133,9 +133,9 @@ test("discards its state and its file after any other error, and asks for a relo
   is(await follower.standby.finish(), undefined);
 });
 
-test("discards a state whose spill has failed", async () => {
+test("discards a state whose payload files have failed", async () => {
   const kept = await new Follower().finish();
-  failSpill(kept);
+  failPayloadFiles(kept);
 
   const { standby } = new Follower(undefined, kept);
   equal([await standby.caughtUp, standby.needsReload], [false, true]);
@@ -206,7 +206,7 @@ test("keeps only the history that the leader hasn't written", async () => {
   followed.state.close();
 });
 
-test("a state is unusable without its snapshot, file, spill, last entry, or the entries after that", async () => {
+test("a state is unusable without its snapshot, file, payloads, last entry, or the entries after that", async () => {
   const followed = await new Follower().finish();
   const { cursor, snapshotSeq } = followed;
   const newest = await findSnapshot(table);
@@ -218,7 +218,7 @@ test("a state is unusable without its snapshot, file, spill, last entry, or the 
   is(await isUsable(table, followed, { ...newest, seq: snapshotSeq - 1 }), false);
   is(await isUsable(table, { ...followed, file: { path: "/missing", seq: snapshotSeq } }, newest), false);
   is(await isUsable(table, { ...followed, cursor: { ...cursor, epoch: cursor.epoch + 1 } }, newest), false);
-  failSpill(followed);
+  failPayloadFiles(followed);
   is(await isUsable(table, followed, newest), false);
   followed.state.close();
 });
