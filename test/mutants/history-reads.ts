@@ -42,7 +42,7 @@ export const historyReads: readonly Mutant[] = [
     file: "src/history/block-cache.ts",
     from: "!hasRow(decoded, seq)",
     to: "false",
-    killedBy: ["history/block-cache", "found in archived blocks"],
+    killedBy: ["history/block-cache", "rows of interleaved series"],
   },
   {
     bug: "a timer's completed job is found by a scan",
