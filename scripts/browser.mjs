@@ -5,6 +5,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
+import { minifySync } from "oxc-minify";
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 
@@ -41,6 +42,7 @@ const parserOnly = {
   },
 };
 
+const target = ["chrome123", "firefox121", "safari17.5"];
 const { outputFiles, metafile } = await build({
   absWorkingDir: process.cwd(),
   entryPoints: { script: "browser/main.tsx", style: "browser/style/kron.css" },
@@ -58,13 +60,18 @@ const { outputFiles, metafile } = await build({
     cronstrue: "./node_modules/cronstrue/dist/cronstrue.min.js",
   },
   format: "esm",
-  target: ["chrome123", "firefox121", "safari17.5"],
+  target,
   logLevel: "warning",
   plugins: [compiledCommonJs, parserOnly],
 });
 
 const output = (extension) => outputFiles.find(({ path }) => path.endsWith(extension)).text;
-const assets = { script: output(".js"), style: output(".css"), icon: readFileSync("browser/kron.svg", "utf8") };
+
+// Oxc's output compresses about 3% better than esbuild's.
+const { code: script, errors } = minifySync("script.js", output(".js"), { module: true, compress: { target } });
+if (errors.length > 0) throw new Error(`Cannot minify the dashboard: ${errors[0].message}`);
+
+const assets = { script, style: output(".css"), icon: readFileSync("browser/kron.svg", "utf8") };
 const lines = Object.entries(assets).map(([name, text]) => `export const ${name} = ${JSON.stringify(text)};\n`);
 mkdirSync("dist/src/ui", { recursive: true });
 writeFileSync("dist/src/ui/assets.js", lines.join(""));
