@@ -23,6 +23,7 @@ import type { StoredResult } from "../core/model/payload.ts";
 import { type AbortReason, isCancellation, isDeliberateStop } from "../core/model/runs/abort-reasons.ts";
 import { cursorRejectionCodes, staleCursorError } from "../core/model/runs/cursor.ts";
 import type { LoggedError } from "../core/model/runs/logged-error.ts";
+import { formatCheckpoint } from "../core/model/runs/parse-checkpoint.ts";
 import { parseRunId } from "../core/model/runs/run.ts";
 import {
   appendLog,
@@ -33,7 +34,8 @@ import {
   skipLines,
   toLogLine,
 } from "../core/model/runs/run-details.ts";
-import { decodeValue, encodeTrusted } from "../core/values/encoded-value.ts";
+import { hasSteps, stepsNotReadyError } from "../core/model/runs/steps.ts";
+import { decodeValue, type EncodedValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import { type Attempt, abortGraceMs, type StoppableSpec, stopAttempts } from "../engine/execution/attempt.ts";
 import type { ResultReport } from "../engine/execution/result-recorder.ts";
 import { SelfWakingTimeouts } from "../engine/execution/self-waking-timeouts.ts";
@@ -306,12 +308,13 @@ export class TaskWorker {
    * Saves a run's cursor, retrying for as long as its attempt lasts. It then stops the attempt if the job has been
    * paused or cancelled, or during a shutdown.
    */
-  async saveCursor(fencingToken: number, cursor: unknown): Promise<void> {
+  async saveCursor(fencingToken: number, save: EncodedValue): Promise<void> {
     const { id: workerId, transport } = this.#deps;
     const run = this.#runs.get(fencingToken);
     if (run === undefined) throw staleCursorError();
 
-    const request = { workerId, runId: run.claim.runId, fencingToken, cursor, sequence: ++this.#cursorSequence };
+    const content = hasSteps(save) ? { checkpoint: formatCheckpoint(save) } : { cursor: decodeValue(save) };
+    const request = { workerId, runId: run.claim.runId, fencingToken, ...content, sequence: ++this.#cursorSequence };
     const send = async (): Promise<void> => {
       if (!this.#runs.has(fencingToken) || run.attempt.abortReason === "lost") throw staleCursorError();
       const { canResume, stop } = await transport.saveCursor(request);
@@ -323,6 +326,8 @@ export class TaskWorker {
     try {
       await this.#retry(send, this.#stopped, [...cursorRejectionCodes, "KRON_OPTION_INVALID", "KRON_CONFLICT"]);
     } catch (error) {
+      // A server from before format 6 doesn't know the field.
+      if (hasSteps(save) && isKronError(error, "KRON_OPTION_INVALID")) throw stepsNotReadyError();
       if (!isKronError(error, "KRON_CONFLICT")) throw error;
       this.#abort(run, "lost");
       throw staleCursorError();
@@ -731,9 +736,14 @@ function toSpec(claim: Claim, startedAtMs: number): ClaimedSpec {
     runNumber: parseRunId(claim.runId) ?? 0,
     startedAtMs,
     payload: claim.payload === undefined ? undefined : encodeTrusted(claim.payload),
-    cursor: claim.cursor === undefined ? undefined : encodeTrusted(claim.cursor),
+    cursor: slotOf(claim),
     traceparent: parseTraceparent(claim.traceparent),
   };
+}
+
+function slotOf({ cursor, checkpoint }: Claim): EncodedValue | undefined {
+  if (checkpoint !== undefined) return Buffer.from(checkpoint, "base64") as Uint8Array as EncodedValue;
+  return cursor === undefined ? undefined : encodeTrusted(cursor);
 }
 
 /** Sets `noRetry` on a cancelled attempt, in case the server no longer has a record of the cancellation. */

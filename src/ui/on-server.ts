@@ -75,7 +75,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
     execute: (name, input, callerTenant, signal) =>
       callOperation(caller, name, callParams(input, callerTenant) as never, { signal }),
     async record({ identity }, { name, tenant, input }, error) {
-      const target = auditTarget(input, tenant);
+      const target = auditTarget(input, tenant, name);
       const action = routes[name as HttpName]?.action ?? name;
       const kind = operations[name].audit;
 

@@ -8,7 +8,7 @@ import { isPlainObject } from "../../primitives/guards.ts";
 /** The inputs of changes that are never recorded. Any other is, so list a new one here if it may hold a secret. */
 const excludedFields = new Set([
   // These may hold secrets.
-  ...["payload", "options", "jobs", "imported", "token", "tokens"],
+  ...["payload", "options", "jobs", "imported", "token", "tokens", "value"],
   // These don't affect what changes.
   ...["requestId", "traceparent", "targets", "by", "reason"],
   // The transport decides this.
@@ -49,13 +49,14 @@ const maxShortLength = 50;
  * Returns the target in logfmt, such as `tenant=acme timer=nightly`, or undefined if the request names nothing. `input`
  * doesn't have to be valid. The jobs or runs of a batch are listed as if the request had named them directly.
  */
-export function auditTarget(input: unknown, tenant: unknown): string | undefined {
+export function auditTarget(input: unknown, tenant: unknown, operation?: string): string | undefined {
   const request = isPlainObject(input) ? input : {};
   const items = [request, request.jobs, request.runs].flat().filter(isPlainObject);
 
   const values = new Map<string, Set<string>>();
   if (typeof tenant === "string" && tenant !== "") values.set("tenant", new Set([tenant]));
-  for (const [field, label] of recordedFields) {
+  for (const [field, usualLabel] of recordedFields) {
+    const label = field === "name" && operation === "job.signal" ? "signal" : usualLabel;
     // In a selection, `error` is a filter. In a worker's report, it's the failure message.
     if (field === "error" && request.action === undefined) continue;
     // An empty list isn't the same as no condition.

@@ -13,6 +13,7 @@ test("keeps timers in the order they finished", () => {
         () => 0,
         () => 0,
         () => false,
+        () => 0,
       );
       const model = new Map<number, number>();
       for (const [at, [operation, timerIndex]] of steps.entries()) {

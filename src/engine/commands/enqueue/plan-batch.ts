@@ -13,7 +13,7 @@ import { rejectZeroCostIfShared } from "../cost-checks.ts";
 import { isDebounced } from "../outbox-order.ts";
 import type { Registration } from "../registration.ts";
 import type { ScheduleResult } from "../schedules.ts";
-import { rejectMovedProgress, rejectStaleGroup } from "../stale-options.ts";
+import { rejectMovedProgress, rejectRedirectedSignals, rejectStaleGroup } from "../stale-options.ts";
 import { withoutDelay } from "../task-defaults.ts";
 import { groupKeyOf } from "./row-jobs.ts";
 
@@ -84,6 +84,7 @@ function planJob(engine: Engine, job: Registration): PlannedJob {
 
   const record = planSchedule({ state, recurrences, nowMs }, request, definitionField)?.change;
   assert(record !== undefined, "a request for a run always has a record");
+  rejectRedirectedSignals(state, request, record);
 
   return { request, record, definition, nowMs, groupKey };
 }

@@ -12,7 +12,12 @@ import { orderedGroupKey, type Registration, taskOf } from "../registration.ts";
 import type { JobIds } from "./job-ids.ts";
 
 /** The errors that a row's writer can't foresee, because they depend on the state. */
-const rejectionCodes: readonly KronErrorCode[] = ["KRON_ID_TAKEN", "KRON_DEPENDENCY_INVALID", "KRON_OPTION_INVALID"];
+const rejectionCodes: readonly KronErrorCode[] = [
+  "KRON_ID_TAKEN",
+  "KRON_DEPENDENCY_INVALID",
+  "KRON_OPTION_INVALID",
+  "KRON_JOB_STATE",
+];
 
 /** Returns a row's jobs, with the times that they count from. */
 export function placeRow(engine: Engine, jobs: readonly Registration[]): Registration[] {

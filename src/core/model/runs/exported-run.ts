@@ -1,0 +1,57 @@
+/** How an export carries a run that has steps, signals, or a wait. */
+
+import { optionError } from "../../options/option-parser.ts";
+import { asBuffer, parseBase64 } from "../../values/built-ins.ts";
+import { type EncodedValue, parseEncodedValue } from "../../values/encoded-value.ts";
+import { maxPayloadBytes, noPayload } from "../payload.ts";
+import { Kind, previousTimer, type RunImported } from "../record.ts";
+import { formatCheckpoint, parseCheckpoint } from "./parse-checkpoint.ts";
+import { hasStarted, keyRunOf, type Run } from "./run.ts";
+import { isWaitKey } from "./steps.ts";
+
+export interface ExportedRun {
+  /** Along with `keyRun`, this makes its idempotency key. */
+  readonly scheduledAtMs: number;
+  readonly keyRun: number;
+  readonly checkpoint: string;
+  /** When its next attempt is due, or 0 if it's only waiting for a slot. */
+  readonly dueAtMs: number;
+  /** At least 1 if it has started, since its failed attempts aren't exported. */
+  readonly snoozeCount: number;
+  readonly waitKey?: unknown;
+  /** Its own payload in base64, if the job's belongs to a follow-up. */
+  readonly payload?: string | undefined;
+}
+
+export function toExportedRun(run: Run): ExportedRun {
+  const { cursor, waitKey, snoozeCount = Number(hasStarted(run)) } = { ...run.metadata };
+  return {
+    scheduledAtMs: run.scheduledAtMs,
+    keyRun: keyRunOf(run),
+    checkpoint: formatCheckpoint(cursor as EncodedValue),
+    dueAtMs: run.retryAtMs,
+    snoozeCount,
+    ...(waitKey && { waitKey }),
+    ...(run.payload && { payload: asBuffer(run.payload).toString("base64") }),
+  };
+}
+
+/** Returns the records that restore a new timer's runs. Throws `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`. */
+export function toImportRecords(runs: readonly ExportedRun[], isJob: boolean): RunImported[] {
+  if (isJob ? runs.length > 1 : runs.some(({ keyRun, payload }) => keyRun !== 0 || payload !== undefined))
+    throw optionError("runs", "Expected one run of a job, or a recurring timer's scheduled runs");
+
+  return runs.map(({ scheduledAtMs, keyRun, checkpoint, dueAtMs, snoozeCount, waitKey, payload }) => {
+    const progress = [parseCheckpoint(checkpoint), parsePayload(payload), keyRun, dueAtMs, snoozeCount] as const;
+    const record = [Kind.RUN_IMPORTED, previousTimer, scheduledAtMs, ...progress] as const;
+    if (waitKey === undefined) return record;
+
+    if (!isWaitKey(waitKey)) throw optionError("waitKey", "Expected waitKey to be a kind and a name");
+    return [...record, waitKey];
+  });
+}
+
+function parsePayload(text: string | undefined): EncodedValue | null {
+  if (text === undefined) return null;
+  return text === "" ? noPayload : parseEncodedValue(parseBase64(text), "payload", maxPayloadBytes);
+}
