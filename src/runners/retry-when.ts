@@ -3,13 +3,20 @@
  * attached to the error, just like a `RetryAfterError`'s delay.
  */
 
-import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/runs/logged-error.ts";
+import {
+  errorFields,
+  fromLoggedError,
+  type LoggedDetails,
+  toLoggedError,
+  withInstruction,
+} from "../core/model/runs/logged-error.ts";
 import { parseRetryDelay, snoozeMsOf } from "../core/model/timers/retry.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/timer-options.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
-import type { Callback, RunContext } from "./callback-context.ts";
+import { type Callback, CallbackContext, type RunContext } from "./callback-context.ts";
+import { simplePropertiesOf } from "./error-properties.ts";
 
 /**
  * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's
@@ -30,34 +37,52 @@ export function extractRetryWhen<Options extends object, Handler extends Callbac
 
 function withRetryWhen(when: RetryWhen, callback: Callback): Callback {
   return async (context) => {
+    // A step asks first, since its handler only sees an error that won't be retried. If that error then ends the attempt,
+    // the answer stands.
+    let answers: Map<string, LoggedDetails | undefined> | undefined;
+    CallbackContext.setRetryCheck(context, async (error) => {
+      const instruction = await askRetryWhen(error, when, context);
+      answers ??= new Map();
+      answers.set(fingerprintOf(error), instruction);
+      return instruction?.noRetry !== true;
+    });
+
     try {
-      return await callback(context);
+      return await CallbackContext.callAsync(context, callback);
     } catch (error) {
-      throw await applyRetryWhen(error, when, context);
+      const instruction = answers?.has(fingerprintOf(error))
+        ? answers.get(fingerprintOf(error))
+        : await askRetryWhen(error, when, context);
+      throw instruction === undefined ? error : fromLoggedError(withInstruction(toLoggedError(error), instruction));
     }
   };
 }
 
-async function applyRetryWhen(error: unknown, when: RetryWhen, context: RunContext): Promise<unknown> {
+/** Identifies an error by value, because a module's arrives as a new copy each time. */
+function fingerprintOf(error: unknown): string {
+  const { name, message, stack } = errorFields(toLoggedError(error));
+  return JSON.stringify([name, message, stack, simplePropertiesOf(error)]);
+}
+
+/** Returns the instruction to attach to the error, or undefined if the retry policy applies. */
+async function askRetryWhen(error: unknown, when: RetryWhen, context: RunContext): Promise<LoggedDetails | undefined> {
   const { signal, attempt } = context;
   // An aborted attempt hasn't failed, unless it timed out.
-  if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;
-  if (snoozeMsOf(toLoggedError(error)) !== undefined) return error;
+  if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return undefined;
+  if (snoozeMsOf(toLoggedError(error)) !== undefined) return undefined;
 
   try {
     const decision = (await when(error, attempt, context)) ?? true;
-    if (decision === true) return error;
+    if (decision === true) return undefined;
 
     // The null overrides a `RetryAfterError`'s own delay if the decision is a date.
-    const instruction =
-      decision === false
-        ? { noRetry: true }
-        : { retryAfterMs: null, ...parseRetryDelay(decision, "the result of retry.when") };
-    return fromLoggedError(withInstruction(toLoggedError(error), instruction));
+    return decision === false
+      ? { noRetry: true }
+      : { retryAfterMs: null, ...parseRetryDelay(decision, "the result of retry.when") };
   } catch (whenError) {
     // The history must show why the job failed, not why `when` did.
     const [name, message] = toLoggedError(whenError);
     context.log.warn(`retry.when failed, so the retry policy applies: ${name}: ${message}`);
-    return error;
+    return undefined;
   }
 }

@@ -70,6 +70,19 @@ test("a handler that outlasts the drain is logged, and runs again after a restar
   await second.app.close();
 });
 
+test("a method can use steps and sleep", async () => {
+  let count = 0;
+  const work = async ({ step, sleep }: RunContext) => {
+    await step("count", () => ++count);
+    await sleep("rest", 1);
+    return count;
+  };
+  const { app, kron } = await bootWith({ dataDir: freshDirectory() }, [service(work, Task("work"))]);
+
+  assert.is(await (await kron.enqueue("work", null)).result(), 1);
+  await app.close();
+});
+
 test("a method can take a batch of one group's jobs", async () => {
   const groupsOf = (jobs: readonly RunContext[]) => jobs.map(() => jobs.map(({ group }) => group).join());
   const task = Task("track", { batch: { size: 2 }, group: (payload: number) => payload });

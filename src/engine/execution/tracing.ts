@@ -6,13 +6,13 @@
  * share, and we read it from there. There's nothing to install or load, and it works in bundled apps.
  */
 
-import type { Context, ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
+import type { ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import type { AttemptOutcome } from "../../core/model/runs/outcome.ts";
 import { snoozeMsOf } from "../../core/model/timers/retry.ts";
 import { redactErrorText } from "../../core/views/redact-text.ts";
-import type { AttemptSpan, AttemptSpec } from "../../ports.ts";
+import type { AttemptSpan, AttemptSpec, StepSpan } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 
 /** The OpenTelemetry globals that the app has registered. */
@@ -98,12 +98,28 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
   );
   if (span === undefined) return undefined;
 
-  const active = (context: Context): Context => context.setValue(spanKey, span);
   return {
     traceparent: traceparentOf(span.spanContext()),
-    around: (call) => (manager === undefined ? call() : manager.with(active(manager.active()), call)),
+    around: (call) => withSpan(manager, span, call),
     end: (outcome, error) => ignoreErrors(() => endSpan(span, outcome, error)),
+    startStep: (step, startTime) =>
+      ignoreErrors((): StepSpan => {
+        // A step's name often has an ID in it too.
+        const options = {
+          attributes: { "kron.job.id": attributes["kron.job.id"], "kron.task": task, "kron.step": step },
+          ...(startTime !== undefined && { startTime }),
+        };
+        const child = withSpan(manager, span, () => trace.getTracer("kron-scheduler").startSpan("kron.step", options));
+        return {
+          around: (call) => withSpan(manager, child, call),
+          end: (error) => ignoreErrors(() => endSpan(child, error === undefined ? "SUCCEEDED" : "FAILED", error)),
+        };
+      }),
   };
+}
+
+function withSpan<Result>(manager: ContextManager | undefined, span: Span, call: () => Result): Result {
+  return manager === undefined ? call() : manager.with(manager.active().setValue(spanKey, span), call);
 }
 
 function remoteContextOf(traceparent: string): SpanContext {

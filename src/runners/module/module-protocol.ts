@@ -64,6 +64,13 @@ export interface Abort {
 /** Something that a handler needs from the engine. */
 export type EngineRequest =
   | { readonly method: "saveCursor"; readonly cursor: EncodedValue }
+  | { readonly method: "allowsRetry"; readonly error: LoggedError; readonly properties: object }
+  | {
+      readonly method: "traceStep";
+      readonly name: string;
+      readonly startedAtMs: number;
+      readonly error: LoggedError | undefined;
+    }
   | { readonly method: "enqueue"; readonly jobs: readonly unknown[] }
   | { readonly method: "readDependencies"; readonly offset: number };
 

@@ -191,8 +191,13 @@ export class ModuleRunner implements TargetRunner {
     }
     if (request.method === "readDependencies")
       return encodeTrusted((await readDependencies?.(spec, request.offset)) ?? { items: [] });
+    if (request.method === "allowsRetry") {
+      const error = Object.assign(fromLoggedError(request.error), request.properties);
+      return encodeTrusted((await output.allowsRetry?.(spec, error)) ?? true);
+    }
 
-    await output.saveCursor?.(spec, request.cursor);
+    if (request.method === "traceStep") spec.span?.startStep(request.name, request.startedAtMs)?.end(request.error);
+    else await output.saveCursor?.(spec, request.cursor);
     return undefined;
   }
 
@@ -378,6 +383,7 @@ function toPlainSpec(spec: AttemptSpec): ContextSpec {
     priority,
     group,
     snoozeCount,
+    chargedFailures: spec.chargedFailures,
   };
 }
 

@@ -13,6 +13,7 @@ import { Kron } from "../../../src/index.ts";
 import type { PgPool } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
+import order, { module } from "../../runners/steps/order-handler.ts";
 import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -52,6 +53,35 @@ function summarizeSpans(): string[] {
 function untilAborted({ signal }: { readonly signal: AbortSignal }): Promise<never> {
   return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 }
+
+for (const place of ["inline", "in a module"]) {
+  test(`each step that runs ${place} is a child of its attempt's span`, async () => {
+    const clock = new VirtualClock();
+    await using kron = createKron({ clock });
+    if (place === "inline") kron.task("order", order);
+    else kron.task("order", { module });
+    await kron.start();
+    await kron.enqueue("order", null, { retry: { maxAttempts: 2, base: 1 } });
+    await clock.advance("1m");
+
+    const steps = exporter.getFinishedSpans().filter(({ name }) => name === "kron.step");
+    const lines = steps.map(({ attributes, parentSpanContext }) => {
+      const parent = attempts().find((span) => span.spanContext().spanId === parentSpanContext?.spanId);
+      return `${parent?.attributes["kron.attempt"]} ${attributes["kron.step"]} ${attributes["kron.outcome"]}`;
+    });
+    equal(lines.slice(0, 4), ["1 call FAILED", "2 call SUCCEEDED", "2 call FAILED", "3 call SUCCEEDED"]);
+  });
+}
+
+test("a step's span is active inside it", async () => {
+  await using kron = createKron();
+  const task = kron.task("mail", ({ step }) => step("send", () => within("query", done)));
+  await kron.start();
+  await (await task.enqueue()).result();
+
+  const [query, step] = exporter.getFinishedSpans();
+  equal([step?.name, query?.parentSpanContext?.spanId], ["kron.step", step?.spanContext().spanId]);
+});
 
 test("each attempt gets a span with its outcome, linked to the span that enqueued it", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");

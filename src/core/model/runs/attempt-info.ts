@@ -18,7 +18,7 @@ export interface AttemptInfo<Payload = unknown> {
   readonly attempt: number;
   /** The last attempt that the run may make. It grows by one whenever a crash or a shutdown interrupts the run. */
   readonly maxAttempts: number;
-  /** How many times this run has thrown a `SnoozeError`. */
+  /** How many times this run has thrown a `SnoozeError`, slept, or waited for a signal. */
   readonly snoozeCount: number;
   /** Whether the run was triggered manually, or reopened by `retry`. */
   readonly isManual: boolean;

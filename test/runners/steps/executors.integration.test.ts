@@ -1,0 +1,72 @@
+/** Steps follow the same rules wherever their handler runs. */
+
+import { deepEqual } from "node:assert/strict";
+import { quiet } from "../../../scripts/harness/quiet.ts";
+import { Client, Worker } from "../../../src/client.ts";
+import type { Kron } from "../../../src/index.ts";
+import { createTestKron } from "../../../src/testing.ts";
+import { adminToken, ServerRig } from "../../client/server-rig.ts";
+import { deploy } from "../../support/modes.ts";
+import { createKron, removeDirectories } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+import order, { module } from "./order-handler.ts";
+
+const test = suite("steps in each executor");
+const when = (error: unknown): boolean => Object(error).status !== 402;
+const options = { id: "order", retry: { maxAttempts: 2, base: 1 } };
+
+test.after(removeDirectories);
+
+async function approve(jobs: Pick<Kron["jobs"], "watch" | "signal" | "finished">): Promise<void> {
+  for await (const { waitingFor } of jobs.watch("order")) {
+    if (waitingFor?.name === "approval") await jobs.signal("order", "approval", 7n);
+  }
+
+  const { result, error } = await jobs.finished("order");
+  deepEqual(error ?? result, [2, 3, ["Attempt 3", 402], ["Attempt 4", 503], 7n]);
+}
+
+for (const isolate of ["thread", "process"] as const) {
+  test(`in a module's ${isolate}`, async () => {
+    await using kron = createKron();
+    kron.task("order", { module, isolate, retry: { when } });
+    await kron.start();
+    await kron.enqueue("order", null, options);
+    await approve(kron.jobs);
+  });
+}
+
+test("in an attached app", async () => {
+  const { kron, close } = await deploy("attached");
+  await using _ = { [Symbol.asyncDispose]: close };
+  await kron.task("order", { retry: { when } }, order).enqueue(null, options);
+  await approve(kron.jobs);
+});
+
+test("on a Worker", async () => {
+  const rig = await ServerRig.start();
+  await using _ = { [Symbol.asyncDispose]: () => rig.stop() };
+  await using client = new Client({ url: rig.url, token: adminToken });
+  await using worker = new Worker({ url: rig.url, token: adminToken, logger: quiet });
+  await worker.task("order", { retry: { when } }, order).start();
+  await client.enqueue("order", null, options);
+  await approve(client.jobs);
+});
+
+test("in a timer's module, on a virtual clock", async () => {
+  await using kron = await createTestKron({ logger: false });
+  await kron.schedule("order", { after: 0, module, retry: options.retry });
+  await kron.clock.advance("2h");
+  deepEqual((await kron.jobs.get("order"))?.result, [2, 3, ["Attempt 4", 402], ["Attempt 5", 503], null]);
+});
+
+test("middleware that calls next() again doesn't repeat a module's steps", async () => {
+  await using kron = createKron({
+    middleware: [async (_, next) => (await next().catch(String)) === (await next().catch(String))],
+  });
+  const task = kron.task("draw", { module, export: "failAfterStep" });
+  await kron.start();
+  deepEqual(await (await task.enqueue()).result(), true);
+});
+
+test.run();

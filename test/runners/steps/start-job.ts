@@ -1,0 +1,16 @@
+import type { Callback, Middleware, TaskOptions } from "../../../src/index.ts";
+import { createTestKron } from "../../../src/testing.ts";
+
+/** Enqueues one job, with the ID "job", on a virtual clock. */
+export async function startJob(handler: Callback, options: TaskOptions = {}, middleware: Middleware[] = []) {
+  const kron = await createTestKron({ logger: false, middleware });
+  await kron.task("flow", options, handler).enqueue(null, { id: "job" });
+
+  /** Resolves to the job's state, and its result or else its error's code or message. */
+  const run = async (delayed: boolean): Promise<unknown[]> => {
+    await kron.runJobs({ delayed });
+    const job = await kron.jobs.get("job");
+    return [job?.state, job?.result ?? job?.error?.code ?? job?.error?.message];
+  };
+  return { kron, runDue: () => run(false), finish: () => run(true), [Symbol.asyncDispose]: () => kron.shutdown() };
+}
