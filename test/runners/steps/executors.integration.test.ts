@@ -44,10 +44,11 @@ test("in an attached app", async () => {
 });
 
 test("on a Worker", async () => {
-  const rig = await ServerRig.start();
+  const rig = new ServerRig();
+  await rig.start();
   await using _ = { [Symbol.asyncDispose]: () => rig.stop() };
-  await using client = new Client({ url: rig.url, token: adminToken });
-  await using worker = new Worker({ url: rig.url, token: adminToken, logger: quiet });
+  await using client = new Client(rig.address, { token: adminToken });
+  await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
   await worker.task("order", { retry: { when } }, order).start();
   await client.enqueue("order", null, options);
   await approve(client.jobs);
