@@ -1,0 +1,34 @@
+/** Stubs for docs/guide/steps.md. `steps.integration.test.ts` checks the calls that its recipes make. */
+
+import type { PageSetup } from "../page-setup.ts";
+
+export const calls: string[] = [];
+
+async function record(call: string): Promise<string> {
+  calls.push(call);
+  return call;
+}
+
+export const shop = {
+  charge: (_orderId: string, _key: string): Promise<string> => record("charge"),
+  refund: (_chargeId: string, _key: string): Promise<string> => record("refund"),
+  /** Fails once, or always for the order "lost". */
+  async ship(orderId: string, _key: string): Promise<void> {
+    const isFirst = !calls.includes("ship");
+    await record("ship");
+    if (isFirst || orderId === "lost") throw new Error("503");
+  },
+};
+
+export const agent = {
+  /** Asks for three tools, and then answers with their output. */
+  async complete(messages: readonly { role: string; content: string }[]): Promise<{ content: string; tool?: string }> {
+    await record("think");
+    const outputs = messages.filter(({ role }) => role === "tool").map(({ content }) => content);
+    return outputs.length < 3 ? { content: "", tool: `tool ${outputs.length + 1}` } : { content: outputs.join(", ") };
+  },
+  askReviewer: (_request: object): Promise<string> => record("ask"),
+  runTool: (tool: string, _key: string): Promise<string> => record(tool),
+};
+
+export const setup: PageSetup = {};

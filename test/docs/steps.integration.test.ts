@@ -1,0 +1,97 @@
+/** Runs the recipes in "Steps, sleeps, and signals". */
+
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { transformSync } from "esbuild";
+import { equal, is } from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { kron as appKron } from "../../src/index.ts";
+import { createTestKron, type TestKron } from "../../src/testing.ts";
+import { suite } from "../support/suite.ts";
+import { parsePage } from "./markdown.ts";
+import { calls } from "./pages/guide-steps.ts";
+
+interface Recipes {
+  review(jobId: string, turn: number, isApproved: boolean): Promise<void>;
+  streamJob(id: string, response: ServerResponse): Promise<void>;
+}
+
+const test = suite("the guide to steps");
+const recipes = await importRecipes();
+let kron: TestKron;
+
+test.beforeEach(async () => {
+  calls.length = 0;
+  kron = await createTestKron(appKron, { logger: false });
+});
+
+test.afterEach(() => kron.shutdown());
+
+test("an order is shipped after one 503", async () => {
+  const job = await kron.enqueue("order", { orderId: "7" });
+  await kron.runJobs({ delayed: true });
+  equal([(await job.get())?.state, calls], ["completed", ["charge", "ship", "ship"]]);
+});
+
+test("an order that can't be shipped is refunded once, even if it's retried", async () => {
+  const job = await kron.enqueue("order", { orderId: "lost" });
+  await kron.runJobs({ delayed: true });
+  await kron.jobs.retry(job.id);
+  await kron.runJobs();
+  equal([(await job.get())?.state, calls], ["dead", ["charge", "ship", "ship", "ship", "refund"]]);
+});
+
+test("the agent only runs an approved tool, and repeats no call", async () => {
+  const job = await kron.enqueue("agent", "Tidy up");
+  for (const turn of [1, 2]) {
+    await kron.runJobs();
+    await recipes.review(job.id, turn, turn === 2);
+  }
+  await kron.runJobs({ delayed: true });
+
+  is(await job.result(), "Not approved, tool 2, Not approved");
+  equal(calls, ["think", "ask", "think", "ask", "tool 2", "think", "ask", "think"]);
+});
+
+test("progress is streamed until the job finishes, or the browser leaves", async () => {
+  const streams: Promise<void>[] = [];
+  await using server = createServer(({ url = "" }, response) =>
+    streams.push(recipes.streamJob(url.slice(1), response)),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const open = (id: string) => fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/${id}`);
+  const task = kron.task("export", ({ progress, sleep }) => {
+    progress(0.5);
+    return sleep("rest", "1s");
+  });
+  await task.enqueue(null, { id: "export" });
+  await kron.runJobs();
+
+  await (await open("export")).body?.cancel();
+  await Promise.all(streams);
+  is(await (await open("nobody")).text(), "event: done\ndata: not found\n\n");
+
+  const response = await open("export");
+  await kron.runJobs({ delayed: true });
+  const events = (await response.text()).trim().split("\n\n");
+  server.closeAllConnections();
+
+  is(events.pop(), "event: done\ndata: finished");
+  const jobs = events.map((event) => JSON.parse(event.replace("data: ", "")));
+  equal([jobs[0].state, jobs[0].progress, jobs.at(-1).state], ["scheduled", { fraction: 0.5 }, "completed"]);
+});
+
+function importRecipes(): Promise<Recipes> {
+  const path = "docs/guide/steps.md";
+  const [, ...blocks] = parsePage(path, readFileSync(repositoryPath(path), "utf8")).blocks;
+  const imports = `import { kron } from "kron-scheduler"; import { agent, shop } from "${import.meta.resolve("./pages/guide-steps.js")}";`;
+
+  const source = [imports, ...blocks.map(({ text }) => text)]
+    .join("\n")
+    .replaceAll('"kron-scheduler"', `"${import.meta.resolve("../../src/index.js")}"`);
+  return import(`data:text/javascript,${encodeURIComponent(transformSync(source, { loader: "ts" }).code)}`);
+}
+
+test.run();
