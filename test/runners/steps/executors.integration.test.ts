@@ -46,10 +46,10 @@ test("in an attached app", async () => {
 test("on a Worker", async () => {
   const rig = new ServerRig();
   await rig.start();
-  await using _ = { [Symbol.asyncDispose]: () => rig.stop() };
+  await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
   await using client = new Client(rig.address, { token: adminToken });
   await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
-  await worker.task("order", { retry: { when } }, order).start();
+  void worker.task("order", { retry: { when } }, order).run();
   await client.enqueue("order", null, options);
   await approve(client.jobs);
 });
