@@ -60,6 +60,22 @@ test("a method for one job or timer only takes a string, and names its bulk form
   }
 });
 
+test("a signal's name is only a name, its value is only data, and it stays within its handle", async () => {
+  await using app = await createApp();
+
+  for (const { jobs } of [app.kron, app.task, app.tenant, app.client]) {
+    for (const name of [{ toString: 1 }, ["go"], 7, null, "", "go\u00002", "go\u001b[2J", "x".repeat(101)])
+      await assert.rejects(call(jobs, "signal", "job", name), invalid("name"));
+    for (const value of ["x".repeat(20_000), noop])
+      await assert.rejects(jobs.signal("job", "go", value), { code: "KRON_PAYLOAD_INVALID" });
+  }
+
+  for (const { jobs } of [app.kron.task("other", noop), app.kron.tenant("other")])
+    await assert.rejects(jobs.signal("job", "go"), { code: "KRON_JOB_NOT_FOUND" });
+  for (const { jobs } of [app.task, app.tenant])
+    assert.deepEqual(await jobs.signal("job", "__proto__", { id: "timer" }), { id: "job", changed: true });
+});
+
 test("a bulk change only takes a filter that narrows something", async () => {
   await using app = await createApp();
   const notFilters = ["job", "dead", ["job"], true, null, undefined];

@@ -5,6 +5,7 @@
 
 import { deepEqual, match, ok, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { ExitCode } from "../../../bin/exit-codes.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
@@ -144,6 +145,64 @@ test.after(async () => {
   await server?.remove();
   removeDirectories();
 });
+
+/** Resolves to a live list of the keys that its first step has run with. */
+async function startApprovals({ kron }: Place): Promise<string[]> {
+  const keys: string[] = [];
+  kron.task("approve", async ({ payload, idempotencyKey, step, waitFor }) => {
+    const firstKey = await step("ask", () => keys.at(keys.push(idempotencyKey) - 1));
+    return [payload, await waitFor("go", { timeout: "30d" }), firstKey === idempotencyKey];
+  });
+  started.push(kron);
+  await kron.start();
+  return keys;
+}
+
+for (const [way, to] of [
+  ["restore", "directory"],
+  ["restore", "postgres"],
+  ["import", "directory"],
+  ["import", "postgres"],
+] as const) {
+  test(`waiting jobs and early signals survive ${way} to ${to}`, async () => {
+    const listWaits = async ({ kron }: Place) =>
+      (await kron.jobs.list({ state: "scheduled" })).items
+        .filter((job) => job.waitingFor)
+        .map(({ id, dueAtMs }) => ({ id, dueAtMs }))
+        .sort((a, b) => a.id.localeCompare(b.id));
+
+    const source = await createPlace("directory");
+    await startApprovals(source);
+    for (const id of ["waiting", "followed"]) await source.kron.enqueue("approve", 1, { id });
+    await source.kron.schedule("timer", { task: "approve", every: 10, times: 1, payload: 1 });
+    await source.kron.enqueue("approve", 1, { id: "early", after: "7d" });
+    await source.kron.jobs.signal("early", "go", 7n);
+    await until(async () => (await listWaits(source)).length === 3, "the jobs wait");
+    await source.kron.checkpoint();
+    await source.kron.enqueue("approve", 2, { id: "followed", unique: "waiting", after: "60d" });
+    const waits = await listWaits(source);
+    await stopAll(started.splice(0));
+
+    const target = await createPlace(to);
+    const file = way === "restore" ? await backUp(source) : freshDirectory();
+    if (way === "import") writeFileSync(file, await run(source, "export"));
+    else await run(target, way, file);
+    const keys = await startApprovals(target);
+    if (way === "import")
+      for (const flags of [[], ["--on-conflict", "replace"]]) await run(target, way, file, ...flags);
+    deepEqual(await listWaits(target), waits);
+
+    const { jobs } = target.kron;
+    await jobs.promote("early");
+    for (const { id } of waits) await jobs.signal(id, "go", 7n);
+    for (const { id } of [...waits, { id: "early" }]) {
+      await until(async () => (await jobs.history(id)).length > 0, `${id} has run`);
+      deepEqual((await jobs.history(id))[0]?.result, [1, 7n, true]);
+    }
+    deepEqual([keys.length, (await jobs.get("followed"))?.payload], [1, 2]);
+    await run(target, "doctor");
+  });
+}
 
 for (const from of kinds) {
   for (const to of kinds) {

@@ -16,6 +16,7 @@ test("a request's record names its target, whether or not it succeeds, but never
   const cases: readonly (readonly [request: string, token: string, body: unknown, target: string | undefined])[] = [
     ["POST /v1/timers", "admin", { ...timer, id: "a" }, "timer=a task=mail"],
     ["PUT /v1/timers/b?tenant_id=acme", "admin", timer, "tenant=acme timer=b task=mail"],
+    ["POST /v1/jobs/j/signals", "admin", { name: "go", value: "secret" }, "timer=j signal=go"],
     ["DELETE /v1/timers/a", "reader", undefined, "timer=a"],
     ["DELETE /v1/timers/a", "wrong", undefined, undefined],
     ["POST /v1/timers/x%20timer%3Dy/pause", "admin", undefined, 'timer="x timer=y"'],

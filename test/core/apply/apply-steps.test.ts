@@ -1,0 +1,338 @@
+import assert from "node:assert/strict";
+import { selectTimers, timerLine } from "../../../src/admin/export.ts";
+import { wouldRedirectSignals, wouldTimeOut } from "../../../src/core/apply/apply-steps.ts";
+import { JobIntent, Kind, type LogRecord, type TimerUpdated } from "../../../src/core/model/record.ts";
+import { type ExportedRun, toExportedRun, toImportRecords } from "../../../src/core/model/runs/exported-run.ts";
+import { formatCheckpoint, parseCheckpoint, parseSave } from "../../../src/core/model/runs/parse-checkpoint.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
+import {
+  decodeCheckpoint,
+  EntryKind,
+  encodeCheckpoint,
+  hasAdvanced,
+  isWaitKey,
+  type StepEntry,
+  type WaitKey,
+} from "../../../src/core/model/runs/steps.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { planPromoteRunning } from "../../../src/core/plan/change-plans.ts";
+import { decodeValue, encodeTrusted } from "../../../src/core/values/encoded-value.ts";
+import { definitionOf, onceOf, StateLab, storedValue } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+import { JobLab, keyOf } from "./job-lab.ts";
+
+const test = suite("apply steps and signals");
+
+const { STEP, SLEEP, SIGNAL, TIMEOUT } = EntryKind;
+const invalid = "KRON_PAYLOAD_INVALID";
+
+const checkpoint = (...entries: StepEntry[]) => encodeCheckpoint({ entries });
+const marked = (body: unknown) => Uint8Array.of(0xc1, ...encodeTrusted(body));
+const save = (run: Run, bytes: Uint8Array): LogRecord => [Kind.RUN_CURSOR_SAVED, run.id, run.token, bytes];
+const entriesOf = (run: Run) => decodeCheckpoint(run.metadata?.cursor).entries.map(([kind, name]) => [kind, name]);
+
+class StepLab extends JobLab {
+  signal(name = "go", value: unknown = true): LogRecord {
+    return [Kind.TIMER_SIGNALED, this.timer, 0, name, encodeTrusted(value)];
+  }
+
+  wait(run: Run, key: WaitKey = [SIGNAL, "go"]): Run {
+    return this.run([Kind.RUN_SNOOZED, run.id, run.token, 50_000, key]);
+  }
+
+  resume(run: Run): Run {
+    return this.run([Kind.RUN_STARTED, run.id, run.attempt + 1]);
+  }
+
+  request(payload: unknown, intent: JobIntent = JobIntent.COALESCE): TimerUpdated {
+    return [Kind.TIMER_UPDATED, this.timer, encodeDefinition(onceOf()), 9_500, 9_500, storedValue(payload), intent];
+  }
+
+  retry(): Run {
+    return this.run([Kind.RUN_REOPENED, this.timer, null]);
+  }
+}
+
+test("the first entry of a name wins, and the log dates it", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  lab.do(save(run, checkpoint([STEP, "a", null, 1], [STEP, "a", encodeTrusted(2)])));
+  lab.saveCursors(run, 7);
+  lab.atMs += 1;
+  lab.do(save(run, checkpoint([STEP, "a", encodeTrusted(3)])));
+
+  const { cursor, entries } = decodeCheckpoint(run.metadata?.cursor);
+  assert.deepEqual([decodeValue(cursor), entries, run.progressAtMs], [7, [[STEP, "a", null, 10_000]], 10_000]);
+  assert.ok(hasAdvanced(encodeCheckpoint({ cursor }), encodeCheckpoint({ cursor: encodeTrusted(8) })));
+});
+
+test("an attempt can't save a signal, the end of a wait, or malformed bytes", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  const cut = Uint8Array.of(0x92);
+  const entries = [
+    7,
+    [STEP, 7, null],
+    [STEP, "a", 7],
+    [STEP, "a", cut],
+    [STEP, "a", null, "x"],
+    [STEP, "a", null, 1e300],
+  ];
+  const saves = [
+    ...[SIGNAL, SLEEP, TIMEOUT].map((kind) => checkpoint([kind, "go", encodeTrusted(true)])),
+    ...[7, [cut, []], [null, 7], [encodeTrusted("x".repeat(70_000)), []]].map(marked),
+    ...entries.map((entry) => marked([null, [entry]])),
+    Uint8Array.of(0xc1, 0x92),
+  ];
+
+  for (const bytes of saves) {
+    lab.rejected(save(run, bytes), invalid);
+    assert.throws(() => parseSave(bytes), { code: invalid });
+  }
+  for (const text of ["!", "kZLAkA=="]) assert.throws(() => parseCheckpoint(text), { code: invalid });
+  for (const key of [[STEP, "a"], [SLEEP, 1], [SLEEP, "\ud800"], [SLEEP, "x".repeat(200)], [SLEEP, "a", 1], null])
+    assert.ok(!isWaitKey(key));
+  assert.throws(() => parseSave(7), { code: invalid });
+  assert.deepEqual(parseSave(checkpoint()), checkpoint());
+  lab.rejected([Kind.TIMER_SIGNALED, lab.timer, 0, "go", cut], invalid);
+});
+
+test("steps need format 6, and have a size limit", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  const large = (name: string) => save(run, checkpoint([STEP, name, encodeTrusted(new Uint8Array(1_040_000))]));
+  for (const name of ["a", "b", "c"]) lab.do(large(name));
+  lab.rejected(large("d"), "KRON_LIMIT_REACHED");
+
+  lab.state.format = 5;
+  lab.rejected(save(run, checkpoint()), invalid);
+  assert.deepEqual(planPromoteRunning(lab.state, run), []);
+});
+
+test("only the awaited signal wakes a run, and a timeout doesn't use up its name", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  for (let round = 0; round < 2; round++) lab.resume(lab.wait(run));
+  lab.wait(run);
+  lab.do(lab.signal("other"));
+  assert.ok(wouldTimeOut(run, lab.atMs));
+
+  assert.deepEqual(lab.entry(lab.signal()).runs, [run]);
+  assert.ok(!wouldTimeOut(run, lab.atMs));
+  lab.rejected(lab.signal(), "KRON_CONFLICT");
+  assert.deepEqual(entriesOf(lab.resume(run)), [
+    [TIMEOUT, "go"],
+    [TIMEOUT, "go\u00002"],
+    [SIGNAL, "other"],
+    [SIGNAL, "go"],
+  ]);
+
+  lab.succeed(run);
+  lab.rejected(lab.signal("late"), "KRON_TIMER_STATE");
+});
+
+test("a signal doesn't end a sleep, and one that's already there ends a wait at once", () => {
+  const lab = new StepLab();
+  const run = lab.wait(lab.start(), [SLEEP, "go"]);
+  lab.do(lab.signal());
+  assert.deepEqual([run.retryAtMs, wouldTimeOut(run, 0)], [50_000, false]);
+  assert.equal(lab.wait(lab.resume(run)).retryAtMs, lab.atMs);
+  assert.deepEqual(entriesOf(run), [
+    [SIGNAL, "go"],
+    [SLEEP, "go"],
+  ]);
+});
+
+test("a late signal wins until the run resumes, which keeps its place in line", () => {
+  const lab = new StepLab();
+  const run = lab.wait(lab.start());
+  lab.atMs = 60_000;
+  lab.do(lab.signal());
+  assert.deepEqual([run.retryAtMs, entriesOf(lab.resume(run))], [50_000, [[SIGNAL, "go"]]]);
+});
+
+test("reaching a wait excuses failures and crashes", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  lab.retryAfter("failure", run);
+  lab.retryAfter("crash", run);
+  const { metadata } = lab.wait(run);
+  assert.deepEqual([metadata?.excusedCount, metadata?.excusedFailureCount], [1, 1]);
+});
+
+test("junk can't keep out the awaited signal", () => {
+  const lab = new StepLab();
+  const value = "x".repeat(16_000);
+  const run = lab.wait(lab.start());
+  lab.do(lab.signal("junk", value));
+  lab.rejected(lab.signal("more", value), "KRON_LIMIT_REACHED");
+  lab.do(lab.signal("go", value));
+  assert.equal(run.retryAtMs, lab.atMs);
+});
+
+test("a request can't give an early signal another payload", () => {
+  for (const hasRun of [false, true]) {
+    const lab = new StepLab();
+    lab.do(lab.signal());
+    if (hasRun) lab.start(0);
+
+    for (const intent of [JobIntent.COALESCE, JobIntent.REQUEST])
+      lab.rejected(lab.request(null, intent), "KRON_CONFLICT");
+    const large = "x".repeat(100_000);
+    for (const record of [lab.request("old"), lab.request(large, JobIntent.MOVE)])
+      assert.equal(lab.do(record).kind, "timer");
+    lab.rejected(lab.request(large), "KRON_CONFLICT");
+  }
+});
+
+test("a request follows a run that has a signal or a wait, whichever came first", () => {
+  for (const order of [
+    ["signal", "merge"],
+    ["merge", "signal"],
+    ["merge", "wait"],
+    ["wait", "merge"],
+  ]) {
+    const lab = new StepLab();
+    const run = lab.start();
+    for (const event of order) {
+      if (event === "wait") lab.wait(run);
+      else lab.do(event === "signal" ? lab.signal() : lab.request("new"));
+    }
+    assert.deepEqual([run.cancellation, decodeValue(run.payload ?? undefined)], [undefined, "old"]);
+    assert.equal(lab.do(lab.request("newer")).kind, "timer");
+  }
+});
+
+test("a request can't free a signaled run from its dependencies", () => {
+  const lab = new StepLab();
+  lab.do(lab.signal());
+  lab.fail(lab.due(lab.block(), 9_000, 0), 0);
+  lab.run([Kind.RUN_DEPENDENCY_FAILED, lab.timer]);
+  assert.deepEqual(entriesOf(lab.retry()), [[SIGNAL, "go"]]);
+  lab.rejected(lab.request("old"), "KRON_CONFLICT");
+});
+
+test("an early signal survives a failed dependency", () => {
+  const lab = new StepLab();
+  const dependency = lab.block();
+  lab.do(lab.signal());
+  lab.fail(lab.due(dependency, 9_000, 0), 0);
+  lab.run([Kind.RUN_DEPENDENCY_FAILED, lab.timer]);
+  lab.succeed(lab.resume(lab.run([Kind.RUN_REOPENED, dependency, null])));
+  assert.deepEqual(entriesOf(lab.start()), [[SIGNAL, "go"]]);
+});
+
+test("a missed job keeps its signals, in its history row too", () => {
+  const lab = new StepLab();
+  const { timers, evictable } = lab.state;
+  lab.do(lab.signal());
+  lab.do([Kind.RUN_MISSED, lab.timer, 9_000, 9_000, 1, 0, "late"]);
+  assert.equal(decodeCheckpoint(lab.history("a")[0]?.detail?.cursor).entries.length, 1);
+  assert.equal(evictable.cursorBytes, timers.reopenCursorBytes);
+  assert.deepEqual([entriesOf(lab.retry()), evictable.cursorBytes], [[[SIGNAL, "go"]], 0]);
+});
+
+test("a missed follow-up's signals don't pass to the next request", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  lab.do(lab.signal("first"));
+  lab.do([Kind.TIMER_CANCELLED, lab.timer]);
+  lab.merge(9_500);
+  lab.do(lab.signal());
+  lab.do([Kind.RUN_MISSED, lab.timer, 9_500, 9_500, 1, 0, "late"]);
+  lab.merge(9_600);
+  assert.deepEqual(entriesOf(run), [[SIGNAL, "first"]]);
+  lab.succeed(run);
+  assert.deepEqual(entriesOf(lab.start()), []);
+});
+
+test("a cancelled job only keeps its signals if it had started", () => {
+  for (const stage of ["pending", "queued", "started"]) {
+    const lab = new StepLab();
+    lab.do(lab.signal("early"));
+    if (stage === "queued") lab.start(0);
+    if (stage === "started") lab.wait(lab.start());
+    lab.do([Kind.TIMER_CANCELLED, lab.timer]);
+    assert.deepEqual(entriesOf(lab.resume(lab.retry())), stage === "started" ? [[SIGNAL, "early"]] : []);
+  }
+});
+
+test("a recurring timer's signal goes to the run that it names", () => {
+  const lab = new StepLab();
+  const timer = lab.create("t", definitionOf({ overlap: "allow" }), 8_000);
+  const signal = (run: number, to = timer): LogRecord => [Kind.TIMER_SIGNALED, to, run, "go", encodeTrusted(1)];
+  lab.rejected(signal(0), "KRON_TIMER_STATE");
+  lab.rejected(signal(99, lab.timer), "KRON_TIMER_STATE");
+
+  const [first, second] = [lab.due(timer, 8_000, 9_000), lab.due(timer, 9_000, 0)];
+  lab.do(signal(second.id));
+  assert.deepEqual([first, second].map(entriesOf), [[], [[SIGNAL, "go"]]]);
+  lab.do([Kind.RUN_CANCEL_REQUESTED, first.id, "replaced", 0]);
+  lab.rejected(signal(first.id), "KRON_TIMER_STATE");
+  assert.ok(!wouldRedirectSignals(lab.state, first.timerIndex, lab.request("new"), false));
+});
+
+test("a promotion during an attempt cuts short one snooze, but never a wait", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  const promotion: LogRecord = [Kind.RUN_PROMOTED, run.id];
+  assert.deepEqual(planPromoteRunning(lab.state, run), [promotion]);
+  lab.do(promotion);
+  assert.deepEqual(planPromoteRunning(lab.state, run), []);
+  assert.equal(lab.snooze(run, 50_000).retryAtMs, lab.atMs);
+  assert.equal(lab.snooze(lab.resume(run), 50_000).retryAtMs, 50_000);
+  assert.equal(lab.run(promotion).retryAtMs, lab.atMs);
+
+  lab.resume(run);
+  lab.do(promotion);
+  lab.wait(run);
+  lab.do(promotion);
+  assert.equal(run.retryAtMs, 50_000);
+  lab.succeed(lab.resume(run));
+  lab.rejected(promotion, "KRON_CONFLICT");
+});
+
+const exported: ExportedRun = {
+  scheduledAtMs: 9_000,
+  keyRun: 0,
+  checkpoint: formatCheckpoint(checkpoint()),
+  dueAtMs: 0,
+  snoozeCount: 0,
+};
+
+test("an imported run exports as it was, and its follow-up has another key", () => {
+  const waiting = { ...exported, keyRun: 7, dueAtMs: 50_000, snoozeCount: 2, waitKey: [SIGNAL, "go"] };
+  for (const original of [exported, waiting, { ...exported, payload: "" }, { ...exported, payload: "Bw==" }]) {
+    const lab = new StateLab();
+    const creation: LogRecord = [Kind.TIMER_CREATED, "a", encodeDefinition(onceOf()), 0, 9_000, null];
+    const run = lab.entry(creation, ...toImportRecords([original], true)).outcomes[1] as Run;
+    assert.deepEqual(timerLine(lab.state, 0, false).runs, [original]);
+    assert.equal(lab.nextAtMs("a"), run.payload ? 9_000 : 0);
+    lab.rejected([Kind.RUN_IMPORTED, run.timer, 9_000, checkpoint()], "KRON_CONFLICT");
+
+    lab.run([Kind.RUN_STARTED, run.id, 1]);
+    assert.deepEqual([selectTimers(lab.state).omittedIds, toExportedRun(run).snoozeCount > 0], [["a"], true]);
+    lab.succeed(run);
+    if (run.payload) assert.notEqual(keyOf(lab.due(run.timer, 9_000, 0)), keyOf(run));
+    else lab.rejected([Kind.RUN_IMPORTED, run.timer, 9_000, checkpoint()], "KRON_CONFLICT");
+  }
+});
+
+test("an import is rejected if it's malformed, or doesn't fit its timer", () => {
+  const code = "KRON_OPTION_INVALID";
+  assert.throws(() => toImportRecords([exported, exported], true), { code });
+  for (const change of [{ keyRun: 1 }, { payload: "" }, { waitKey: 7 }])
+    assert.throws(() => toImportRecords([{ ...exported, ...change }], false), { code });
+
+  const lab = new StepLab();
+  const signals = checkpoint([SIGNAL, "go", encodeTrusted(1)]);
+  lab.rejected([Kind.RUN_IMPORTED, lab.timer, 9_000, marked(7)], invalid);
+  lab.rejected([Kind.TIMER_RUNS_IMPORTED, lab.timer, 0, 0, marked(7)], invalid);
+  lab.do([Kind.TIMER_RUNS_IMPORTED, lab.timer, 0, 0, signals]);
+  lab.rejected([Kind.RUN_IMPORTED, lab.timer, 9_000, signals], "KRON_CONFLICT");
+  assert.deepEqual(entriesOf(lab.start()), [[SIGNAL, "go"]]);
+  for (const timer of [lab.timer, lab.create("t", definitionOf(), 11_000)])
+    lab.rejected([Kind.TIMER_RUNS_IMPORTED, timer, 0, 0, signals], "KRON_TIMER_STATE");
+});
+
+test.run();
