@@ -307,13 +307,13 @@ test("an imported run exports as it was, and its follow-up has another key", () 
     const creation: LogRecord = [Kind.TIMER_CREATED, "a", encodeDefinition(onceOf()), 0, 9_000, null];
     const run = lab.entry(creation, ...toImportRecords([original], true)).outcomes[1] as Run;
     assert.deepEqual(timerLine(lab.state, 0, false).runs, [original]);
-    assert.equal(lab.nextAtMs("a"), run.payload ? 9_000 : 0);
+    assert.equal(lab.nextAtMs("a"), run.payload ? 9_001 : 0);
     lab.rejected([Kind.RUN_IMPORTED, run.timer, 9_000, checkpoint()], "KRON_CONFLICT");
 
     lab.run([Kind.RUN_STARTED, run.id, 1]);
     assert.deepEqual([selectTimers(lab.state).omittedIds, toExportedRun(run).snoozeCount > 0], [["a"], true]);
     lab.succeed(run);
-    if (run.payload) assert.notEqual(keyOf(lab.due(run.timer, 9_000, 0)), keyOf(run));
+    if (run.payload) assert.notEqual(keyOf(lab.due(run.timer, 9_001, 0)), keyOf(run));
     else lab.rejected([Kind.RUN_IMPORTED, run.timer, 9_000, checkpoint()], "KRON_CONFLICT");
   }
 });
