@@ -188,9 +188,21 @@ test("only a definition can choose code or a URL", async () => {
   };
 
   // A new method fails here until it's in one of these lists, or in `argumentsWith`.
-  const reads = ["get", "list", "count", "counts", "nextRuns", "status", "pauses", "queues", "workers", "events"];
+  const reads = [
+    "get",
+    "list",
+    "count",
+    "counts",
+    "nextRuns",
+    "status",
+    "pauses",
+    "queues",
+    "workers",
+    "events",
+    "watch",
+  ];
   const lifecycle = ["start", "drain", "shutdown", "shutdownRuntime", "close", "checkpoint", "runJobs"];
-  const others = ["health", "metrics", "runtime", "tenant", "within", "configure", "task", "queue"];
+  const others = ["health", "metrics", "runtime", "tenant", "within", "configure", "task", "queue", "signal"];
   const isExempt = (handle: object, method: string, option: string): boolean => {
     if ([...reads, ...lifecycle, ...others].includes(method)) return true;
     if (!owners.some((owner) => owner === handle)) return false;

@@ -45,8 +45,9 @@ test("a Worker resumes from a large step, and gets each signal's value as it was
     for (const at of values.keys()) received.push(await waitFor(`s${at}`, { timeout: 1 }));
     return received;
   });
-  await worker.start();
+  const running = worker.run();
   assert.deepEqual([await job.result().finally(() => worker.shutdown()), stepCount], [values, 1]);
+  await running;
 });
 
 test("another language's worker gets back its plain cursor, and can't save a signal", async () => {

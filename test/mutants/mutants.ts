@@ -14,6 +14,7 @@ import { requestData } from "./request-data.ts";
 import { reservations } from "./reservations.ts";
 import { retention } from "./retention.ts";
 import { runs } from "./runs.ts";
+import { signals } from "./signals.ts";
 import { standby } from "./standby.ts";
 import { supervisor } from "./supervisor.ts";
 import { syncs } from "./syncs.ts";
@@ -35,6 +36,7 @@ export const mutants: readonly Mutant[] = [
   ...reservations,
   ...retention,
   ...runs,
+  ...signals,
   ...standby,
   ...supervisor,
   ...syncs,

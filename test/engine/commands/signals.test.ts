@@ -1,10 +1,13 @@
 /** How signals and waits meet the other things that can happen to a job. */
 
 import assert from "node:assert/strict";
+import { formatCheckpoint } from "../../../src/core/model/runs/parse-checkpoint.ts";
 import { encodeCheckpoint } from "../../../src/core/model/runs/steps.ts";
 import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { createTestKron } from "../../../src/testing.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { RigApp } from "../../support/rig-app.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -33,7 +36,7 @@ test("no filter times out a wait, but an ID does", async () => {
   await kron.task("nap", ({ sleep }) => sleep("nap", "30d")).enqueue(undefined, { id: "nap" });
   await task.schedule("once", { after: 1, payload: 1 });
   await task.schedule("yearly", { every: "365d", payload: 1 });
-  const { jobId } = await kron.timers.trigger("yearly");
+  const { id: jobId } = await kron.timers.trigger("yearly");
   await read("once");
 
   await kron.jobs.promoteMany({ all: true });
@@ -126,7 +129,7 @@ test("a wait frees its group's slot, but blocks an ordered group", async () => {
 });
 
 test("signals count toward the backlog, and a full one only takes those that are awaited", async () => {
-  const backlogLimits = { ...noBacklogLimits, heap: 20_000 };
+  const backlogLimits = { ...noBacklogLimits, heap: 30_000 };
   const service = new ServiceRig({ backlogLimits });
   await service.rig.add("waiting", { after: 1 }, approve);
   await service.rig.clock.advance("1m");
@@ -149,6 +152,39 @@ test("signals and steps need format 6", async () => {
   state.format = 5;
   await assert.rejects(output.saveCursor(run, run.token, encodeCheckpoint({})), { code: "KRON_TOO_MANY_WRITES" });
   await assert.rejects(service.call("job.signal", { id: "a", name: "go" }), { code: "KRON_DATA_VERSION" });
+});
+
+test("an attached app resumes from its steps", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  let stepCount = 0;
+  await app.add("a", { after: 1 }, async ({ step, sleep }) => {
+    await step("count", () => ++stepCount);
+    await sleep("nap", "1s");
+  });
+  await rig.clock.advance("1m");
+  assert.deepEqual([rig.history("a").length, stepCount], [1, 1]);
+});
+
+test("an import never leaves a job without its steps or signals", async () => {
+  const service = new ServiceRig();
+  const checkpoint = formatCheckpoint(encodeCheckpoint({}));
+  const runs = [{ scheduledAtMs: 1, keyRun: 0, checkpoint, dueAtMs: 0, snoozeCount: 0 }];
+  const fromMs = service.rig.clock.nowMs();
+  const load = (id: string, progress: object, after = "1h") =>
+    service.call("timer.schedule", {
+      id,
+      options: { task: "mail", after },
+      isDeclared: true,
+      imported: { isPaused: false, fromMs, ...progress },
+    });
+
+  await load("plain", {});
+  for (const [id, progress] of Object.entries({ started: { runs }, early: { signals: checkpoint } })) {
+    await assert.rejects(load("plain", progress), { code: "KRON_CONFLICT" });
+    for (const action of ["created", "unchanged"]) assert.deepEqual(await load(id, progress), { id, action });
+    await assert.rejects(load(id, progress, "2h"), { code: "KRON_CONFLICT" });
+  }
 });
 
 test.run();
