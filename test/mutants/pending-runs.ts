@@ -5,6 +5,13 @@ const file = "src/core/apply/apply-job.ts";
 /** Bugs in when a job's pending run is due, and what it inherits. */
 export const pendingRuns: readonly Mutant[] = [
   {
+    bug: "a job shows its follow-up's payload",
+    file: "src/core/views/timer-status.ts",
+    from: "run?.payload && state.isJob(timerIndex)",
+    to: "false",
+    killedBy: ["api/jobs/step-views", "job with a follow-up describes its current run"],
+  },
+  {
     bug: "a running attempt counts as a pending run",
     file,
     from: 'state !== "running"',

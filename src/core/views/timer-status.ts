@@ -108,6 +108,15 @@ export function currentRunOf({ runs }: State, timerIndex: number): Run | undefin
   return live.find(({ state }) => state === "running") ?? live[0];
 }
 
+/**
+ * Returns a job's current run if it kept its own payload when a later request arrived. Views describe that run, since
+ * it's the one that the handler gets.
+ */
+export function pinnedRunOf(state: State, timerIndex: number): Run | undefined {
+  const run = currentRunOf(state, timerIndex);
+  return run?.payload && state.isJob(timerIndex) ? run : undefined;
+}
+
 /** Returns the error from a timer's latest failed attempt. */
 export function lastErrorOf(state: State, timerIndex: number): LoggedError | undefined {
   return currentRunOf(state, timerIndex)?.failures?.latest().error ?? state.timers.lastErrors.get(timerIndex);

@@ -157,6 +157,21 @@ export const failures = array(
   }),
 );
 
+/** The fields of a `CheckpointView`. */
+export const checkpoint = {
+  cursor: optional(anything("The most recently saved cursor")),
+  steps: optional(array(string(), "The names of its finished steps, oldest first")),
+  timeline: optional(
+    array(
+      object({ kind: oneOf(["step", "failure", "sleep", "signal", "timeout"]), name: string(), atMs: instant() }),
+      "Its latest 100 steps, sleeps, and signals, oldest first",
+    ),
+  ),
+  omittedTimelineCount: optional(integer("How many earlier entries `timeline` leaves out")),
+};
+
+export const waitingFor = optional(object({ kind: oneOf(["sleep", "signal"]), name: string() }));
+
 /** A history entry: one finished occurrence, or several that never ran and share an outcome. */
 export const occurrence = object({
   timerId: string(),
@@ -181,7 +196,7 @@ export const occurrence = object({
   workerId: optional(string()),
   fencingToken: optional(integer()),
   progress: optional(anything()),
-  cursor: optional(anything()),
+  ...checkpoint,
   ...runDiagnostics,
 });
 
