@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { JobState } from "../../src/api/contract/job-views.ts";
+import type { JobRow, JobState } from "../../src/api/contract/job-views.ts";
 import {
   confirmJobAction,
   describeJobResult,
@@ -27,6 +27,8 @@ export interface JobSelection {
   readonly isAnyState?: boolean;
   readonly query?: string | undefined;
   readonly ids?: readonly string[] | undefined;
+  /** The jobs on screen, so that the dialog can warn about the waits of those in `ids`. */
+  readonly rows?: readonly JobRow[];
   /** Excludes jobs that entered `state` after this. Defaults to when the dialog opens. Ignored with `ids`. */
   readonly asOfMs?: number | undefined;
 }
@@ -59,7 +61,7 @@ export function JobActionDialog(
     selection: { ...props.selection, asOfMs: props.selection.asOfMs ?? connection.nowMs() },
     requestId: newRequestId(),
   }));
-  const { queue, state, query, ids, asOfMs } = selection;
+  const { queue, state, query, ids, rows = [], asOfMs } = selection;
   const id = ids?.length === 1 ? ids[0] : undefined;
 
   const [count, setCount] = useState<number>();
@@ -73,7 +75,7 @@ export function JobActionDialog(
   }, []);
 
   const jobs = id ?? count;
-  const text = confirmJobAction(action, state, jobs ?? 0);
+  const text = confirmJobAction(action, state, jobs ?? 0, ids && rows.filter((row) => ids.includes(row.id)));
   const scope = queue ?? "all queues";
   const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
   const confirm = async (): Promise<void> => {

@@ -8,9 +8,11 @@ import {
   appliesTo,
   canCopy,
   canEditAndRun,
+  conditionsHeading,
   confirmCopy,
   describeCondition,
   describeJobResult,
+  describeNoAttempts,
   describePipeline,
   estimateWaitMs,
   explainJob,
@@ -19,7 +21,9 @@ import {
   type JobAction,
   jobActions,
   jobStateText,
+  needsConfirmation,
 } from "../../src/api/dashboard/job-text.ts";
+import { awaitedSignalOf, describeTimeline, followUpNote, timelineLines } from "../../src/api/dashboard/step-text.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import { waitReasons } from "../../src/core/model/runs/run-details.ts";
@@ -67,6 +71,7 @@ import {
   RelatedEvents,
   RunOutput,
 } from "./job-run.tsx";
+import { SignalDialog, Steps } from "./job-steps.tsx";
 
 /** The icon for each state. */
 export const stateIcons: Readonly<Record<JobState, IconName>> = {
@@ -143,6 +148,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
   const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
   const attempts = view === undefined || hasNeverStarted ? [] : listAttempts(view, times.nowMs);
+  const steps = timelineLines(view ?? {}, run?.retryAtMs, times.nowMs);
   const earlierRuns = history.filter((entry) => entry !== current);
   // Before a job is due, the limits say nothing about when it will start.
   const hasConditions = state === "waiting" || isStalled(conditions);
@@ -203,14 +209,15 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
               {earlier === undefined && <SameErrorLink job={job} />}
             </Errors>
           )}
+          {steps.length > 0 && <Steps lines={steps} note={describeTimeline(view ?? {})} />}
           {details.pipeline !== undefined && <Pipeline details={details} />}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
           {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
           {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
-          {!hasConditions && attempts.length + earlierRuns.length === 0 && details.pipeline === undefined && (
-            <p class="soft">No attempts.</p>
-          )}
+          {!hasConditions &&
+            steps.length + attempts.length + earlierRuns.length === 0 &&
+            details.pipeline === undefined && <p class="soft">{describeNoAttempts(details, times)}</p>}
         </div>
         <div>
           <Details details={details} view={view} />
@@ -222,21 +229,21 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
             </Section>
           )}
           {payload !== undefined && payload !== null && <JsonSection name="Payload" value={payload} />}
-          {!hasTenant && (
-            <ShellCommand
-              args={[
-                "kron",
-                "job",
-                commands[state] ?? "status",
-                rootId ?? id,
-                ...(state === "running" ? ["--abort"] : []),
-              ]}
-            />
+          {details.followUp !== undefined && earlier === undefined && (
+            <JsonSection name={`Follow-up (${followUpNote})`} value={details.followUp.payload ?? null} />
           )}
+          {!hasTenant && <ShellCommand args={suggestCommand(job, rootId)} />}
         </div>
       </div>
     </>
   );
+}
+
+function suggestCommand(job: JobRow, rootId: string | undefined): string[] {
+  const { id, state } = job;
+  const signal = awaitedSignalOf(job);
+  if (signal !== undefined) return ["kron", "job", "signal", id, signal];
+  return ["kron", "job", commands[state] ?? "status", rootId ?? id, ...(state === "running" ? ["--abort"] : [])];
 }
 
 function isDead(view: HistoryEntry | RunView | undefined): boolean {
@@ -256,17 +263,20 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
   // open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
   const [isEditing, setEditing] = useState(false);
+  const [signalToSend, setSignalToSend] = useState<string>();
+  const signal = awaitedSignalOf(job);
 
   const finish = (message: VNode | string): void => {
     setEditing(false);
+    setSignalToSend(undefined);
     setRequest(undefined);
     setBusy(false);
     onResult(message);
   };
 
   const start = (action: JobAction): void => {
-    const selection = { queue, state, ids: [id] };
-    if (jobActions[action].needsConfirmation) {
+    const selection = { queue, state, ids: [id], rows: [job] };
+    if (needsConfirmation(job, action)) {
       setRequest({ action, selection });
       return;
     }
@@ -284,18 +294,26 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
       {actionsFor(state)
         .filter((action) => appliesTo(job, action))
         .map((action) => {
-          const { label, needsConfirmation } = jobActions[action];
+          const { label } = jobActions[action];
           return (
             <ActionButton
               key={action}
-              variant={action === jobStateText[state].primary ? "main" : undefined}
+              variant={action === jobStateText[state].primary && signal === undefined ? "main" : undefined}
               isBusy={isBusy}
               onClick={() => start(action)}
             >
-              {`${label}${action === "cancel" ? " job" : ""}${needsConfirmation ? "…" : ""}`}
+              {`${label}${action === "cancel" ? " job" : ""}${needsConfirmation(job, action) ? "…" : ""}`}
             </ActionButton>
           );
         })}
+      {signal !== undefined && (
+        <ActionButton variant="main" onClick={() => setSignalToSend(signal)}>
+          Send signal…
+        </ActionButton>
+      )}
+      {signalToSend !== undefined && (
+        <SignalDialog id={id} name={signalToSend} onResult={finish} close={() => setSignalToSend(undefined)} />
+      )}
       {canCopy(job) && (
         <DialogButton renderDialog={(close) => <CopyDialog job={job} onResult={onResult} close={close} />}>
           Enqueue a copy…
@@ -350,7 +368,7 @@ function Conditions({ details: { job, conditions } }: { readonly details: JobDet
   const Fix = fixable?.kind === "queuePause" ? PauseButton : EditLimitsButton;
 
   return (
-    <Section name={job.attempt === 0 ? "Why it hasn't started" : "Why its next attempt hasn't started"}>
+    <Section name={conditionsHeading(job)}>
       <ul class="lines">
         {conditions.map((condition) => {
           const { kind, isBlocking } = condition;
@@ -506,7 +524,10 @@ function Details(props: { readonly details: JobDetails; readonly view: HistoryEn
           ],
           ["Waited for", view?.waitedFor && waitReasons[view.waitedFor]],
           ["Retry policy", job.maxAttempts === 1 ? "No retries" : `Up to ${job.maxAttempts} attempts`],
-          ["Snoozed", snoozeCount > 0 && pluralize(snoozeCount, "time")],
+          [
+            (view?.timeline ?? job.waitingFor) ? "Waited" : "Snoozed",
+            snoozeCount > 0 && pluralize(snoozeCount, "time"),
+          ],
           ["Progress", formatProgress(job.progress)],
           ["Tags", tags.join(", ")],
         ]}

@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { hasJobPage } from "../../src/api/dashboard/job-text.ts";
+import { describeEndingWait, describeWait } from "../../src/api/dashboard/step-text.ts";
 import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import type { CronSpec, TargetSpec } from "../../src/core/model/timers/definition.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
@@ -89,6 +90,7 @@ function Timer(data: TimerData): VNode {
   const canReopen = isJob && (state === "dead" || state === "missed" || state === "dismissed");
   const canRun =
     state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
+  const wait = isJob ? data.runs[0]?.waitingFor : undefined;
   const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
     triggered.start(() => (canReopen ? retry(id) : callApi("timer.trigger", { id, requestId: newRequestId() })));
@@ -125,7 +127,18 @@ function Timer(data: TimerData): VNode {
               {triggered.isBusy ? "Running…" : "Run again…"}
             </ConfirmButton>
           )}
-          {canRun && (
+          {canRun && wait !== undefined && (
+            <ConfirmButton
+              isBusy={triggered.isBusy}
+              title={`Run ${shortId(id)} now?`}
+              description={describeEndingWait(wait)}
+              confirmLabel="Run job"
+              onConfirm={async () => run()}
+            >
+              Run now…
+            </ConfirmButton>
+          )}
+          {canRun && wait === undefined && (
             <ActionButton variant="main" isBusy={triggered.isBusy} onClick={run}>
               {triggered.isBusy ? "Running…" : runLabel}
             </ActionButton>
@@ -226,6 +239,8 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
   if (state === "orphaned") return link("warn", undefined, "Waiting: no running process has a handler for it.");
   if (run?.state === "running")
     return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
+  if (run?.state === "scheduled" && run.waitingFor !== undefined)
+    return link("live", run.runId, `${describeWait(run.waitingFor)} until ${times.when(run.retryAtMs ?? 0)}.`);
   if (nextRetryAtMs !== undefined)
     return link("warn", run?.runId, `An attempt failed. Next attempt ${times.relative(nextRetryAtMs)}.`);
   if (state === "waiting" || delayedBy !== undefined)

@@ -1,0 +1,63 @@
+/** The parts of the Job screen for steps and waits: the timeline, and the dialog that sends a signal. */
+
+import type { VNode } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import { confirmSignal, describeSignalResult, type TimelineLine } from "../../src/api/dashboard/step-text.ts";
+import { withoutBidiControls } from "../../src/text/prose.ts";
+import { ConfirmDialog, type DialogProps } from "../actions.tsx";
+import { bindText, Icon, type IconName, Section, Time } from "../components.tsx";
+import { callApi, newRequestId } from "../connection.ts";
+import { usePageState } from "../live.ts";
+
+const icons: Readonly<Record<TimelineLine["kind"], IconName>> = {
+  step: "succeeded",
+  failure: "failed",
+  sleep: "succeeded",
+  signal: "succeeded",
+  timeout: "waiting",
+  wait: "scheduled",
+};
+
+export function Steps({ lines, note }: { readonly lines: readonly TimelineLine[]; readonly note: string }): VNode {
+  const { times } = usePageState();
+  return (
+    <Section name="Steps" note={note}>
+      <ol class="job-steps" aria-label="Steps">
+        {lines.map(({ kind, name, text, atMs }, index) => (
+          <li key={String(index)} aria-current={kind === "wait" ? "step" : undefined}>
+            <Icon name={icons[kind]} />
+            <bdi class="anywhere">{withoutBidiControls(name)}</bdi>
+            <span class={kind === "wait" ? "live" : "soft"}>{text}</span>
+            <Time atMs={atMs}>
+              {kind === "wait" ? `until ${times.when(atMs)}` : times.when(atMs, { hasSeconds: true })}
+            </Time>
+          </li>
+        ))}
+      </ol>
+    </Section>
+  );
+}
+
+/** Sends a signal. Like an edited payload, its value is tagged JSON. */
+export function SignalDialog(
+  props: DialogProps & { readonly id: string; readonly name: string; readonly onResult: (message: string) => void },
+): VNode {
+  const { id, name, onResult, close } = props;
+  const [text, setText] = useState("true");
+  // After a lost response, resubmitting gets the first answer, even if the job has since finished.
+  const requestId = useMemo(newRequestId, [text]);
+
+  const send = async (): Promise<void> => {
+    const { changed } = await callApi("job.signal", { id, name, value: JSON.parse(text), requestId });
+    onResult(describeSignalResult(name, changed));
+  };
+
+  return (
+    <ConfirmDialog {...confirmSignal(id, name)} close={close} onConfirm={send}>
+      <label class="field">
+        <span>Value (JSON)</span>
+        <textarea rows={4} required spellcheck={false} {...bindText(text, setText)} />
+      </label>
+    </ConfirmDialog>
+  );
+}
