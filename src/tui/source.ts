@@ -21,6 +21,7 @@ export type Action =
   | { readonly kind: "queue.resume"; readonly queue: string }
   | { readonly kind: "job.change"; readonly action: JobAction; readonly state: JobState; readonly id: string }
   | { readonly kind: "job.copy"; readonly id: string; readonly task: string }
+  | { readonly kind: "job.signal"; readonly id: string; readonly name: string; readonly json: string }
   /** Without `confirmedCount`, this only counts the jobs. */
   | {
       readonly kind: "jobs.change";

@@ -233,4 +233,23 @@ test("a queue shows its groups' own limits, and its jobs' costs", () => {
   match(screen, /COST.*\n.*1,500/);
 });
 
+test("a waiting job shows its steps, takes a signal, and asks before it's timed out", () => {
+  const waitingFor = { kind: "signal", name: "approval" } as const;
+  const job = { ...jobAt(0, "scheduled"), waitingFor };
+  const timeline = [{ kind: "step", name: "ask", atMs: nowMs }];
+  const run = { waitingFor, timeline, retryAtMs: nowMs + 60_000, failures: [] } as never;
+  const opened = after(listOf("scheduled"), ...keys("enter"));
+  const model = after(opened, jobResponse(job, { run }));
+  match(text(model), /ask +Completed.*\n.*approval +Waiting/);
+
+  const signal = { kind: "job.signal", id: job.id, name: "approval" };
+  equal(actionsOf(model, "s", "enter", "y"), [{ ...signal, json: "true" }]);
+  equal(actionsOf(model, "s", "7", "enter", "y"), [{ ...signal, json: "7" }]);
+  equal(actionsOf(model, "r"), []);
+  match(text(after(model, ...keys("r"))), /will time out/);
+
+  const sleeping = after(opened, jobResponse({ ...job, waitingFor: { kind: "sleep", name: "nap" } }));
+  equal(actionsOf(sleeping, ..."s:signal 1", "enter", "y"), []);
+});
+
 test.run();

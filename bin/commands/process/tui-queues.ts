@@ -8,6 +8,7 @@ import {
   jobActions,
   minCountForTypedConfirmation,
 } from "../../../src/api/dashboard/job-text.ts";
+import { followUpNote } from "../../../src/api/dashboard/step-text.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import type { Action, Confirmation, JobsQuery, QueryResult } from "../../../src/tui/source.ts";
@@ -40,7 +41,7 @@ export async function fetchJobs(
 
 /** Returns the labeled lines in a job's Details section. */
 export function jobDetailRows(
-  { job, payload, tags, run, conditions, idempotencyKey, history, snoozeCount }: JobDetails,
+  { job, payload, followUp, tags, run, conditions, idempotencyKey, history, snoozeCount }: JobDetails,
   zone: DisplayZone,
 ): (readonly [name: string, value: string])[] {
   const json = (value: unknown): string | false =>
@@ -54,6 +55,7 @@ export function jobDetailRows(
     task: job.task && `${job.task} (${placement.filter(Boolean).join(", ")})`,
     cost: job.cost?.toString(),
     payload: json(payload),
+    "follow-up": followUp && `${json(followUp.payload) || "no payload"} (${followUpNote})`,
     result: job.state === "completed" && json(history[0]?.result),
     progress: json(job.progress),
     cursor: json(current?.cursor),

@@ -9,6 +9,7 @@ import { formatSelectionResult, formatTimerCount } from "../../../src/api/contra
 import { hasJobPage, isEarlierRun } from "../../../src/api/dashboard/job-text.ts";
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import type { JobSummary, TableTimer } from "../../../src/api/dashboard/responses.ts";
+import { describeSignalResult } from "../../../src/api/dashboard/step-text.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import { describeCalendar } from "../../../src/core/time/calendar.ts";
@@ -54,6 +55,7 @@ import {
   scopedIdOf,
 } from "../../format/timer-text.ts";
 import { type DisplayZone, formatLocalTime } from "../../format/times.ts";
+import { parsePayloadOption } from "../timers/payload-json.ts";
 import { changeJob, changeJobs, fetchJobs, jobDetailRows } from "./tui-queues.ts";
 
 const nextRunCount = 10;
@@ -118,6 +120,11 @@ export class LiveSource implements Source {
         return changeJob(client, action);
       case "jobs.change":
         return changeJobs(client, action, this.#zone);
+      case "job.signal": {
+        const { id, name, json } = action;
+        const { changed } = await client.call(action.kind, { id, name, value: parsePayloadOption(json, "the value") });
+        return describeSignalResult(name, changed);
+      }
       case "job.copy": {
         const copyId = `${action.task.slice(0, 100)}:copy:${randomId(systemRandom(), 6)}`;
         await client.call(action.kind, { id: action.id, copyId });

@@ -2,6 +2,7 @@
 
 import type { JobDetails } from "../../api/contract/job-views.ts";
 import {
+  conditionsHeading,
   describeCondition,
   describePipeline,
   estimateWaitMs,
@@ -9,6 +10,7 @@ import {
   isStalled,
   pipelineLines,
 } from "../../api/dashboard/job-text.ts";
+import { describeTimeline, timelineLines } from "../../api/dashboard/step-text.ts";
 import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
@@ -39,6 +41,8 @@ export function jobLines(model: Model, columns: number): Row[] {
   const section = (title: string, lines: readonly Row[]): Row[] =>
     lines.length === 0 ? [] : [heading(title, columns), ...lines];
 
+  // Until its dependencies are done or its wait is over, the limits say nothing about when it will start.
+  const isHeld = job.state === "blocked" || (job.state === "scheduled" && job.waitingFor !== undefined);
   const conditionRows = conditions.map((condition) => {
     const [name, value] = describeCondition(condition, job, times);
     const { isBlocking } = condition;
@@ -59,17 +63,27 @@ export function jobLines(model: Model, columns: number): Row[] {
     heading(id, columns, [job.state, toneOf(job.state)]),
     ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),
     row(),
-    // Until its dependencies are done, the limits say nothing about when it will start.
-    ...section("Why it hasn't started", job.state === "blocked" && !isStalled(conditions) ? [] : conditionRows),
+    ...section(conditionsHeading(job), isHeld && !isStalled(conditions) ? [] : conditionRows),
     ...section(
       "Error",
       errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),
     ),
+    ...section("Steps", stepRows(model, data, columns)),
     ...section("Details", fieldRows),
     ...section("Pipeline", pipelineRows(data)),
     ...section("Failed attempts", attemptRows(model, data)),
     ...section("Log", logRows(model, data, columns)),
   ];
+}
+
+function stepRows({ zone, nowMs }: Model, { run, history, conditions }: JobDetails, columns: number): Row[] {
+  // A pending job's history is from before it was retried or replaced.
+  const view = run ?? (conditions.length === 0 ? history[0] : undefined) ?? {};
+  const rows = timelineLines(view, run?.retryAtMs, nowMs).map(({ name, text, tone, atMs }) =>
+    row([`  ${dayTime(atMs, zone)}  `, "dim"], `${cell(name, Math.floor(columns / 4))} `, [text, tone]),
+  );
+  const note = describeTimeline(view);
+  return note === "" ? rows : [row([`  ${note}`, "dim"]), ...rows];
 }
 
 function pipelineRows(details: JobDetails): Row[] {

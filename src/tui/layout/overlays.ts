@@ -5,7 +5,7 @@ import { displayWidth, wrapText } from "../../text/width.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
-import { canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
+import { awaitedSignal, canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
 import { selectedItem, selectedLeftoverTimerId, selectedQueue } from "../model/queues.ts";
 import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
 
@@ -83,7 +83,7 @@ function viewKeys(model: Model): KeyHints {
       };
     }
     case "job":
-      return { Esc: "back", ...jobHints(model) };
+      return { Esc: "back", ...(awaitedSignal(model) !== undefined && { s: "send signal" }), ...jobHints(model) };
     case "timers":
       return { "↵": "open", "/": "filter", s: "sort", f: "state", a: "jobs", ...timerHints(2) };
     case "detail":
@@ -130,7 +130,7 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
       ["← →  /", "state, filter"],
       ["r  R", "run or retry one, all"],
       ["x  X", "cancel or dismiss one, all"],
-      ["c  i", "copy job, queue details"],
+      ["c s i", "copy, signal, queue details"],
     ],
   ],
   [

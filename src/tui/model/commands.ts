@@ -32,6 +32,7 @@ import {
   handleJobKey,
   handleQueueKey,
   handleQueueOverrideKey,
+  signalJob,
   togglePause,
   withQueue,
 } from "./queue-commands.ts";
@@ -547,6 +548,14 @@ function queueEntry(text: string): PaletteEntry | undefined {
   return { ...entry, description: keys };
 }
 
+/** Parses a command such as `signal {"by":"ada"}`. Returns undefined for any other text. */
+function signalEntry(text: string): PaletteEntry | undefined {
+  if (!text.startsWith("signal ")) return undefined;
+
+  const json = text.slice("signal ".length).trim() || "true";
+  return { name: "signal", description: "a JSON value (default: true)", run: (model) => signalJob(model, json) };
+}
+
 /**
  * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `run` receives their values.
  * A key without a value gets an empty string.
@@ -584,7 +593,7 @@ function entryWithArgs(
  * timers each.
  */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
-  const selection = selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text);
+  const selection = selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text) ?? signalEntry(text);
   if (selection !== undefined) return [selection];
 
   const word = text.trim().toLowerCase();

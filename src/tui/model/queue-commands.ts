@@ -11,10 +11,11 @@ import {
   confirmCopy,
   confirmJobAction,
   type JobAction,
-  jobActions,
   jobStateText,
+  needsConfirmation,
 } from "../../api/dashboard/job-text.ts";
 import { describePausing, describeResuming, formatLimits } from "../../api/dashboard/queue-text.ts";
+import { awaitedSignalOf, confirmSignal } from "../../api/dashboard/step-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
 import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
@@ -92,6 +93,7 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
     return withoutEffects(switchView(model, job?.from ?? "queues"));
   if (key === "r" || key === "x") return actOnJob(model, key);
   if (key === "c") return copyJob(model);
+  if (key === "s" && awaitedSignal(model) !== undefined) return openPalette(model, "signal ");
 
   const maxScroll = jobLines(model, model.columns).length - bodyRows(model);
   return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
@@ -116,9 +118,9 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
 
   const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job) };
   // In a live list, another job may have moved under the cursor just before the key press.
-  if (model.view === "job" && !jobActions[action].needsConfirmation) return runAction(model, change);
+  if (model.view === "job" && !needsConfirmation(job, action)) return runAction(model, change);
 
-  const { title, description } = confirmJobAction(action, job.state, change.id);
+  const { title, description } = confirmJobAction(action, job.state, change.id, [job]);
   return askToConfirm(model, { prompt: title, details: [description], action: change });
 }
 
@@ -135,6 +137,23 @@ function copyJob(model: Model): UpdateResult {
   const action = { kind: "job.copy", id: jobId(job), task: job.task } as const;
   const { title, description } = confirmCopy(action.id);
   return askToConfirm(model, { prompt: title, details: [description], action });
+}
+
+/** Returns the signal that the open job is waiting for. In a list, the selection could move while the user types. */
+export function awaitedSignal(model: Model): string | undefined {
+  return model.view === "job" ? awaitedSignalOf(selectedJob(model) ?? {}) : undefined;
+}
+
+/** Asks to send the open job the signal that it's waiting for. */
+export function signalJob(model: Model, json: string): UpdateResult {
+  const job = selectedJob(model);
+  const name = awaitedSignal(model);
+  if (job === undefined || name === undefined)
+    return showNotice(model, "Open a job that's waiting for a signal first", { isError: true });
+
+  const action = { kind: "job.signal", id: jobId(job), name, json } as const;
+  const { title, description } = confirmSignal(action.id, name);
+  return askToConfirm(model, { prompt: title, details: [`Value: ${json}`, description], action });
 }
 
 function handleQueueActionKey(model: Model, key: string): UpdateResult {
