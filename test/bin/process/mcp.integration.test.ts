@@ -7,6 +7,7 @@ import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { type Operation, operations } from "../../../src/api/contract/operations.ts";
 import { runIdOf } from "../../support/inspect.ts";
+import { defineRefund, untilWaiting } from "../../support/refund-task.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath } from "../command-line.ts";
@@ -246,6 +247,21 @@ test("sets and reads a group's limits and a job's cost", async () => {
   await call("queue_update", { ...target, limits });
   equal((await call("queue_get", target)).groupLimits, [{ group: "acme", limits }]);
   is((await call("queue_update", { ...target, limits: { groupRate: null } })).queue.groupLimits, undefined);
+});
+
+test("shows a job's steps and wait, and sends its signal", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir });
+  const refund = defineRefund(kron);
+  await kron.start();
+  await refund.enqueue(undefined, { id: "a" });
+  await untilWaiting(kron.jobs, "a");
+
+  await using agent = await connectAgent(dataDir, "--allow-changes");
+  const { timeline, waitingFor } = await agent.call("job_get", { id: "a" });
+  equal([timeline[0].name, waitingFor], ["ask", { kind: "signal", name: "approval" }]);
+  equal(await agent.call("job_signal", { id: "a", name: "approval", value: { by: "ada" } }), { changed: true });
+  equal((await kron.jobs.finished("a")).result, { by: "ada" });
 });
 
 test.run();
