@@ -35,6 +35,10 @@ await kron.schedule("customers", { every: "5s" }, async ({ scheduledAt }) => {
   return `placed order ${number}`;
 });
 
+// One a day, so that there's a new one to approve when you come back.
+const refundedOrder = 10_000 + new Date().getDate();
+const refundId = `refund:${refundedOrder}`;
+
 // Anyone on this machine can operate the demo. In a real app, `authorize` checks who's logged in.
 const server = createServer(dashboard(kron, { title: "Demo shop", authorize: () => "operator" }));
 await once(server.listen(Number(process.env.PORT ?? 0), "127.0.0.1"), "listening");
@@ -52,6 +56,7 @@ console.log(`
   ${paint("bold", "Kron")} is running in process ${process.pid}. Dashboard: ${paint("cyan", `http://127.0.0.1:${(server.address() as AddressInfo).port}/`)}
 
   Try this: find out why some invoices are dead
+            open ${refundId} in the refund queue, and send it its approval
             open a blocked job in the catalog queue, and see its pipeline
             watch a retry in webhooks hold up one seller's orders
             watch page-view jobs finish in batches
@@ -60,6 +65,7 @@ console.log(`
 `);
 
 await kron.start({ signals: true }); // Ctrl-C lets running jobs finish.
+await kron.enqueueMany([{ task: "refund", id: refundId, payload: { number: refundedOrder } }]);
 
 type Style = Parameters<typeof styleText>[0];
 

@@ -74,6 +74,18 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   kron.task("build-catalog", { queue: "catalog" }, ({ signal }) => work(4_000, signal));
   kron.task("publish-catalog", { queue: "catalog" }, () => "published a new catalog");
 
+  // Steps and signals: a refund waits for a manager, without holding a slot. A finished step isn't run again.
+  kron.task("refund", async ({ payload, step, sleep, waitFor, signal }: RunContext<{ number: number }>) => {
+    await step("check-order", () => work(1_000, signal));
+    await step("ask-manager", () => work(500, signal));
+    if (!(await waitFor("approval", { timeout: "3d" }))) return "wasn't approved";
+
+    await sleep("cool-off", "15s");
+    await step("pay", () => work(2_000, signal));
+    await step("tell-customer", () => work(2_000, signal));
+    return `refunded order ${payload.number}`;
+  });
+
   await kron.schedule("price-sync", { cron: "*/20 * * * *" }, ({ signal }) => work(4_000, signal));
   await kron.schedule("search-index", { cron: "10 */2 * * *", timezone }, ({ signal }) => work(900_000, signal));
   await kron.schedule("backup", { cron: "30 1 * * *", timezone, expect: { within: "2h" } }, ({ signal }) =>
