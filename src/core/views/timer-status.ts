@@ -117,6 +117,11 @@ export function pinnedRunOf(state: State, timerIndex: number): Run | undefined {
   return run?.payload && state.isJob(timerIndex) ? run : undefined;
 }
 
+/** Whether a job has a request that's waiting for its current run to finish. */
+export function hasFollowUp({ timers }: State, timerIndex: number): boolean {
+  return timers.liveRuns.get(timerIndex) > 1 || timers.nextAtMs.get(timerIndex) !== 0;
+}
+
 /** Returns the error from a timer's latest failed attempt. */
 export function lastErrorOf(state: State, timerIndex: number): LoggedError | undefined {
   return currentRunOf(state, timerIndex)?.failures?.latest().error ?? state.timers.lastErrors.get(timerIndex);

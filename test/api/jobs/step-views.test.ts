@@ -17,7 +17,8 @@ const hourMs = 3_600_000;
 const id = "a";
 
 function setUp(handler: Parameters<ServiceRig["rig"]["task"]>[1]) {
-  const { rig, runtime } = new ServiceRig({});
+  // Replaying a step takes a turn of the event loop, which the clock mustn't mistake for idling.
+  const { rig, runtime } = new ServiceRig({ idleTurns: 16 });
   const context = { ...runtime, engine: rig.engine, commands: rig.commands, history: rig.runHistory };
   rig.task("work", handler);
   const call = async <Name extends HandlerName>(name: Name, input: InputOf<Name>) => {
@@ -100,7 +101,8 @@ for (const state of ["running", "scheduled"]) {
     equal([job?.state, job?.payload, job?.cost, job?.followUp], [state, "first", 2, { payload: "second" }]);
     const { payload, followUp } = await call("job.explain", { id });
     equal([payload, followUp], ["first", { payload: "second" }]);
-    is((await call("timer.get", { id, includeJobs: true }))?.timer.payload, "first");
+    const timer = (await call("timer.get", { id, includeJobs: true }))?.timer;
+    equal([timer?.payload, timer?.followUp, timer?.options.payload], ["first", followUp, "second"]);
     is((await call("job.count", { query: "first" })).count, 1);
 
     await call("job.copy", { id, copyId: "copy" });

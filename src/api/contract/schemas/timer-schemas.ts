@@ -80,6 +80,7 @@ const timer = object({
   state: oneOf([...timerStates, ...pythonStates], "The capitalized states are only sent to Kron for Python clients"),
   options: openObject("A request body that would recreate this timer, minus the payload and secrets"),
   payload: optional(anything("Omitted if there is no payload")),
+  followUp: optional(object({ payload: optional(anything("For the run after the current one")) })),
   tags: array(string(), "The timer's own tags plus its task's"),
   priority: integer("Lower runs first", -(2 ** 31)),
   group: nullable(string()),
