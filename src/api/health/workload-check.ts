@@ -15,9 +15,11 @@ export interface BadJobs {
   /** Its timer's reference. */
   timer: number | undefined;
   jobId: string | undefined;
+  /** For `behind-wait`, the wait that one of them is behind. */
+  reason?: string;
 }
 
-interface BadJob extends Partial<Omit<BadJobs, "errors">> {
+interface BadJob extends Partial<Omit<BadJobs, "errors" | "reason">> {
   readonly sinceMs: number;
   /** Its `severity` option. */
   readonly severity: HealthSeverity | undefined;
@@ -45,7 +47,7 @@ const jobStates: Readonly<Partial<Record<IssueCause, IssueFilter["state"]>>> = {
 const causesByVerdict = {
   failing: ["hanging", "retrying", "snoozing", "dying", "expiring", "replaced"],
   stuck: ["hanging", "waiting"],
-  none: ["hanging", "waiting", "retrying", "snoozing", "blocked", "dying", "expiring"],
+  none: ["hanging", "waiting", "retrying", "snoozing", "blocked", "dying", "expiring", "behind-wait"],
 } as const;
 
 /** What one scan finds out about a task's jobs, or those of a timer without a task, and the verdict that follows. */
@@ -61,6 +63,8 @@ export class WorkloadCheck {
   isRunning = false;
   /** Whether it's a timer whose callback no process has. */
   isOrphaned = false;
+  /** Whether any process has its handler, once the scan has had to look. */
+  hasProcess: boolean | undefined;
   waitingCount = 0;
   oldestDueMs = Number.POSITIVE_INFINITY;
   /** Since when a pause or its own rate has held all of the waiting jobs, or Infinity if any is free to start. */
@@ -114,7 +118,7 @@ export class WorkloadCheck {
     const jobs = this.bad.get(cause) as BadJobs;
     const { queue, task } = subject;
     const state = jobStates[cause];
-    const why = cause === "waiting" ? explainWait(jobs.timer) : { cause };
+    const why = cause === "waiting" ? explainWait(jobs.timer) : { cause, ...(jobs.reason && { reason: jobs.reason }) };
     // A job whose result can't be recorded looks as if it's still running.
     const isHeldByDisk = !isWritable && (cause === "hanging" || cause === "waiting");
     return {

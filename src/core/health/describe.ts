@@ -318,6 +318,12 @@ function describeCause(issue: IssueExplanation & IssueSubject): Omit<IssueText, 
         cause: `${haveBeen("waiting for dependencies")}.`,
         nextStep: `Check the dependencies, ${orExpect}`,
       };
+    case "behind-wait":
+      return {
+        label: "Behind a wait",
+        cause: `${haveBeen("held up")}: ${reason}.`,
+        nextStep: `Signal, promote, or cancel the job ahead, ${orExpect}`,
+      };
     case "no-process":
       return {
         label: "No process",

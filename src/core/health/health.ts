@@ -146,6 +146,7 @@ export type IssueDetails =
  * - `replaced`: later requests keep replacing them.
  * - `hanging`: an attempt is still running.
  * - `blocked`: they're waiting for their dependencies.
+ * - `behind-wait`: the job ahead of them is sleeping, or waiting for a signal.
  * - `no-process`: no responsive process has their handler.
  * - `deadlock`: their slots are held by jobs that are waiting for them.
  * - `disk`: Kron can't record their starts or results, because its disk is full or stalled.
@@ -159,6 +160,7 @@ export type IssueCause =
   | "replaced"
   | "hanging"
   | "blocked"
+  | "behind-wait"
   | "no-process"
   | "deadlock"
   | "disk"

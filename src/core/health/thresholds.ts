@@ -2,8 +2,13 @@ import { dayMs, hourMs, minuteMs } from "../time/units.ts";
 
 /** The numbers in the health rules. docs/operations/health.md explains them. */
 export const thresholds = {
-  /** Without `expect.within`, a job may take `usualFactor` times the usual, or `firstMs` until there's been a success. */
-  allowance: { minMs: 5 * minuteMs, usualFactor: 3, firstMs: hourMs },
+  /**
+   * Without `expect.within`, a job may take `usualFactor` times the usual, or `firstMs` until there's been a success.
+   * With or without it, a job that no process can run may wait `noProcessMs` at most.
+   */
+  allowance: { minMs: 5 * minuteMs, usualFactor: 3, firstMs: hourMs, noProcessMs: 30 * minuteMs },
+  /** After this many failures, progress no longer keeps a job from being late. */
+  repeatedFailures: 5,
   /** A sample stretches to cover `minMs`. `maxMs` is under a day, so that a nightly job is judged on its own. */
   sample: { allOf: 5, halfOf: 20, minMs: 5 * minuteMs, maxMs: 20 * hourMs },
   /** The shortest time over which arrivals are compared with successes. A new leader waits this long to do so. */

@@ -2,38 +2,18 @@
 
 import { once } from "node:events";
 import * as assert from "uvu/assert";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { openOffline } from "../../../src/admin/offline.ts";
 import { createOfflineClient } from "../../../src/admin/offline-client.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
-import { Kron, type KronOptions, SnoozeError } from "../../../src/index.ts";
+import { Kron, SnoozeError } from "../../../src/index.ts";
 import { sleep } from "../../../src/system/waiting.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
+import { openLab, withLab } from "./lab.ts";
 import { assertHas, brokenHandler, jobs, type Lab, scenarios, summarize } from "./scenarios.ts";
 
 const test = suite("health");
-
-function openLab(options: KronOptions = {}, clock = new VirtualClock()): Lab {
-  const kron = new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", clock, ...options });
-  const expect = async (...issues: readonly string[]): Promise<HealthIssue> => {
-    const health = await kron.health();
-    assert.equal(summarize(health), issues);
-    assert.is(health.status, issues[0]?.split(" ")[0] ?? "ok");
-    return health.issues[0] as HealthIssue;
-  };
-  return { kron, clock, expect };
-}
-
-async function withLab(play: (lab: Lab) => Promise<void>, lab = openLab()): Promise<void> {
-  await lab.kron.start();
-  try {
-    await play(lab);
-  } finally {
-    await lab.kron.shutdown({ drain: 0 });
-  }
-}
 
 for (const { name, options, play } of scenarios) {
   test.slow(`raises and clears ${name}`, () =>

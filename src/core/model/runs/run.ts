@@ -58,7 +58,7 @@ export interface Run {
   startedAtMs: number;
   /**
    * When its first attempt started, or 0 before that. The first interruption resets it, because a deploy says nothing
-   * about the job.
+   * about the job. So does a wait, or a snooze that `isExcusedSnooze`.
    */
   triedSinceMs: number;
   /** When its progress or cursor last changed, or 0. */
