@@ -6,13 +6,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
+import { measureHeaps } from "../../scripts/harness/heap.ts";
 import type * as Package from "../../src/index.ts";
 import { activeJobs, cancelHeldOccurrences, search } from "../support/inspect.ts";
 import { addPayloads, checkPayloads, churnPayloads, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { onceRate, type ReplicaFact } from "../torture/replica-checker.ts";
 import { reportFact } from "../torture/report-fact.ts";
-import { measureHeaps } from "./heap.ts";
+import type { WorkflowFact } from "../torture/workflow-checker.ts";
+import { Workflows } from "../torture/workflows.ts";
 import { createOrder, createOrderError, type Order } from "./order.ts";
 
 export interface AppPlan {
@@ -22,19 +24,21 @@ export interface AppPlan {
   /** The entry point of the Kron build to load. */
   readonly library: string;
   readonly options: Package.KronOptions;
+  readonly hasWorkflows: boolean;
 }
 
 /** One line of an app's report. `delayMs` is how long after its due time a job started. */
-export type AppFact = ReplicaFact | { readonly kind: "latency"; readonly delayMs: number };
+export type AppFact = ReplicaFact | WorkflowFact | { readonly kind: "latency"; readonly delayMs: number };
 
 /** The requests that the fleet can make. */
 export type AppMethods = typeof methods;
 
-const { name, seed, library, options } = JSON.parse(process.argv[2] ?? "") as AppPlan;
+const { name, seed, library, options, hasWorkflows } = JSON.parse(process.argv[2] ?? "") as AppPlan;
 const { Kron, isKronError } = (await import(pathToFileURL(library).href)) as typeof Package;
 const report = reportFact<AppFact>;
 const random = new Seeded(seed);
 const kron = new Kron(options);
+const workflows = hasWorkflows ? new Workflows(kron, seed) : undefined;
 const tenants = [kron, kron.tenant("acme")];
 const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 100, maxDelay: 1_000 };
 /** After these errors, a request may or may not have taken effect. */
@@ -104,6 +108,7 @@ const methods = {
   },
 
   async isIdle() {
+    await workflows?.drain();
     await Promise.all(tenants.map(cancelHeldOccurrences));
     const counts = await Promise.all(["mail", "reports", "once"].map((queue) => kron.queue(queue).counts()));
     const runs = await Promise.all(tenants.map((timers) => activeJobs(timers)));
@@ -126,7 +131,7 @@ await kron.start({ signals: true }).catch((error) => {
   return kron.start({ signals: true, attach: true });
 });
 // Any unexpected rejection crashes the app, which the fleet reports.
-const load = keepEnqueuing();
+const load = Promise.all([keepEnqueuing(), workflows?.run(1_000, () => isGeneratingLoad && kron.state === "running")]);
 process.on("disconnect", () => process.exit(1));
 process.on("message", async ([method, argument]: [keyof AppMethods, number]) => {
   process.send?.((await methods[method](argument)) ?? null);

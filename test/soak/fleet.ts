@@ -15,6 +15,7 @@ import { allocatePeers } from "../support/modes.ts";
 import { PayloadFileWatch } from "../support/payload-load.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { ReplicaChecker } from "../torture/replica-checker.ts";
+import { WorkflowChecker } from "../torture/workflow-checker.ts";
 import type { AppFact, AppMethods, AppPlan } from "./app.ts";
 
 /** `files` is a shared data directory. */
@@ -54,7 +55,8 @@ export class App {
     this.name = `${this.#slot}${++this.#startCount}`;
     this.stderr = "";
     const seed = this.#fleet.seed + this.#startCount * 256 + this.#slot.charCodeAt(0);
-    const plan: AppPlan = { name: this.name, seed, library, options: this.options };
+    const { hasWorkflows } = this.#fleet;
+    const plan: AppPlan = { name: this.name, seed, library, options: this.options, hasWorkflows };
     const child = fork(new URL("./app.js", import.meta.url), [JSON.stringify(plan)], {
       ...runtime,
       env: { ...process.env, KRON_LOG_LEVEL: "info" },
@@ -102,6 +104,9 @@ export class Fleet {
   /** The start delays since the caller last emptied this array. */
   readonly delaysMs: number[] = [];
   readonly payloadFiles = new PayloadFileWatch();
+  readonly workflows = new WorkflowChecker();
+  /** Whether new processes run jobs with steps, which older builds and formats can't. */
+  hasWorkflows = false;
   hasPayloads = false;
   #server: PostgresServer | undefined;
   readonly #auditedRows = new Set<string>();
@@ -156,6 +161,7 @@ export class Fleet {
 
   record(fact: AppFact): void {
     if (fact.kind === "latency") this.delaysMs.push(fact.delayMs);
+    else if (fact.kind === "workflow") this.workflows.record(fact);
     else this.ledger.record(fact);
   }
 
@@ -210,6 +216,6 @@ export class Fleet {
     await leader.call("checkPayloads");
     for (const app of [...this.apps.filter((app) => app !== leader), leader]) await app.stop("SIGTERM");
     this.ledger.finish();
-    return this.ledger.problems;
+    return [...this.ledger.problems, ...this.workflows.finish()];
   }
 }

@@ -64,6 +64,7 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
   const { options } = apps[0] as App;
   await fillRetention(options, random);
   if (flags.store) await addBacklog(options);
+  fleet.hasWorkflows = true;
   await fleet.start();
 
   const startMs = performance.now();
@@ -105,6 +106,9 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     `${ledger.acknowledgedCount} jobs, ${ledger.startCount} attempts, ${faultCounts.SIGTERM} graceful restarts, ${faultCounts.SIGKILL} kills. ` +
       `The ledger and kron doctor found ${problems.length} problems`,
   );
+  const { replayedSteps, signals, timedOutWaits } = fleet.workflows.counts;
+  console.log(`${replayedSteps} replayed steps, ${signals} signals, ${timedOutWaits} waits that timed out`);
+  if ([replayedSteps, signals, timedOutWaits].includes(0)) problems.push("Steps and waits weren't exercised");
   const { payloadFilesWritten, payloadFilesDeleted } = fleet.payloadFiles.counts;
   console.log(`${payloadFilesWritten} payload files written, ${payloadFilesDeleted} deleted`);
   if (!fleet.payloadFiles.hasSeenBoth) problems.push("No payload file was replaced");

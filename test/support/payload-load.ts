@@ -23,7 +23,7 @@ const ids = Array.from({ length: 48 }, (_, index) => `filed-${index}`);
 const stragglerInterval = 6;
 const compactionPauseMs = 4_000;
 /** What a fault may do to a request. */
-const faultCodes: readonly unknown[] = [
+export const faultCodes: readonly unknown[] = [
   "KRON_OUTCOME_UNKNOWN",
   "KRON_UNREACHABLE",
   "KRON_DISCONNECTED",

@@ -13,6 +13,7 @@ import { type ProcessResult, runProcess } from "./run-process.ts";
 import { randomDirectoryPlan, runtimeOptions } from "./runtime-options.ts";
 import { addStats, emptyStats, type TortureStats } from "./stats.ts";
 import { tear } from "./tear.ts";
+import { WorkflowChecker } from "./workflow-checker.ts";
 
 /** The problems found in a directory. */
 export interface Failure {
@@ -63,6 +64,7 @@ class Chain {
   /** Whether the last process died before its survey. Its runs may have pushed unreported rows out of a short history. */
   #hasMissedSurvey = false;
   readonly #payloadFiles = new PayloadFileWatch();
+  readonly #workflows = new WorkflowChecker();
   readonly #ledger: HistoryLedger;
   /** Every fact, plan, and injected fault, for debugging. */
   readonly #trace: (
@@ -100,6 +102,7 @@ class Chain {
       this.#trace.push(fact);
       this.#recorder.record(fact);
       this.#ledger.record(fact);
+      if (fact.kind === "workflow") this.#workflows.record(fact);
     }
     this.#recorder.onProcessExit();
     this.#hasMissedSurvey = !result.facts.some(({ kind }) => kind === "survey");
@@ -115,6 +118,10 @@ class Chain {
       this.#recorder.finish();
       problems.push(...this.#recorder.problems);
       this.stats.periods = this.#recorder.periods;
+    }
+    if (isFinal && problems.length === 0) {
+      problems.push(...this.#workflows.finish());
+      addStats(this.stats, this.#workflows.counts);
     }
     return problems;
   }

@@ -4,6 +4,7 @@
  */
 
 import type { AttemptOutcome, MissedEvent, RunEvent, RunOutcome, TimerEvent, TimerState } from "../../src/index.ts";
+import type { WorkflowFact } from "./workflow-checker.ts";
 
 /** The checker's model of a timer's schedule. */
 export type Rule =
@@ -73,6 +74,7 @@ export interface FoundRun {
 
 /** One line of the report. */
 export type Fact =
+  | WorkflowFact
   | { readonly kind: "loaded" | "open" | "settled" | "checkpointing" | "churned" | "closing" | "closed" }
   /** `syncsBeforeAck` is true if writes are synced before they're acknowledged. */
   | { readonly kind: "options"; readonly syncsBeforeAck: boolean }

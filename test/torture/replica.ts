@@ -19,6 +19,7 @@ import { faultyDisk } from "./faulty-disk.ts";
 import { randomOptions } from "./random-options.ts";
 import { type Change, onceRate, type RequestFact } from "./replica-checker.ts";
 import { reportFact } from "./report-fact.ts";
+import { Workflows } from "./workflows.ts";
 
 /** A replica's configuration. */
 export interface ReplicaPlan {
@@ -116,6 +117,7 @@ for (const tenant of tenants) {
   if (!shouldDrain) void timersFor(tenant).schedule("tick", { ...options, task: "work" });
 }
 const racer = new Racer(kron, new Ledger(ledger), new Seeded(seed + 1));
+const workflows = new Workflows(kron, seed + 3);
 const sequencer =
   database &&
   new Sequencer({
@@ -129,6 +131,7 @@ await start();
 if (shouldDrain) await drain();
 else {
   void racer.race();
+  void workflows.run(200, () => kron.state === "running");
   void churnPayloads(kron.tenant(payloadTenant), { from: seed }, () => kron.state === "running");
   void sequencer?.run();
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
@@ -327,6 +330,7 @@ async function drain(): Promise<void> {
     }
   }
   await checkPayloads(kron.tenant(payloadTenant));
+  await workflows.drain();
   await racer.drain();
   await sequencer?.drain();
   await kron.shutdown();

@@ -33,6 +33,7 @@ import { checkWithDoctor } from "./doctor-check.ts";
 import type { ReplicaPlan } from "./replica.ts";
 import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
 import { emptyStats } from "./stats.ts";
+import { WorkflowChecker, type WorkflowFact } from "./workflow-checker.ts";
 
 const program = fileURLToPath(new URL("./replica.js", import.meta.url));
 const replicaCount = 3;
@@ -90,6 +91,7 @@ class Fleet {
   readonly #random: Seeded;
   readonly #checker = new ReplicaChecker();
   readonly #payloadFiles = new PayloadFileWatch();
+  readonly #workflows = new WorkflowChecker();
   readonly #disk: DiskSwitch;
   readonly #ledger: Ledger;
   readonly #replicas = new Map<string, Replica>();
@@ -444,7 +446,8 @@ class Fleet {
     this.#checker.finish();
     const lines = this.#ledger.read();
     const [races, sequences] = [checkRaces(lines), checkSequences(lines)];
-    problems.push(...races.problems, ...sequences.problems);
+    problems.push(...races.problems, ...sequences.problems, ...this.#workflows.finish());
+    Object.assign(this.stats, this.#workflows.counts);
     this.stats.orderedSteps = sequences.stepCount;
     this.stats.racingCalls = races.callCount;
 
@@ -505,7 +508,7 @@ class Fleet {
     let hasReported = false;
     this.#starting.add(name);
     createInterface({ input: child.stdio[3] as Readable }).on("line", (line) => {
-      const fact = JSON.parse(line) as ReplicaFact;
+      const fact = JSON.parse(line) as ReplicaFact | WorkflowFact;
       this.#addToTrace({ name, ...fact });
       if (fact.kind === "log") {
         if (isStandbyMessage(fact.message)) this.stats.standbys += 1;
@@ -516,7 +519,8 @@ class Fleet {
       hasReported = true;
       this.#starting.delete(name);
       if (fact.kind === "started") this.#working.add(name);
-      this.#checker.record(fact);
+      if (fact.kind === "workflow") this.#workflows.record(fact, this.#checker.mayLoseWrites);
+      else this.#checker.record(fact);
     });
     child.once("exit", (code, signal) => {
       this.#addToTrace({ name, code, signal });

@@ -35,6 +35,11 @@ export interface TortureStats {
   racingCalls: number;
   /** Jobs whose order was checked across the outbox and direct calls. */
   orderedSteps: number;
+  /** Saved steps that a later attempt got back. */
+  replayedSteps: number;
+  /** Signals that were acknowledged during the faults. */
+  signals: number;
+  timedOutWaits: number;
   runs: number;
   lost: number;
   /** Schedule periods in which every occurrence was checked. */
@@ -65,6 +70,9 @@ export function emptyStats(): TortureStats {
     facts: 0,
     racingCalls: 0,
     orderedSteps: 0,
+    replayedSteps: 0,
+    signals: 0,
+    timedOutWaits: 0,
     runs: 0,
     lost: 0,
     periods: 0,
@@ -103,7 +111,9 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
     payloadFilesWritten: stats.payloadFilesWritten,
     payloadFilesDeleted: stats.payloadFilesDeleted,
   };
+  const workflows = { replayedSteps: stats.replayedSteps, signals: stats.signals, timedOutWaits: stats.timedOutWaits };
   const replicaCounts = {
+    ...workflows,
     ...payloadFiles,
     racingCalls: stats.racingCalls,
     ...(shared === "store" && { orderedSteps: stats.orderedSteps, standbys: stats.standbys }),
@@ -126,7 +136,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   const directoryCounts = {
     kills,
     facts,
-    ...(isLong && { tears, fullDisks, checkpoints, lost, periods, ...payloadFiles }),
+    ...(isLong && { tears, fullDisks, checkpoints, lost, periods, ...payloadFiles, ...workflows }),
   };
   const missing = Object.entries(shared === undefined ? directoryCounts : replicaCounts).filter(
     ([, count]) => count === 0,
@@ -159,6 +169,9 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   facts: "facts checked",
   racingCalls: "racing calls",
   orderedSteps: "ordered steps",
+  replayedSteps: "replayed steps",
+  signals: "signals",
+  timedOutWaits: "waits that timed out",
   runs: "runs seen",
   lost: "attempts lost",
   periods: "schedule periods checked",

@@ -15,6 +15,7 @@ import { reportFact } from "./report-fact.ts";
 import { Requester } from "./requester.ts";
 import { runtimeOptions } from "./runtime-options.ts";
 import { survey } from "./survey.ts";
+import { isWorkflow, Workflows } from "./workflows.ts";
 
 const processPlan = JSON.parse(process.argv[2] ?? "") as ProcessPlan;
 const random = new Seeded(processPlan.seed);
@@ -35,16 +36,22 @@ const kron = new Kron({
   dataDir: processPlan.directory,
   logger: { debug: noop, info: noop, warn: noop, error: noop },
 });
-kron.on("run", ({ type, jobId, timerId = jobId, runId, attempt, atMs, scheduledAtMs }) =>
-  reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs, scheduledAtMs } }),
+kron.on(
+  "run",
+  ({ type, jobId, timerId = jobId, runId, attempt, atMs, scheduledAtMs }) =>
+    isWorkflow(timerId) || reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs, scheduledAtMs } }),
 );
 kron.on("missed", ({ timerId = "", ...event }) => reportFact({ kind: "missed", event: { timerId, ...event } }));
-kron.on("timer", (event) => isPayloadJob(event.timerId) || reportFact({ kind: "timer", event }));
+kron.on(
+  "timer",
+  (event) => isPayloadJob(event.timerId) || isWorkflow(event.timerId) || reportFact({ kind: "timer", event }),
+);
 kron.on("error", ({ code, message }) => reportFact({ kind: "failed", code, message }));
 process.on("uncaughtException", (error) => reportError(error));
 process.on("unhandledRejection", (error) => reportError(error));
 
 const requester = new Requester(kron);
+const workflows = new Workflows(kron, processPlan.seed);
 await main();
 
 async function main(): Promise<void> {
@@ -62,6 +69,7 @@ async function main(): Promise<void> {
   reportFact({ kind: "open" });
   await reregisterHandlers();
   if (processPlan.shouldDrain) return drain();
+  void workflows.run(20, () => kron.state === "running");
   if (processPlan.plan.hasPayloadFiles) void churn();
   if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
   if (processPlan.checkpointsAfterMs !== undefined)
@@ -174,6 +182,8 @@ async function drain(): Promise<void> {
     if (!["cancelled", "completed", "dead", "missed"].includes(state))
       void requester.change("pause", id, () => kron.timers.pause(id));
   }
+  await workflows.drain();
+
   const hasUnfinishedRuns = async (): Promise<boolean> => (await liveRuns(kron)).length > 0;
   for (;;) {
     // A paused job starts no attempts, and a paused timer holds its waiting occurrence, so those would never finish.

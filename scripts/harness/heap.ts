@@ -46,7 +46,7 @@ async function measureEngineHeap(): Promise<number> {
   }
 }
 
-/** Needs `bun-preload.cts`. */
+/** Needs `test/soak/bun-preload.cts`. */
 async function measureEngineHeapOnBun(): Promise<number> {
   if (![...threads].some(({ threadName }) => threadName === "kron-node")) return 0;
 
