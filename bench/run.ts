@@ -42,6 +42,7 @@ import { workload as rates } from "./workloads/rates.ts";
 import { workload as restart } from "./workloads/restart.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
+import { workload as steps } from "./workloads/steps.ts";
 import { workload as takeover } from "./workloads/takeover.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
@@ -59,6 +60,7 @@ const workloads = [
   distantDatabase,
   ordered,
   batches,
+  steps,
   backlog,
   webAndWorkers,
   producer,

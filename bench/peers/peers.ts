@@ -75,6 +75,9 @@ export const peers: Readonly<Record<string, PeerSpec>> = {
   },
 };
 
+/** DBOS is only compared on steps, so it isn't among the queues. */
+export const dbosPackage = "@dbos-inc/dbos-sdk@5.3.0";
+
 /** Returns a workload's rows for all peers except `omitted`. */
 export function peerRows(...omitted: readonly string[]): Record<string, string> {
   return Object.fromEntries(
@@ -91,7 +94,7 @@ export const embeddedRows = {
 
 /** Installs a peer's packages unless they're cached. Returns the error if it can't. */
 export function preparePeer(id: string): Error | undefined {
-  const packages = peers[id]?.packages ?? [];
+  const packages = packagesOf(id);
   if (packages.length > 0 && Number.parseInt(process.versions.node, 10) < minNodeVersion)
     return new Error(`Comparing with other queues requires Node.js ${minNodeVersion} or later`);
 
@@ -120,7 +123,7 @@ export function installPackages(packages: readonly string[]): string {
 
 /** Returns the program that runs a row: Bun if its peer requires it, and otherwise this Node.js. */
 export function runtimeOf(id: string): string {
-  const packages = peers[id]?.packages ?? [];
+  const packages = packagesOf(id);
   const needsBun = packages.some((name) => name.startsWith(bunPackage));
   return needsBun ? join(directoryOf(packages), "node_modules", bunPackage, "bin/bun") : process.execPath;
 }
@@ -134,7 +137,11 @@ export async function openPeer(id: string, context: Context): Promise<Peer> {
 
 /** Returns a `require` for a peer's packages. */
 export function loaderOf(id: string): NodeJS.Require {
-  return createRequire(join(directoryOf(peers[id]?.packages ?? []), "package.json"));
+  return createRequire(join(directoryOf(packagesOf(id)), "package.json"));
+}
+
+function packagesOf(id: string): readonly string[] {
+  return id === "dbos" ? [dbosPackage] : (peers[id]?.packages ?? []);
 }
 
 function directoryOf(packages: readonly string[]): string {
