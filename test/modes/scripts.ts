@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf } from "../support/runtimes.ts";
-import type { JobOptions } from "../support/shipped.ts";
+import type { JobOptions, JobView } from "../support/shipped.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";
 import { withoutTimer } from "./sequences.ts";
 import { createOrder } from "./tasks.ts";
@@ -223,6 +223,63 @@ export const scripts: Readonly<Record<string, Script>> = {
     await note("result", job.result());
   },
 
+  async "a step runs once, through a signal, a sleep, and a retry"({ writer, kron, note, starts }) {
+    const job = await writer.enqueue("refund", createOrder(1));
+    await note("waiting", reach(job, "scheduled"));
+    await note("signal", kron.jobs.signal(job.id, "approval", [at, 5n]));
+    await note("repeat", kron.jobs.signal(job.id, "approval", "ignored"));
+
+    await note("sleeping", reach(job, "scheduled"));
+    await note("promote", kron.jobs.promote(job.id));
+    await note("failed", reach(job, "retrying"));
+    await kron.jobs.retry(job.id);
+
+    const asked = { since: new Date(5), id: 7n };
+    assert.deepEqual([await job.result(), starts], [{ asked, approval: [at, 5n], number: 1 }, [1]]);
+    await note("finished", job.get());
+    await note("too late", kron.jobs.signal(job.id, "other"));
+  },
+
+  async "an early signal is kept, and a bad one is rejected"({ writer, kron, note }) {
+    const job = await writer.enqueue("compensate", null, { at });
+    await note("early", kron.jobs.signal(job.id, "approval", null));
+    await note("no job", kron.jobs.signal("missing", "approval"));
+    await note("long name", kron.jobs.signal(job.id, "é".repeat(51)));
+    await note("large value", kron.jobs.signal(job.id, "large", "x".repeat(20_000)));
+
+    await kron.jobs.promote(job.id);
+    assert.strictEqual(((await job.result()) as unknown[])[1], null);
+  },
+
+  async "a caught failure is replayed, and watch sees the end"({ writer, kron, note, starts }) {
+    const job = await writer.enqueue("compensate");
+    await note("waiting", reach(job, "scheduled"));
+
+    const states: string[] = [];
+    for await (const { state } of kron.jobs.watch(job.id))
+      if (states.push(state) === 1) await kron.jobs.signal(job.id, "approval");
+
+    assert.deepEqual([states[0], states.at(-1), starts], ["scheduled", "completed", [0]]);
+    assert.deepEqual(await job.result(), [{ name: "NonRetriableError", message: "Declined", code: "E_CARD" }, true]);
+  },
+
+  async "a request follows a waiting job, which only its ID can time out"({ writer, kron, note, starts }) {
+    const request = (number: number) =>
+      writer.enqueue("refund", createOrder(number), { id: "refund", unique: "waiting" });
+    const job = await request(1);
+    await reach(job, "scheduled");
+    assert.strictEqual((await kron.jobs.promoteMany({ task: "refund" })).changedCount, 0);
+
+    await request(2);
+    await note("followed", job.get());
+    await note("promote", kron.jobs.promote(job.id));
+    await until(() => starts.length === 2, "the follow-up has started");
+
+    await note("follow-up", reach(job, "scheduled"));
+    await note("cancel", job.cancel());
+    assert.deepEqual(starts, [1, 2]);
+  },
+
   async "fixing a dead job repairs its dependent"({ writer, kron, note }) {
     const order = await writer.enqueue("serial", createOrder(1, true), { at });
     const receipt = await writer.enqueue("gather", null, { dependsOn: [order] });
@@ -339,4 +396,12 @@ async function enqueueInvalid({ writer, kron, note, starts }: ScriptContext, inv
 
   await note("corrected", (await writer.enqueue("serial", createOrder(2), { id: "valid" })).result());
   await note("starts", starts);
+}
+
+/** Resolves to a job's view once it has started, and is in this state. */
+function reach(job: { get(): Promise<JobView | undefined> }, state: JobView["state"]): Promise<JobView> {
+  return until(async () => {
+    const view = await job.get();
+    return view?.state === state && view.runId !== undefined ? view : undefined;
+  }, `the job is ${state}`);
 }

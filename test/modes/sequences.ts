@@ -65,6 +65,7 @@ const calls: Operations = {
   update: ({ kron, id, payload }) => kron.jobs.update(id, { payload }),
   move: ({ kron, id, at }) => kron.jobs.update(id, { at }),
   promote: ({ kron, id }) => kron.jobs.promote(id),
+  signal: ({ kron, id, payload }) => kron.jobs.signal(id, "approval", payload.number),
   prioritize: ({ kron, id, random }) => kron.jobs.prioritize(id, { priority: random.int(-2, 2) }),
   pause: ({ kron, id }) => kron.jobs.pause(id),
   resume: ({ kron, id }) => kron.jobs.resume(id),

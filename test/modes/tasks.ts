@@ -1,6 +1,6 @@
 /** The tasks that scripts use. None of them waits for time to pass, so they work on a virtual clock too. */
 
-import { batch } from "../../src/index.ts";
+import { batch, NonRetriableError } from "../../src/index.ts";
 import type { Kron, RunContext } from "../support/shipped.ts";
 
 export interface Order {
@@ -49,6 +49,30 @@ export function defineTasks(kron: Kron): void {
   kron.task("start-over", { retry: { maxAttempts: 2, backoff: "fixed", base: "1h" } }, async ({ saveCursor }) => {
     for (const step of ["downloading", "parsing"]) await saveCursor(step);
     throw new Error("Malformed");
+  });
+
+  kron.task<Order>("refund", { retry: { backoff: "fixed", base: "1h" } }, async (context) => {
+    const { tenant, payload, attempt, step, sleep, waitFor } = context;
+    const asked = await step("ask", () => {
+      startsByTenant.get(tenant)?.push(payload.number);
+      return { since: new Date(5), id: 7n };
+    });
+    const approval = await waitFor("approval", { timeout: "3d" });
+    if (approval === undefined) return "expired";
+
+    await sleep("cool-off", "1h");
+    await step("pay", () => {
+      if (attempt === 1) throw new Error("Bad gateway");
+    });
+    return { asked, approval, number: payload.number };
+  });
+
+  kron.task("compensate", async ({ tenant, step, waitFor }) => {
+    const failure = await step("charge", () => {
+      startsByTenant.get(tenant)?.push(0);
+      throw Object.assign(new NonRetriableError("Declined"), { code: "E_CARD" });
+    }).catch(({ name, message, code }) => ({ name, message, code }));
+    return [failure, await waitFor("approval", { timeout: "3d" })];
   });
 
   kron.task("resume", { retry: { backoff: "fixed", base: "1h" } }, async ({ cursor, saveCursor }) => {

@@ -52,7 +52,7 @@ function toRejection(error: Error & { readonly code?: string }): unknown {
 /** Masks what differs between any two runs: the tenant, generated IDs, and readings of the clock. */
 function normalize(value: unknown, tenant: string, field = ""): unknown {
   if (typeof value === "number")
-    return /(At|since|duration)Ms$/.test(field) && value < fixedTimesFromMs ? "<time>" : value;
+    return /(At|^at|since|until|duration)Ms$/.test(field) && value < fixedTimesFromMs ? "<time>" : value;
   if (typeof value === "string") {
     // Tenants share a queue's limit, so another script may have the slot.
     const own = field === "delayedBy" ? value.replace("; globalConcurrency: 1 of 1", "") : value;
