@@ -97,6 +97,11 @@ class Checker {
         return update(({ timers }) => {
           for (const timer of Object.values(timers)) timer.saveCursor(step.cursor);
         });
+      case "takeSteps":
+        await this.#ledger.takeSteps();
+        return update(({ timers }) => {
+          for (const timer of Object.values(timers)) timer.takeStep();
+        });
       case "advance":
         this.#driver.now += 1;
         await this.#deployment.advance();

@@ -3,6 +3,7 @@
  * its signal.
  */
 
+import { once } from "node:events";
 import { NonRetriableError, type RunContext, SnoozeError } from "../../src/index.ts";
 import type { Ending } from "./sequence.ts";
 import type { Attempt, Observation } from "./timer-model.ts";
@@ -10,7 +11,12 @@ import type { Attempt, Observation } from "./timer-model.ts";
 /** The length of a tick. It's less than an hour because Kron holds jobs for a minute after the clock jumps that far. */
 export const tickMs = 1_800_000;
 
+export const signalName = "approval";
+
 interface Entry {
+  readonly results: Attempt["results"];
+  /** The cursor that it started with, or last saved. */
+  cursor: unknown;
   readonly context: RunContext;
   /** Undefined once the handler has ended. */
   end: ((ending: Ending) => void) | undefined;
@@ -34,12 +40,13 @@ export class Ledger {
 
   readonly handler = (context: RunContext): Promise<void> =>
     new Promise((resolve, reject) => {
-      const entry: Entry = { context, end: undefined };
+      const entry: Entry = { context, results: {}, cursor: context.cursor, end: undefined };
       this.#checkInvariants(context);
       entry.end = (ending) => {
         entry.end = undefined;
         if (ending === "succeed") resolve();
         else if (ending === "snooze") reject(new SnoozeError(tickMs));
+        else if (ending === "sleep" || ending === "waitFor") wait(entry, ending).then(resolve, reject);
         else reject(ending === "die" ? new NonRetriableError("Died") : new Error("Failed"));
       };
       this.#entriesOf(context.timerId).push(entry);
@@ -76,12 +83,33 @@ export class Ledger {
 
   /** Saves the cursor of every running attempt that hasn't been aborted, which may abort it. */
   async saveCursors(cursor: number): Promise<void> {
-    for (const { context, end } of [...this.#entries.values()].flat()) {
-      if (end === undefined || context.signal.aborted) continue;
+    for (const entry of this.#unaborted) {
+      const { context } = entry;
+      entry.cursor = cursor;
       await context.saveCursor(cursor).catch((error: unknown) => {
         if (error !== context.signal.reason) throw error;
       });
     }
+  }
+
+  /** Takes a step in each of those attempts. If its function is called, the result is the attempt's index. */
+  async takeSteps(): Promise<void> {
+    for (const { context, cursor, results, end } of this.#unaborted) {
+      const name = `at ${cursor}`;
+      if (name in results) continue;
+
+      const step = context.step(name, () => this.latestAttempt(context.timerId));
+      const result = await Promise.race([step, once(context.signal, "abort")]);
+      // An attempt that stops at a step never returns to its handler.
+      if (context.signal.aborted) end?.("fail");
+      else results[name] = result;
+    }
+  }
+
+  get #unaborted(): Entry[] {
+    return [...this.#entries.values()]
+      .flat()
+      .filter(({ context, end }) => end !== undefined && !context.signal.aborted);
   }
 
   /** Runs `stop`, during which every handler obeys its signal. */
@@ -101,9 +129,17 @@ export class Ledger {
     const keys = entries.map(({ context }) => context.idempotencyKey);
     const distinctKeys = [...new Set(keys)];
     const attempts = entries.map(
-      ({ context: { payload, scheduledAt: date, attempt, snoozeCount, cursor } }, index): Attempt => {
+      ({ context: { payload, scheduledAt: date, attempt, snoozeCount, cursor }, results }, index): Attempt => {
         const scheduledAt = Math.floor((date.getTime() - this.#zeroMs) / tickMs);
-        return { payload, key: distinctKeys.indexOf(keys[index] as string), scheduledAt, attempt, snoozeCount, cursor };
+        return {
+          payload,
+          key: distinctKeys.indexOf(keys[index] as string),
+          scheduledAt,
+          attempt,
+          snoozeCount,
+          cursor,
+          results: { ...results },
+        };
       },
     );
     return { attempts, handler };
@@ -126,4 +162,12 @@ export class Ledger {
     this.#entries.set(id, entries);
     return entries;
   }
+}
+
+/** Stays pending if the wait ends the attempt. */
+async function wait({ context, results }: Entry, kind: "sleep" | "waitFor"): Promise<void> {
+  if (context.signal.aborted) throw new Error("Failed");
+
+  if (kind === "sleep") await context.sleep(`nap ${context.fencingToken}`, tickMs);
+  else results.waitFor = (await context.waitFor(signalName, { timeout: tickMs })) ?? "timeout";
 }

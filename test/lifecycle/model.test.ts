@@ -120,6 +120,52 @@ test("finished is answered by the first success of the newest run, or of a later
   await check(calls(scheduleNow), request, { op: "finished", id }, end("succeed"), request, end("succeed"));
 });
 
+const takeSteps: Step = { op: "takeSteps" };
+const signal = (value: string): Step => calls({ id, op: "signal", value });
+const promote = calls({ id, op: "promote" });
+
+test.slow("steps and a signal outlast a sleep, a crash, and a retry", () =>
+  check(
+    calls(scheduleNow),
+    takeSteps,
+    end("sleep"),
+    signal("a"),
+    { op: "advance" },
+    { op: "crash" },
+    takeSteps,
+    end("die"),
+    calls({ id, op: "retry" }),
+    signal("b"),
+    takeSteps,
+    end("waitFor"),
+  ),
+);
+
+test.slow("a signal wins until its job resumes", async () => {
+  const wait = end("waitFor");
+  await check(calls(scheduleNow), signal("a"), wait, wait);
+  await check(calls(scheduleNow), wait, { op: "pauseAll" }, { op: "advance" }, signal("a"), { op: "resumeAll" }, wait);
+  await check(calls(scheduleNow), wait, calls({ id, op: "promote", bulk: "filter" }), promote, signal("a"), wait);
+});
+
+test.slow("a request can't take over another payload's signal", () =>
+  check(
+    { op: "pauseAll" },
+    calls(scheduleNow),
+    signal("a"),
+    request,
+    { op: "resumeAll" },
+    request,
+    end("waitFor"),
+    end("waitFor"),
+  ),
+);
+
+test.slow("promoting a running job cuts its snooze short, but not a wait or a backoff", async () => {
+  for (const ending of ["snooze", "sleep", "waitFor", "fail"] as const)
+    await check(calls(scheduleNow), promote, promote, end(ending), end("snooze"));
+});
+
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
 
 test("a new interval applies even if the running attempt ends at the same moment", () =>

@@ -122,7 +122,9 @@ export class Model {
   #call(call: BoundCall, settingsAtEnd?: Settings): Result {
     const result = this.#apply(call, settingsAtEnd);
     const isTimerCall =
-      call.op === "schedule" || call.op === "trigger" || (isRecurring(call.id) && call.op !== "changeJob");
+      call.op === "schedule" ||
+      call.op === "trigger" ||
+      (isRecurring(call.id) && call.op !== "changeJob" && call.op !== "signal");
     return isTimerCall ? result : (result.replace("KRON_TIMER_", "KRON_JOB_") as Result);
   }
 
@@ -142,6 +144,8 @@ export class Model {
         return timer.update(call.when && absolute(call.when), call.settings ?? {});
       case "changeJob":
         return (timer as RecurringModel).changeJob(call.action, call.latestAttempt - call.back);
+      case "signal":
+        return timer.signal(call.value, call.latestAttempt);
       case "end":
         if (timer.attempts.length - 1 === call.latestAttempt) timer.end(call.ending, settingsAtEnd);
         return "accepted";
@@ -161,7 +165,9 @@ export class Model {
         const coversFinished =
           (call.op === "remove" && !isDeclaredJob) || (call.op === "retry" && timer.state === "dead");
         const isSkipped = timer.settings === undefined || (timer.hasFinishedState && !coversFinished);
-        const result = isSkipped ? "unchanged" : act();
+        const wouldTimeOut =
+          ["promote", "trigger"].includes(call.op) && timer instanceof JobModel && timer.isWaitingForSignal;
+        const result = isSkipped || wouldTimeOut ? "unchanged" : act();
         return result.startsWith("KRON_") ? "unchanged" : result;
       }
     }

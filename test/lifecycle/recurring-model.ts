@@ -114,6 +114,13 @@ export class RecurringModel extends TimerModel {
     return "changed";
   }
 
+  signal(value: string, attempt: number): Result {
+    const key = this.attempts[attempt]?.key ?? -1;
+    const run = this.#runs.find(({ work }) => work.key === key);
+    const isKnown = run !== undefined || this.finishedJobs.some(({ work }) => work?.key === key);
+    return isKnown ? this.deliver(run, value) : "KRON_JOB_NOT_FOUND";
+  }
+
   /** A reopened run keeps its scheduled time, which decides its place unless it's behind one that has started. */
   #reopen(run: Run): void {
     const isFirst = this.#runs.every(
@@ -140,7 +147,8 @@ export class RecurringModel extends TimerModel {
 
     if (action === "dismiss" || action === "remove") return wrongState;
     if (action === "retry" && (isActive || !this.isRetrying(run))) return wrongState;
-    if (!isActive) run.dueAt = Math.min(run.dueAt, this.world.now);
+    if (run === this.active?.run) this.active.isPromoted = true;
+    else run.dueAt = Math.min(run.dueAt, this.world.now);
     return "accepted";
   }
 
