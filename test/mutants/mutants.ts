@@ -3,6 +3,7 @@ import { authentication } from "./authentication.ts";
 import { calendar } from "./calendar.ts";
 import { calls } from "./calls.ts";
 import { declaredTimers } from "./declared-timers.ts";
+import { health } from "./health.ts";
 import { historyReads } from "./history-reads.ts";
 import type { Mutant } from "./mutant.ts";
 import { payloadCopies } from "./payload-copies.ts";
@@ -38,6 +39,7 @@ export const mutants: readonly Mutant[] = [
   ...runs,
   ...signals,
   ...standby,
+  ...health,
   ...supervisor,
   ...syncs,
   ...tenants,

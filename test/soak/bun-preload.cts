@@ -1,4 +1,4 @@
-/** Lets `heap.ts` measure the engine's thread on Bun, whose inspector can't reach a worker. */
+/** Lets `measureHeaps` measure the engine's thread on Bun, whose inspector can't reach a worker. */
 
 const threads = process.getBuiltinModule("node:worker_threads");
 

@@ -173,6 +173,11 @@ test("the advice for work that no process can run depends on whether it has a ta
   assert.match(describeIssue({ ...stuck, task: "mail" }, nowMs).nextStep, "registers this task");
 });
 
+test("an issue behind a wait names it", () => {
+  const late = { check: "progress", kind: "late", cause: "behind-wait", count: 1, sinceMs: 1, tenant: null } as const;
+  assert.match(describeIssue({ ...late, reason: "approval" }, nowMs).cause, "approval");
+});
+
 test("a crash loop is blamed on its job", () => {
   assert.is(culpritOf({ kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" }), "resize:1");
 });
