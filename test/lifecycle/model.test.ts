@@ -168,6 +168,17 @@ test.slow("promoting a running job cuts its snooze short, but not a wait or a ba
 
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
 
+test("a signal tells a timer's finished job from one that it never had", () => {
+  const signal = calls({ id: "timer", op: "signal", value: "a" });
+  return check(
+    calls(scheduleEvery(1)),
+    signal,
+    { op: "advance" },
+    calls({ id: "timer", op: "end", ending: "succeed" }),
+    signal,
+  );
+});
+
 test("a new interval applies even if the running attempt ends at the same moment", () =>
   check(
     calls(scheduleEvery(2)),

@@ -118,7 +118,7 @@ export class RecurringModel extends TimerModel {
     const key = this.attempts[attempt]?.key ?? -1;
     const run = this.#runs.find(({ work }) => work.key === key);
     const isKnown = run !== undefined || this.finishedJobs.some(({ work }) => work?.key === key);
-    return isKnown ? this.deliver(run, value) : "KRON_JOB_NOT_FOUND";
+    return isKnown && this.settings !== undefined ? this.deliver(run, value) : "KRON_JOB_NOT_FOUND";
   }
 
   /** A reopened run keeps its scheduled time, which decides its place unless it's behind one that has started. */
