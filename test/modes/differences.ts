@@ -31,6 +31,11 @@ export const differences: readonly Difference[] = [
     },
   },
   {
+    row: ["A new payload for a job with a signal", "`KRON_JOB_STATE`", "As for an ID that's taken"],
+    explains: ({ rejected }, { action, diedOf }) =>
+      rejected === "KRON_JOB_STATE" && (action === "queued" || diedOf === rejected),
+  },
+  {
     row: ["Another task's ID, or an invalid dependency", "`enqueue` rejects", "It resolves, and its jobs are dead"],
     explains: ({ rejected }, actual) =>
       (rejected === "KRON_ID_TAKEN" || rejected === "KRON_DEPENDENCY_INVALID") &&

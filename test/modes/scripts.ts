@@ -251,6 +251,24 @@ export const scripts: Readonly<Record<string, Script>> = {
     assert.strictEqual(((await job.result()) as unknown[])[1], null);
   },
 
+  async "a signal keeps its payload, and holds up no later write"({ writer, kron, note }) {
+    const task = "mirror";
+    await kron.schedule("once", { task, payload: 1, at });
+    await kron.enqueue(task, 1, { id: "job", at });
+    for (const id of ["once", "job"]) await kron.jobs.signal(id, "approval");
+
+    const merge = async (): Promise<unknown> => {
+      await writer.enqueue(task, 2, { id: "job", unique: "waiting" });
+      const [dead] = (await kron.jobs.list({ state: "dead" })).items;
+      return { diedOf: dead && (await kron.jobs.finished(dead.id)).error?.code };
+    };
+    await note("schedule", writer.schedule("once", { task, payload: 2, at }).then(withoutTimer));
+    await note("merge", merge());
+
+    assert.strictEqual(await (await writer.enqueue(task, 3)).result(), 3);
+    for (const id of ["once", "job"]) assert.strictEqual((await kron.jobs.get(id))?.payload, 1);
+  },
+
   async "a caught failure is replayed, and watch sees the end"({ writer, kron, note, starts }) {
     const job = await writer.enqueue("compensate");
     await note("waiting", reach(job, "scheduled"));

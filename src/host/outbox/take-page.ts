@@ -42,6 +42,7 @@ const permanentErrorCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_FORBIDDEN",
   "KRON_ID_INVALID",
   "KRON_ID_TAKEN",
+  "KRON_JOB_STATE",
   "KRON_OPTION_INVALID",
   "KRON_PAYLOAD_INVALID",
   "KRON_TASKS_FULL",
