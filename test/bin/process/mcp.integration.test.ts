@@ -260,7 +260,10 @@ test("shows a job's steps and wait, and sends its signal", async () => {
   await using agent = await connectAgent(dataDir, "--allow-changes");
   const { timeline, waitingFor } = await agent.call("job_get", { id: "a" });
   equal([timeline[0].name, waitingFor], ["ask", { kind: "signal", name: "approval" }]);
-  equal(await agent.call("job_signal", { id: "a", name: "approval", value: { by: "ada" } }), { changed: true });
+  equal(await agent.call("job_signal", { id: "a", name: "approval", value: { by: "ada" } }), {
+    id: "a",
+    changed: true,
+  });
   equal((await kron.jobs.finished("a")).result, { by: "ada" });
 });
 
