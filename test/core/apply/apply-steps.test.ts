@@ -90,10 +90,11 @@ test("an attempt can't save a signal, the end of a wait, or malformed bytes", ()
     assert.throws(() => parseSave(bytes), { code: invalid });
   }
   for (const text of ["!", "kZLAkA=="]) assert.throws(() => parseCheckpoint(text), { code: invalid });
-  for (const key of [[STEP, "a"], [SLEEP, 1], [SLEEP, "\ud800"], [SLEEP, "x".repeat(200)], [SLEEP, "a", 1], null])
+  for (const key of [[STEP, "a"], [SLEEP, null], [SLEEP, "\ud800"], [SLEEP, "x".repeat(200)], [SLEEP, "a", 1], null])
     assert.ok(!isWaitKey(key));
   assert.throws(() => parseSave(7), { code: invalid });
-  assert.deepEqual(parseSave(checkpoint()), checkpoint());
+  const valid = encodeCheckpoint({ cursor: encodeTrusted(1) });
+  assert.deepEqual([parseSave(valid), isWaitKey([SLEEP, "a"])], [valid, true]);
   lab.rejected([Kind.TIMER_SIGNALED, lab.timer, 0, "go", cut], invalid);
 });
 
@@ -201,6 +202,15 @@ test("a request follows a run that has a signal or a wait, whichever came first"
     assert.deepEqual([run.cancellation, decodeValue(run.payload ?? undefined)], [undefined, "old"]);
     assert.equal(lab.do(lab.request("newer")).kind, "timer");
   }
+});
+
+test("a cancelled run's signal doesn't hold back a new request", () => {
+  const lab = new StepLab();
+  const run = lab.start();
+  lab.do(lab.signal());
+  assert.ok(wouldRedirectSignals(lab.state, run.timerIndex, lab.request("new"), false));
+  lab.do([Kind.TIMER_CANCELLED, lab.timer]);
+  assert.ok(!wouldRedirectSignals(lab.state, run.timerIndex, lab.request("new"), false));
 });
 
 test("a request can't free a signaled run from its dependencies", () => {
