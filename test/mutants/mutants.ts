@@ -17,6 +17,7 @@ import { retention } from "./retention.ts";
 import { runs } from "./runs.ts";
 import { signals } from "./signals.ts";
 import { standby } from "./standby.ts";
+import { stepReplay } from "./step-replay.ts";
 import { supervisor } from "./supervisor.ts";
 import { syncs } from "./syncs.ts";
 import { tenants } from "./tenants.ts";
@@ -31,6 +32,7 @@ export const mutants: readonly Mutant[] = [
   ...payloadFiles,
   ...payloadReads,
   ...historyReads,
+  ...stepReplay,
   ...pendingRuns,
   ...raft,
   ...requestData,
