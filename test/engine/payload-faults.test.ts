@@ -227,13 +227,14 @@ for (const isEvicted of [false, true]) {
 
 test("an HTTP worker waits for an unreadable job, and never hears of a lost one", async () => {
   const { volume, rig, call } = await startEngine();
+  await saveFiles(rig);
   volume.fault = "EIO";
   const claims = new WorkerRig(rig).requestWork("worker", { tasks: ["send"], max: 2, waitMs: 10_000 });
   await rig.clock.advance("2s");
 
   volume.fault = undefined;
   const location = rig.engine.state.timers.payloads.large.locationOf(findTimer(rig.engine.state, "b")) as Location;
-  truncateSync(`${volume.pathOf(location)}.next`, location.position);
+  truncateSync(volume.pathOf(location), location.position);
   await rig.clock.advance("10s");
   equal(
     (await claims).map(({ payload, attempt }) => [payload, attempt]),
