@@ -7,6 +7,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import { fetchState, isBehind, markBehind, markForRepair, replaceState } from "../../src/cluster/replace-state.ts";
+import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { readVote } from "../../src/journal/replica/vote-file.ts";
 import type { Disk } from "../../src/ports.ts";
 import { codeOf } from "../../src/primitives/errors.ts";
@@ -67,6 +68,14 @@ async function waitForSameState(): Promise<void> {
 function flipByte({ directory }: Node): void {
   const path = payloadsPath(directory, payloadFilesIn(directory)[0]);
   writeFileSync(path, readFileSync(path).fill(0, 99, 100));
+}
+
+/** Does what the scheduler would before starting the damaged job, which waits if this rejects. */
+async function holdLostPayload({ host }: Node): Promise<void> {
+  const { state } = host.engine;
+  const [id = "", ...others] = await findLostPayloads(state);
+  assert.deepEqual(others, []);
+  state.timers.payloads.large.hold(findTimer(state, id));
 }
 
 async function failureOf(node: Node): Promise<unknown> {
@@ -179,12 +188,25 @@ test("a node repairs a damaged payload, and accepts the loss if that happens aga
   await waitForSameState();
 
   flipByte(follower);
-  assert.strictEqual((await findLostPayloads(follower.host.engine.state)).length, 1);
+  await holdLostPayload(follower);
 
   const clock = new VirtualClock(Date.now() + 601_000);
   markBehind(follower.directory, disk, "file");
   assert.strictEqual(markForRepair(follower.directory, { disk, clock }), true);
   assert.strictEqual(readFileSync(join(follower.directory, "kron.needs-snapshot"), "utf8"), "file");
+});
+
+test("a job waits while its node's repair has yet to succeed", async () => {
+  await addStoppedNode();
+  flipByte(leader);
+  await assert.rejects(findLostPayloads(leader.host.engine.state));
+  assert.strictEqual(await failureOf(leader), "KRON_NODE_BEHIND");
+
+  // With no address to try, the repair fails at once.
+  rmSync(join(leader.directory, "kron.peers"));
+  await restart(leader);
+  await until(() => leader.isLeading, "the damaged node is the leader again");
+  await assert.rejects(holdLostPayload(leader), { code: "KRON_PAYLOAD_UNREADABLE" });
 });
 
 test("a node that starts without its payload files fetches them", async () => {
@@ -210,7 +232,7 @@ test("a node that can't begin a repair stops, instead of losing the payload", as
 test("a node with no peers accepts a loss", async () => {
   flipByte(leader);
 
-  assert.strictEqual((await findLostPayloads(leader.host.engine.state)).length, 1);
+  await holdLostPayload(leader);
   assert.strictEqual(isBehind(leader.directory, disk), false);
 });
 

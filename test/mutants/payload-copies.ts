@@ -82,4 +82,17 @@ export const payloadCopies: readonly Mutant[] = [
     from: "locate?.(timerIndex, value)",
     killedBy: ["bin/data/payload-files.integration", "a backup is verified and restored"],
   },
+  {
+    bug: "a failed repair kills a job that other nodes have",
+    file: "src/cluster/clustered-journal.ts",
+    from: "isAwaitingRepair(directory, disk)",
+    to: "false",
+    killedBy: ["cluster/payload-files.integration", "a job waits while"],
+  },
+  {
+    bug: "a finished repair keeps a lost job waiting",
+    file: "src/cluster/replace-state.ts",
+    from: "removeIfExists(disk, join(directory, damagedName))",
+    killedBy: ["cluster/payload-files.integration", "a node repairs a damaged payload"],
+  },
 ];
