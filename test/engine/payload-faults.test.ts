@@ -5,7 +5,9 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, r
 import type { InputOf } from "../../src/api/contract/operations.ts";
 import { executeOperation } from "../../src/api/handlers/handlers.ts";
 import { Kind } from "../../src/core/model/record.ts";
+import { planPrioritize } from "../../src/core/plan/change-plans.ts";
 import type { Location, RemoteFiles } from "../../src/core/state/timers/payload-files.ts";
+import type { TimerPlan } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { EventHub } from "../../src/engine/events/event-hub.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
@@ -146,6 +148,49 @@ test("an unreadable payload can be replaced", async () => {
   await call("job.update", { id: "a", options: { payload: "new" } });
   await rig.clock.advance("1s");
   equal(ran, [["new", 1]]);
+});
+
+test("an unreadable payload can be replaced with the same one", async () => {
+  const { volume, rig, call } = await startEngine();
+  const { state } = rig.engine;
+  const fileOfJob = () => state.timers.payloads.large.locationOf(findTimer(state, "a"))?.file;
+  await saveFiles(rig);
+  const before = fileOfJob();
+
+  volume.fault = "EIO";
+  await call("job.update", { id: "a", options: { payload: payloadOf("a") } });
+  ok(fileOfJob() !== before);
+});
+
+for (const [state, schedule] of [
+  ["scheduled", { every: "2h" }],
+  ["retrying", { after: "2h" }],
+] as const) {
+  test(`replacing an unreadable job rejects, instead of stopping the engine (${state})`, async () => {
+    const { volume, rig, call } = await startEngine();
+    rig.task("fail", () => Promise.reject(new Error("Failed")));
+    const retry = { maxAttempts: 2, backoff: "fixed", base: "1h" };
+    await call("timer.schedule", { id: "c", options: { task: "fail", after: "1s", payload: payloadOf("c"), retry } });
+    if (state === "retrying") await rig.clock.advance("1s");
+
+    volume.fault = "EIO";
+    const code = await codeOf(() => call("timer.schedule", { id: "c", options: { task: "fail", ...schedule } }));
+    equal([code, rig.engine.phase], ["KRON_PAYLOAD_UNREADABLE", "running"]);
+    await call("timer.update", { id: "c", options: { after: "2h", payload: "new" } });
+  });
+}
+
+test("prioritizing a lost job doesn't overwrite a payload that may come back", async () => {
+  const { volume, rig, call, ran, work } = await startEngine();
+  await saveFiles(rig);
+  volume.flipCount = Number.POSITIVE_INFINITY;
+  const plan: TimerPlan = (context) => planPrioritize(1)(context, findTimer(context.state, "a"));
+  const [outcome] = await rig.settle(rig.commands.changeMany(new Map([["a", plan]])));
+  equal(outcome?.kind === "rejected" && outcome.code, "KRON_PAYLOAD_LOST");
+
+  volume.flipCount = 0;
+  await work();
+  equal([ran.length, (await call("job.get", { id: "a" }))?.payload], [2, payloadOf("a")]);
 });
 
 test("a job that expires while it's unreadable keeps its payload", async () => {

@@ -96,4 +96,11 @@ export const payloadReads: readonly Mutant[] = [
     to: "false",
     killedBy: ["postgres/payload-files.integration", "only the leader's newest snapshot"],
   },
+  {
+    bug: "replacing an unreadable job stops the engine",
+    file: "src/core/plan/schedule-plan.ts",
+    from: "mayCopyPayload(state, timerIndex, request)",
+    to: "false",
+    killedBy: ["engine/payload-faults", "replacing an unreadable job rejects"],
+  },
 ];
