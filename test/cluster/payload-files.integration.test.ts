@@ -61,8 +61,14 @@ async function addFollowers(): Promise<Node> {
   return nodes[1] as Node;
 }
 
+/** Polling the digests would read every payload each time, on the event loop that carries the heartbeats. */
 async function waitForSameState(): Promise<void> {
-  await until(() => nodes.every(({ digest }) => digest === leader.digest), "all nodes have the same state");
+  const indexOf = ({ host }: Node): number => host.engine.state.appliedIndex;
+  const digests = await until(
+    () => new Set(nodes.map(indexOf)).size === 1 && nodes.map(({ digest }) => digest),
+    "all nodes have applied the same entries",
+  );
+  assert.strictEqual(new Set(digests).size, 1);
 }
 
 function flipByte({ directory }: Node): void {
@@ -156,10 +162,12 @@ test("a leader repairs itself instead of sending a damaged payload, even from an
   const abort = new AbortController();
   const { identity } = readVote(directory, disk) ?? assert.fail();
   const settings = { ...leader.settings, join: [leader.settings.listen] };
-  const refused = assert.rejects(fetchState(directory, settings, { ...context, signal: abort.signal }, identity, 1));
-  assert.strictEqual(await Promise.race([failureOf(leader), refused]), "KRON_NODE_BEHIND");
+  const fetching = fetchState(directory, settings, { ...context, signal: abort.signal }, identity, 1);
+  const settled = Promise.allSettled([fetching]).finally(() => abort.abort());
+  await until(() => leader.failures.length > 0 || abort.signal.aborted, "the leader stops, or the download ends");
   abort.abort();
-  await refused;
+
+  assert.deepEqual([(await settled)[0].status, codeOf(leader.failures[0])], ["rejected", "KRON_NODE_BEHIND"]);
 });
 
 test("a read error on the leader only delays a transfer", async () => {
