@@ -253,8 +253,8 @@ export const scripts: Readonly<Record<string, Script>> = {
 
   async "a signal keeps its payload, and holds up no later write"({ writer, kron, note }) {
     const task = "mirror";
-    await kron.schedule("once", { task, payload: 1, at });
-    await kron.enqueue(task, 1, { id: "job", at });
+    await writer.schedule("once", { task, payload: 1, at });
+    await writer.enqueue(task, 1, { id: "job", at });
     for (const id of ["once", "job"]) await kron.jobs.signal(id, "approval");
 
     const merge = async (): Promise<unknown> => {
