@@ -17,7 +17,7 @@ const approve = ({ waitFor }: RunContext) => waitFor("approval", { timeout: "3d"
 
 testLab("progress doesn't hide failures, until they stop", async ({ kron, clock, expect }) => {
   let isFixed = false;
-  kron.task("import", { retry }, async ({ saveCursor, signal }) => {
+  kron.task("import", { retry, expect: { within: "5m" } }, async ({ saveCursor, signal }) => {
     for (;;) {
       await saveCursor(clock.nowMs());
       if (!isFixed) throw new Error("The key has expired");
