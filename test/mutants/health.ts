@@ -54,7 +54,7 @@ export const health: readonly Mutant[] = [
     file: ahead,
     from: "ahead.triedSinceMs === 0",
     to: "false",
-    killedBy: [tests, "doesn't page, with {\"every"],
+    killedBy: [tests, "doesn't page, with"],
   },
   {
     bug: "an ordered job behind a wait pages",

@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import { openOffline } from "../../../src/admin/offline.ts";
 import { createOfflineClient } from "../../../src/admin/offline-client.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
-import { Kron, SnoozeError } from "../../../src/index.ts";
+import { type Kron, SnoozeError } from "../../../src/index.ts";
 import { sleep } from "../../../src/system/waiting.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { freshDirectory, noop } from "../../support/runtimes.ts";

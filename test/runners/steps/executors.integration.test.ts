@@ -9,7 +9,7 @@ import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { deploy } from "../../support/modes.ts";
 import { createKron, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
-import order, { module } from "./order-handler.ts";
+import { module, order } from "./order-handler.ts";
 
 const test = suite("steps in each executor");
 const when = (error: unknown): boolean => Object(error).status !== 402;
@@ -29,7 +29,7 @@ async function approve(jobs: Pick<Kron["jobs"], "watch" | "signal" | "finished">
 for (const isolate of ["thread", "process"] as const) {
   test(`in a module's ${isolate}`, async () => {
     await using kron = createKron();
-    kron.task("order", { module, isolate, retry: { when } });
+    kron.task("order", { module, export: "order", isolate, retry: { when } });
     await kron.start();
     await kron.enqueue("order", null, options);
     await approve(kron.jobs);
@@ -56,18 +56,18 @@ test("on a Worker", async () => {
 
 test("in a timer's module, on a virtual clock", async () => {
   await using kron = await createTestKron({ logger: false });
-  await kron.schedule("order", { after: 0, module, retry: options.retry });
+  await kron.schedule("order", { after: 0, module, export: "order", retry: options.retry });
   await kron.clock.advance("2h");
   deepEqual((await kron.jobs.get("order"))?.result, [2, 3, ["Attempt 4", 402], ["Attempt 5", 503], null]);
 });
 
 test("middleware that calls next() again doesn't repeat a module's steps", async () => {
   await using kron = createKron({
-    middleware: [async (_, next) => (await next().catch(String)) === (await next().catch(String))],
+    middleware: [async (_, next) => new Set([await next().catch(String), await next().catch(String)]).size],
   });
   const task = kron.task("draw", { module, export: "failAfterStep" });
   await kron.start();
-  deepEqual(await (await task.enqueue()).result(), true);
+  deepEqual(await (await task.enqueue()).result(), 1);
 });
 
 test.run();
