@@ -166,7 +166,7 @@ test("rejects invalid arguments with an error code and remains usable", async ()
     [() => kron.timers.cancel("t", untyped({ aborted: true })), "KRON_OPTION_INVALID"],
     [() => kron.timers.cancel("t", untyped({ abort: 1 })), "KRON_OPTION_INVALID"],
     [() => kron.timers.cancel(untyped(undefined)), "KRON_ID_INVALID"],
-    [() => kron.timers.trigger(untyped(undefined)), "KRON_OPTION_INVALID"],
+    [() => kron.timers.trigger(untyped(undefined)), "KRON_ID_INVALID"],
     [() => kron.status(untyped(7)), "KRON_ID_INVALID"],
     [() => kron.jobs.list(untyped(null)), "KRON_OPTION_INVALID"],
     [() => kron.timers.cancel("u"), "KRON_TIMER_NOT_FOUND"],

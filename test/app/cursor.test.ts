@@ -159,7 +159,8 @@ test("a snapshot in the middle of an attempt remembers the cursor that it starte
 test("repeating the same cursors doesn't keep a failing job from being late", async () => {
   for (const isRepeating of [true, false]) {
     await using kron = await createTestKron({ logger: false });
-    const retry = { maxAttempts: 100, backoff: "fixed", base: "2m" } as const;
+    // A fifth failure would be an issue even with progress.
+    const retry = { maxAttempts: 100, backoff: "fixed", base: "4m" } as const;
     const task = kron.task("scan", { retry }, async ({ attempt, saveCursor }) => {
       await saveCursor(0);
       await saveCursor(isRepeating ? 1 : attempt);

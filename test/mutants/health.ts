@@ -3,7 +3,7 @@ import type { Mutant } from "./mutant.ts";
 const scan = "src/api/health/workload-scan.ts";
 const ahead = "src/api/health/wait-ahead.ts";
 const apply = "src/core/apply/apply-run.ts";
-const tests = "api/health/resumed-jobs";
+const tests = "api/health/resumed-jobs.integration";
 
 /** Bugs in how the health checks judge jobs that wait or resume. */
 export const health: readonly Mutant[] = [
@@ -61,14 +61,14 @@ export const health: readonly Mutant[] = [
     file: ahead,
     from: "holder !== undefined",
     to: "false",
-    killedBy: [tests, "an ordered job behind a wait"],
+    killedBy: [tests, "behind a wait is a warning"],
   },
   {
     bug: "a follow-up pages as the job ahead resumes",
     file: ahead,
     from: "hasSteps(ahead.metadata.cursor)",
     to: "false",
-    killedBy: [tests, "a follow-up behind a wait"],
+    killedBy: [tests, "behind a wait is a warning"],
   },
   {
     bug: "a job that hangs after a wait excuses the next",
@@ -82,7 +82,7 @@ export const health: readonly Mutant[] = [
     file: ahead,
     from: "first === run",
     to: "false",
-    killedBy: [tests, "even with an ordered job"],
+    killedBy: [tests, "can't resume is stuck"],
   },
   {
     bug: "a wait excuses jobs that aren't behind it",

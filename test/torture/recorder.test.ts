@@ -305,7 +305,14 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     checkpoints: 9,
     lost: 9,
   };
-  assert.equal(findCoverageGaps(long), ["no periods", "no payloadFilesWritten", "no payloadFilesDeleted"]);
+  assert.equal(findCoverageGaps(long), [
+    "no periods",
+    "no payloadFilesWritten",
+    "no payloadFilesDeleted",
+    "no replayedSteps",
+    "no signals",
+    "no timedOutWaits",
+  ]);
 });
 
 test.run();

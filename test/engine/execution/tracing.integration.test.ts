@@ -13,7 +13,7 @@ import { Kron } from "../../../src/index.ts";
 import type { PgPool } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import order, { module } from "../../runners/steps/order-handler.ts";
+import { module, order } from "../../runners/steps/order-handler.ts";
 import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -59,7 +59,7 @@ for (const place of ["inline", "in a module"]) {
     const clock = new VirtualClock();
     await using kron = createKron({ clock });
     if (place === "inline") kron.task("order", order);
-    else kron.task("order", { module });
+    else kron.task("order", { module, export: "order" });
     await kron.start();
     await kron.enqueue("order", null, { retry: { maxAttempts: 2, base: 1 } });
     await clock.advance("1m");

@@ -9,7 +9,7 @@ import { withLab } from "./lab.ts";
 import { assertHas, type Lab } from "./scenarios.ts";
 
 const test = suite("health of resumed jobs");
-const testLab = (title: string, play: (lab: Lab) => Promise<void>) => test.slow(title, () => withLab(play));
+const testLab = (title: string, play: (lab: Lab) => Promise<void>) => test(title, () => withLab(play));
 
 const minute = 60_000;
 const retry = { maxAttempts: 3, backoff: "fixed", base: "30s", jitter: false } as const;
