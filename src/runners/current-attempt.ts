@@ -1,0 +1,11 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+
+interface CurrentAttempt {
+  /** The attempt's `CallbackContext`. */
+  readonly context: object | undefined;
+  /** False inside the handler that the middleware wraps. */
+  readonly isMiddleware: boolean;
+}
+
+/** The attempt that started the current async context, if any. There's one storage, because each slows every promise. */
+export const currentAttempt = new AsyncLocalStorage<CurrentAttempt>();
