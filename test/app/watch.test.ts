@@ -60,4 +60,36 @@ test.slow("it outlasts a failed read, and stops listening when the loop is left"
   );
 });
 
+const waiting = { state: "waiting" } as JobView;
+
+/** Watches a job that's waiting at first, and keeps finishing, so that no read has to wait for a poll. */
+async function watchReads(get: () => Promise<JobView>, options = {}) {
+  const first = [waiting];
+  const watcher = watchJob({ get: async () => first.pop() ?? get(), finished: async () => undefined }, "job", options);
+  await watcher.next();
+  return watcher;
+}
+
+for (const change of [{ attempts: 1 }, { progress: { sent: 1 } }, { steps: ["a"] }, { runId: "2" }]) {
+  test(`it skips a repeat, and yields a change to ${Object.keys(change)}`, async () => {
+    const changed = { ...waiting, ...change };
+    const reads: unknown[] = [waiting, changed];
+    const watcher = await watchReads(async () => reads.shift() as JobView);
+    strictEqual((await watcher.next()).value, changed);
+  });
+}
+
+test("it rejects if the last read fails, or is aborted", async () => {
+  const failures = [new RangeError()];
+  const failing = await watchReads(async () => (failures.length > 0 ? Promise.reject(failures.pop()) : ({} as JobView)));
+  await rejects(failing.next(), RangeError);
+
+  const stop = new AbortController();
+  const hang = (): Promise<JobView> => {
+    queueMicrotask(() => stop.abort());
+    return deferred<JobView>().promise;
+  };
+  await rejects((await watchReads(hang, { signal: stop.signal })).next(), { name: "AbortError" });
+});
+
 test.run();

@@ -268,6 +268,24 @@ for (const isEvicted of [false, true]) {
     await rig.clock.advance("1s");
     equal(ran, [["new", 1]]);
   });
+
+  test(`a lost job keeps its signal${isEvicted ? ", even after eviction" : ""}`, async () => {
+    const { volume, rig, call, ran } = await startEngine();
+    const { state, logWriter } = rig.engine;
+    await call("job.signal", { id: "a", name: "go", value: 7 });
+    await saveFiles(rig);
+    volume.flipCount = Number.POSITIVE_INFINITY;
+    rig.task("send", async ({ payload, waitFor }) => ran.push([payload, await waitFor("go", { timeout: 1 })]));
+    await rig.clock.advance("2s");
+    if (isEvicted)
+      await rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, [state.timers.reference(findTimer(state, "a"))]]));
+    equal(await codeOf(() => call("job.signal", { id: "a", name: "late" })), "KRON_JOB_STATE");
+
+    await call("job.update", { id: "a", options: { payload: "new" } });
+    await call("job.act", { id: "a", action: "retry" });
+    await rig.clock.advance("1s");
+    equal(ran, [["new", 7]]);
+  });
 }
 
 test("an HTTP worker waits for an unreadable job, and never hears of a lost one", async () => {
