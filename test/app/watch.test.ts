@@ -81,7 +81,9 @@ for (const change of [{ attempts: 1 }, { progress: { sent: 1 } }, { steps: ["a"]
 
 test("it rejects if the last read fails, or is aborted", async () => {
   const failures = [new RangeError()];
-  const failing = await watchReads(async () => (failures.length > 0 ? Promise.reject(failures.pop()) : ({} as JobView)));
+  const failing = await watchReads(async () =>
+    failures.length > 0 ? Promise.reject(failures.pop()) : ({} as JobView),
+  );
   await rejects(failing.next(), RangeError);
 
   const stop = new AbortController();
