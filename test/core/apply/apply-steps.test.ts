@@ -204,6 +204,13 @@ test("a request follows a run that has a signal or a wait, whichever came first"
   }
 });
 
+test("a run takes its early signals, and leaves no copy", () => {
+  const lab = new StepLab();
+  lab.do(lab.signal());
+  const run = lab.start();
+  assert.deepEqual([entriesOf(run), lab.state.timers.reopenCursors.size], [[[SIGNAL, "go"]], 0]);
+});
+
 test("a cancelled run's signal doesn't hold back a new request", () => {
   const lab = new StepLab();
   const run = lab.start();
