@@ -149,8 +149,11 @@ export class ClusterLab {
     await this.#timerCreation;
     await this.#churn?.then(() => checkPayloads(client));
     for (const id of [...recurringIds, claimedTimerId]) await client.timers.pause(id);
-    await cancelHeldOccurrences(client);
-    await until(async () => ((await activeJobs(client)).length === 0 ? true : undefined), "all runs have finished");
+    await until(async () => {
+      // A claim that's released after the pause is held too.
+      await cancelHeldOccurrences(client);
+      return (await activeJobs(client)).length === 0;
+    }, "all runs have finished");
     const registers = await this.#registers.end();
     for (const calls of registers) throwIfViolated(findRegisterViolation(calls), calls);
     const claims = await this.#claims.end();
