@@ -92,6 +92,8 @@ export type Fact =
       readonly scheduledMs: number;
       readonly dueMs: number;
     }
+  /** The same for a manual run. */
+  | { readonly kind: "triggered"; readonly runId: string }
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
   | {
       readonly kind: "run";

@@ -97,6 +97,11 @@ test("finds no problems in a consistent trace", () => {
   assert.equal(findProblems(setup, [survey(rows, 1_150)]), []);
 });
 
+test("accepts a trigger that returns a run whose process died before reporting it", () => {
+  const again: Fact[] = [{ kind: "triggered", runId: "r9" }, requested(1, "trigger"), done(1, "r9")];
+  assert.equal(findProblems([...setup, requested(2, "trigger")], again, [survey(rows, 1_150)]), []);
+});
+
 test("accepts changes that went unreported when a process died", () => {
   const unreported = [...rows, row("r3", 1_150, 31, { attempts: 2, failures: [[1, "LOST"]] })];
   const lost = [run("RUN_DUE", "r3", 0), started("r3", 1, 30, 1_150)];

@@ -30,7 +30,8 @@ export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Prom
     };
   });
   for (const { timerId, runId, isManual, scheduledAtMs, dueAtMs } of await liveRuns(kron)) {
-    if (!isManual) reportFact({ kind: "unfinished", timerId, runId, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
+    if (isManual) reportFact({ kind: "triggered", runId });
+    else reportFact({ kind: "unfinished", timerId, runId, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
   }
   reportFact({ kind: "survey", timers: await Promise.all(timers) });
   reportFact(await searchAll(kron));
