@@ -108,4 +108,11 @@ export const payloadFiles: readonly Mutant[] = [
     to: "[]",
     killedBy: ["snapshot/payload-files", "a reader changes nothing"],
   },
+  {
+    bug: "more large jobs run at once than the disk can record",
+    file: "src/engine/commands/back-pressure.ts",
+    from: "this.#limits.runningPayloadBytes",
+    to: "undefined",
+    killedBy: ["engine/scheduling/payload-bounds", "a small disk limits"],
+  },
 ];

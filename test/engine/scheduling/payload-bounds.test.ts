@@ -23,12 +23,26 @@ test("large payloads limit their own queue's concurrency, and no other's", async
   await rig.add("other", { after: "1s", task: "small" });
 
   await rig.clock.advance("1500ms");
-  assert.is(rig.engine.runningCount, Math.ceil(rig.engine.backPressure.maxRunningPayloadBytes / payload.length));
+  assert.is(rig.engine.runningCount, 3);
   assert.type(rig.engine.scheduler.delayedBy(jobCount - 1), "string");
   assert.is(rig.view("other").state, "completed");
 
   await rig.clock.advance("1m");
   assert.is(rig.engine.state.historyCount, jobCount + 1);
+});
+
+test("a small disk limits how many large jobs run at once, but always has room for 1 MiB", async () => {
+  const backlogLimits = { ...noBacklogLimits, runningPayloadBytes: 0 };
+  const rig = new EngineRig({ backlogLimits });
+  rig.task("large", () => rig.sleep(1_000));
+  await addJobs(rig);
+
+  await rig.clock.advance("1500ms");
+  assert.is(rig.engine.runningCount, 6);
+
+  backlogLimits.runningPayloadBytes = 8 * payload.length;
+  await rig.clock.advance("1s");
+  assert.is(rig.engine.runningCount, 8);
 });
 
 test("a few large jobs are cleared over several entries, and then evicted", async () => {

@@ -7,6 +7,7 @@ import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { parseKronOptions } from "../../../src/config/kron-options.ts";
+import { createBacklogLimits } from "../../../src/host/backlog-limits.ts";
 import { DiskBudget } from "../../../src/host/storage/disk-budget.ts";
 import type { KronOptions, RunContext } from "../../../src/index.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
@@ -154,6 +155,11 @@ test("a full disk doesn't lift the backlog's limit", () => {
   resize("16m");
   fillDisk(disk);
   assert.strictEqual(new DiskBudget(disk, parseKronOptions({})).backlogBytes, 0);
+});
+
+test("running payloads get a share of the budget", () => {
+  const limits = createBacklogLimits(new DiskBudget(disk, parseKronOptions({})), Number.POSITIVE_INFINITY);
+  assert.strictEqual(Math.round(Number(limits.runningPayloadBytes) / mebibyte), 4);
 });
 
 test("twice the backlog fits only while snapshots will stay plain files", () => {
