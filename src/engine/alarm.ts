@@ -6,7 +6,7 @@ export const maxWakeMs = 30_000;
 const maxJumpAwareWakeMs = 2 ** 31 - 1;
 
 interface AlarmOptions {
-  /** Whether the timeout keeps the process alive. */
+  /** Whether the timeout keeps the process alive. One for work that's already due always does. */
   readonly keepAlive: boolean;
   readonly onWake: () => void;
   /** Called when the clock reports a step. */
@@ -20,6 +20,7 @@ export class Alarm {
   readonly #removeJumpListener: (() => void) | undefined;
   #cancel: CancelWait | undefined;
   #atMonotonicMs = Number.POSITIVE_INFINITY;
+  #isKeepingAlive = false;
   #isClosed = false;
 
   constructor(clock: Clock, options: AlarmOptions) {
@@ -33,11 +34,14 @@ export class Alarm {
     const limitMs = this.#clock.onJump === undefined ? maxWakeMs : maxJumpAwareWakeMs;
     const waitMs = Math.max(0, Math.min(delayMs, limitMs));
     const atMs = this.#clock.monotonicMs() + waitMs;
-    if (this.#isClosed || this.#atMonotonicMs <= atMs + 0.5) return;
+    const keepAlive = this.#options.keepAlive || waitMs === 0;
+    const isCovered = this.#atMonotonicMs <= atMs + 0.5 && (this.#isKeepingAlive || !keepAlive);
+    if (this.#isClosed || isCovered) return;
 
     this.#cancel?.();
     this.#atMonotonicMs = atMs;
-    this.#cancel = this.#clock.wakeAfter(Math.ceil(waitMs), this.#wake, this.#options.keepAlive);
+    this.#isKeepingAlive = keepAlive;
+    this.#cancel = this.#clock.wakeAfter(Math.ceil(waitMs), this.#wake, keepAlive);
   }
 
   readonly #wake = (): void => {
