@@ -190,7 +190,8 @@ test("update() changes only the given options on every transport", async () => {
       await codeOf(() =>
         (transport as Client).schedule("t", { after: 0, http: { url: "http://a/", body: new Map() } }),
       ),
-      "KRON_PAYLOAD_INVALID",
+      // A tenant's handle takes no HTTP request at all.
+      transport === embedded || transport === client ? "KRON_PAYLOAD_INVALID" : "KRON_OPTION_INVALID",
     );
     await transport.timers.cancel("t");
     is(

@@ -284,7 +284,7 @@ test("compiler errors call out a Map in a payload and show a task's own payload 
     { module: "nodenext", skipLibCheck: true },
   );
   assert.match(output, "a Map or Set can't be stored: use [...values]");
-  assert.match(output, "(payload: { to: string; }, options?: JobOptions");
+  assert.match(output, "(payload: { to: string; }, options?: TaskJobOptions");
   assert.match(output, "Type 'Order' is not assignable");
 });
 

@@ -80,13 +80,16 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["timer cancel probe"],
   ["timer remove probe"],
   ["enqueue water --id fern"],
-  ...["list", "status fern", "history fern", "logs fern", "update fern --priority 1"].map(
+  ...["list", "status fern", "history fern", "logs fern", "update fern --priority 1", "signal fern rain"].map(
     (line) => [`job ${line}`] as const,
   ),
   ["job retry --task water", OK, UNREACHABLE],
-  ...["pause", "resume", "promote", "prioritize", "dismiss", "cancel", "remove"].map(
+  ...["pause", "resume", "promote", "prioritize", "dismiss", "cancel"].map(
     (verb) => [`job ${verb} --task water`] as const,
   ),
+  // It has been cancelled.
+  ["job watch fern", ExitCode.FAILURE, ExitCode.FAILURE],
+  ["job remove --task water"],
   ["enqueue water"],
   ["timer dismiss --queue water"],
   ["queue pause water"],
