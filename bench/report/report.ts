@@ -179,6 +179,7 @@ function renderWorkload({ name, columns, rows }: Workload, results: Results | un
     const shown = Object.entries(columns).filter(([, column]) => column.table === table);
     const cells = Object.entries(rows).map(([row, title]) => [title, ...shown.map(([id]) => renderCell(row, id))]);
     const filled = cells.filter(([, ...values]) => values.some((value) => value !== "–"));
+    if (filled.length === 0 && table !== undefined) return `**${table}:** ${notMeasured}`;
     return formatTable([table ?? "", ...shown.map(([, { title }]) => title)], filled);
   });
 
