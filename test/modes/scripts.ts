@@ -291,11 +291,14 @@ export const scripts: Readonly<Record<string, Script>> = {
     await request(2);
     await note("followed", job.get());
     await note("promote", kron.jobs.promote(job.id));
+    await until(async () => (await kron.jobs.history(job.id)).length === 1, "the first run has finished");
+    // The follow-up is due a millisecond later, which a virtual clock only lets pass for a caller that's waiting.
+    const finished = kron.jobs.finished(job.id);
     await until(() => starts.length === 2, "the follow-up has started");
 
     await note("follow-up", reach(job, "scheduled"));
     await note("cancel", job.cancel());
-    assert.deepEqual(starts, [1, 2]);
+    assert.deepEqual([(await finished).state, starts], ["cancelled", [1, 2]]);
   },
 
   async "fixing a dead job repairs its dependent"({ writer, kron, note }) {
