@@ -114,10 +114,11 @@ test("a store's new leader doesn't repeat the alert about an open issue", async 
   );
   await first.waitForStderr(/ready/);
   await next.start();
+  for (const id of ["before", "after"]) next.task(id, () => Promise.reject(new Error("Failed")));
 
   // Each failure has its own tenant, or the second would join the first one's alert.
   const failAndAlert = async (id: string, alertCount: number): Promise<void> => {
-    await next.tenant(id).schedule(id, failingJob);
+    await next.tenant(id).schedule(id, { task: id, after: 0, retry: false });
     await until(async () => (await next.health()) && hook.calls.length >= alertCount, `the alert about ${id}`);
     for (const job of await next.list({ prefix: "kron:notify:" })) await next.jobs.finished(job.id);
   };
