@@ -21,7 +21,7 @@ const rules = {
   update: {
     subject: "An update",
     allowed: new Set<string>(dataOptionNames),
-    hint: "Call kron.schedule() with the timer's whole definition. For a job, use `kron job update`",
+    hint: "Call kron.schedule() with the whole definition. For an enqueued job, use `kron job update`",
   },
   task: {
     subject: "A task's handle",
