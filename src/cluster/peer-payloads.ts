@@ -4,16 +4,27 @@
  * what it has lost. A payload is only gone once every one of them has said so.
  */
 
+import type { Run } from "../core/model/runs/run.ts";
 import type { State } from "../core/state/state.ts";
-import type { Location } from "../core/state/timers/payload-files.ts";
-import { isLostValue } from "../core/values/encoded-value.ts";
+import { type EncodedValue, isLostValue } from "../core/values/encoded-value.ts";
 import type { NodeView } from "../core/views/cluster-view.ts";
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { KronError } from "../primitives/errors.ts";
 
+/** A timer's ID, or the ID of a run with its own payload. That may be a copy of the timer's (see `pinPayload`). */
+export type PayloadOwner = string | number;
+
 /** Why a node didn't provide a payload. One that was `behind` may still get it from the log. */
 type Answer = "lacks it" | "behind";
+
+/** A payload that this node has lost. */
+interface Loss {
+  /** Tells it from any later loss of the same owner's. */
+  readonly key: string;
+  isCopy(payload: Uint8Array): boolean;
+  replace(payload: Uint8Array): void;
+}
 
 /** Replaces this node's lost payloads with the other nodes' copies. */
 export class PeerPayloads {
@@ -21,7 +32,7 @@ export class PeerPayloads {
   recoveredCount = 0;
   readonly #state: State;
   readonly #cluster: () => ClusterControl;
-  /** The answers so far for each lost payload, by its location and then by node ID. */
+  /** The answers so far, by the loss's key and then by node ID. */
   readonly #answers = new Map<string, Map<number, Answer>>();
 
   constructor(state: State, cluster: () => ClusterControl) {
@@ -32,39 +43,46 @@ export class PeerPayloads {
   /** Starts answering the other nodes, and makes jobs with lost payloads wait for their answers. */
   start(): void {
     const state = this.#state;
-    const { large } = state.timers.payloads;
+    const { timers, runs } = state;
 
-    this.#cluster().handleRequests("payload", async (id) => {
-      const timerIndex = state.timers.indexOf(String(id));
-      return [state.appliedIndex, (timerIndex === undefined ? undefined : large.get(timerIndex)) ?? null];
-    });
-    large.recover = (timerIndex) => (this.#isGone(timerIndex) ? undefined : this.#recoverOrConfirm(timerIndex));
+    this.#cluster().handleRequests("payload", async (owner) => [state.appliedIndex, this.#payloadOf(owner) ?? null]);
+    timers.payloads.large.recover = (timerIndex) => this.#recover(timers.ids.read(timerIndex));
+    runs.recoverPayload = (run) => this.#recover(run.id);
   }
 
-  /** Recovers those of these timers' payloads that a reachable node has. It asks no node twice. */
-  async recoverAvailable(ids: readonly string[]): Promise<void> {
-    for (const id of ids) {
-      const timerIndex = this.#state.timers.indexOf(id);
-      if (timerIndex !== undefined && this.#hasAnyoneToAsk(timerIndex)) await this.#ask(timerIndex);
-    }
+  /** Recovers those of these payloads that a reachable node has. It asks no node twice. */
+  async recoverAvailable(owners: readonly PayloadOwner[]): Promise<void> {
+    for (const owner of owners) if (this.#hasAnyoneToAsk(owner)) await this.#ask(owner);
   }
 
-  async #recoverOrConfirm(timerIndex: number): Promise<void> {
-    await this.#ask(timerIndex);
-    if (!this.#isGone(timerIndex))
+  #payloadOf(owner: unknown): Uint8Array | null | undefined {
+    const { timers, runs } = this.#state;
+    if (typeof owner === "number") return runs.get(owner)?.payload;
+
+    const timerIndex = timers.indexOf(String(owner));
+    return timerIndex === undefined ? undefined : timers.payloads.large.get(timerIndex);
+  }
+
+  #recover(owner: PayloadOwner): Promise<void> | undefined {
+    return this.#isGone(owner) ? undefined : this.#recoverOrConfirm(owner);
+  }
+
+  async #recoverOrConfirm(owner: PayloadOwner): Promise<void> {
+    await this.#ask(owner);
+    if (!this.#isGone(owner))
       throw new KronError("KRON_PAYLOAD_UNREADABLE", "This node's copy is damaged, and another node has yet to answer");
   }
 
   /** Whether no node can provide the payload, or there's no longer any need to. */
-  #isGone(timerIndex: number): boolean {
-    const answers = this.#answersFor(timerIndex);
-    return answers === undefined || this.#peers().every(({ id }) => answers.get(id) === "lacks it");
+  #isGone(owner: PayloadOwner): boolean {
+    const loss = this.#lossOf(owner);
+    return loss === undefined || this.#peers().every(({ id }) => this.#answersFor(loss).get(id) === "lacks it");
   }
 
-  #hasAnyoneToAsk(timerIndex: number): boolean {
-    const answers = this.#answersFor(timerIndex);
+  #hasAnyoneToAsk(owner: PayloadOwner): boolean {
+    const loss = this.#lossOf(owner);
     const canAnswer = ({ isUp, health }: NodeView): boolean => isUp && health !== "unresponsive";
-    return answers !== undefined && this.#peers().some((peer) => canAnswer(peer) && !answers.has(peer.id));
+    return loss !== undefined && this.#peers().some((peer) => canAnswer(peer) && !this.#answersFor(loss).has(peer.id));
   }
 
   #peers(): NodeView[] {
@@ -72,43 +90,74 @@ export class PeerPayloads {
     return nodes.filter(({ id }) => id !== nodeId);
   }
 
-  /** Returns undefined unless the payload is lost. A backup's losses predate the cluster, so those don't count. */
-  #answersFor(timerIndex: number): Map<number, Answer> | undefined {
-    const { large } = this.#state.timers.payloads;
-    const location = large.locationOf(timerIndex);
-    if (location === undefined || location.file === 0 || !isLostValue(large.peek(timerIndex))) return undefined;
-
-    const key = `${location.file}:${location.position}`;
+  #answersFor({ key }: Loss): Map<number, Answer> {
     const answers = this.#answers.get(key) ?? new Map<number, Answer>();
     this.#answers.set(key, answers);
     return answers;
   }
 
-  async #ask(timerIndex: number): Promise<void> {
-    const { timers, appliedIndex } = this.#state;
-    const answers = this.#answersFor(timerIndex);
-    const responses = await this.#cluster().broadcast("payload", timers.ids.read(timerIndex));
-    // The payload may have been replaced or removed in the meantime.
-    if (answers === undefined || answers !== this.#answersFor(timerIndex)) return;
+  async #ask(owner: PayloadOwner): Promise<void> {
+    const { appliedIndex } = this.#state;
+    const key = this.#lossOf(owner)?.key;
+    const responses = await this.#cluster().broadcast("payload", owner);
 
-    const location = timers.payloads.large.locationOf(timerIndex) as Location;
+    // The payload may have been replaced or removed in the meantime.
+    const loss = this.#lossOf(owner);
+    if (loss === undefined || loss.key !== key) return;
+
     for (const [id, response] of responses) {
       const [peerIndex, payload]: unknown[] = Array.isArray(response) ? response : [];
-      if (isCopyOf(location, payload)) return this.#replace(timerIndex, payload);
-      answers.set(id, Number(peerIndex) >= appliedIndex ? "lacks it" : "behind");
+      if (payload instanceof Uint8Array && loss.isCopy(payload)) {
+        loss.replace(payload);
+        this.recoveredCount += 1;
+        return;
+      }
+      this.#answersFor(loss).set(id, Number(peerIndex) >= appliedIndex ? "lacks it" : "behind");
     }
   }
 
-  #replace(timerIndex: number, payload: Uint8Array): void {
-    const { timers, changes } = this.#state;
-    changes.touch(timerIndex);
-    timers.payloads.large.delete(timerIndex);
-    timers.payloads.large.add(timerIndex, payload);
-    changes.touchLargePayload(timerIndex);
-    this.recoveredCount += 1;
+  /** Returns undefined unless the payload is lost. */
+  #lossOf(owner: PayloadOwner): Loss | undefined {
+    const state = this.#state;
+    if (typeof owner === "number") {
+      const run = state.runs.get(owner);
+      return run && lossOfRun(state, run);
+    }
+
+    const timerIndex = state.timers.indexOf(owner);
+    return timerIndex === undefined ? undefined : lossOfTimer(state, timerIndex);
   }
 }
 
-function isCopyOf({ size, checksum }: Location, payload: unknown): payload is Uint8Array {
-  return payload instanceof Uint8Array && payload.length === size && crc32(payload, 0, size) === checksum;
+/** A backup's losses predate the cluster, so those don't count. */
+function lossOfTimer({ timers, changes }: State, timerIndex: number): Loss | undefined {
+  const { large } = timers.payloads;
+  const location = large.locationOf(timerIndex);
+  if (location === undefined || location.file === 0 || !isLostValue(large.peek(timerIndex))) return undefined;
+
+  const { file, position, size, checksum } = location;
+  return {
+    key: `${file}:${position}`,
+    isCopy: (payload) => payload.length === size && crc32(payload, 0, size) === checksum,
+    replace(payload) {
+      changes.touch(timerIndex);
+      large.delete(timerIndex);
+      large.add(timerIndex, payload);
+      changes.touchLargePayload(timerIndex);
+    },
+  };
+}
+
+function lossOfRun({ runs, changes }: State, run: Run): Loss | undefined {
+  if (!isLostValue(run.payload)) return undefined;
+
+  return {
+    key: `run ${run.id}`,
+    // A run's own payload never changes.
+    isCopy: (payload) => !isLostValue(payload),
+    replace(payload) {
+      changes.touch(run.timerIndex, run);
+      runs.update(run, { payload: new Uint8Array(payload) as EncodedValue });
+    },
+  };
 }

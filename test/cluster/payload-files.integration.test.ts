@@ -11,6 +11,7 @@ import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { readVote } from "../../src/journal/replica/vote-file.ts";
 import type { Disk } from "../../src/ports.ts";
 import { codeOf } from "../../src/primitives/errors.ts";
+import type { Callback } from "../../src/runners/callback-context.ts";
 import { findLostPayloads } from "../../src/snapshot/payloads/move-payloads.ts";
 import { payloadFileName, payloadsPath } from "../../src/snapshot/payloads/payload-paths.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -76,20 +77,46 @@ function flipByte({ directory }: Node): void {
   writeFileSync(path, readFileSync(path).fill(0, 99, 100));
 }
 
-/** Damages the first timer's payload on a node that has just tried a repair, and so can't try another. */
-function damageSoonAfterRepair({ directory, host }: Node): void {
+/** Damages a timer's payload on a node that has just tried a repair, and so can't try another. */
+function damageSoonAfterRepair({ directory, host }: Node, id = "timer-0"): void {
   writeFileSync(join(directory, "kron.repaired"), String(context.clock.nowMs()));
   const { state } = host.engine;
-  const { file, position } = state.timers.payloads.large.locationOf(findTimer(state, "timer-0")) ?? assert.fail();
+  const { file, position } = state.timers.payloads.large.locationOf(findTimer(state, id)) ?? assert.fail();
   const path = payloadsPath(directory, payloadFileName(file));
   writeFileSync(path, readFileSync(path).fill(0, position + 99, position + 100));
 }
 
-/** Runs the first timer, and resolves to its outcome. */
-async function runFirstTimer(): Promise<unknown> {
+/** Leaves `export` waiting to resume, with a follow-up, so that each node has copied its own payload to the run. */
+async function pinPayloadAfterDamage(damaged: readonly Node[]): Promise<void> {
+  const payload = "".padEnd(500_000, "export");
+  const handler: Callback = async (job) => {
+    assert.strictEqual(job.payload, payload);
+    if (job.cursor !== undefined) return;
+
+    await job.saveCursor(1);
+    throw new Error("Interrupted");
+  };
+  const options = { retry: { maxAttempts: 2, base: "1h" }, payload };
+  await leader.schedule("export", { ...options, after: 0 }, handler);
+  const { state } = leader.host.engine;
+  await until(() => state.runs.ofTimer(findTimer(state, "export"))[0]?.state === "retrying", "the job is retrying");
+
+  await setPayloads("second");
+  await waitForSameState();
+  for (const node of damaged) {
+    await node.host.snapshots.compact();
+    damageSoonAfterRepair(node, "export");
+  }
+
+  await leader.schedule("export", { ...options, after: "1d", payload: "follow-up" }, handler);
+  await until(() => nodes.every(hasCaughtUp), "all nodes have the follow-up");
+}
+
+/** Runs a timer or a job now, and resolves to its outcome. */
+async function runNow(id = "timer-0"): Promise<unknown> {
   const { commands, history } = leader.host;
   const { count } = history;
-  await commands.trigger("timer-0");
+  await commands.trigger(id);
   await until(() => history.count > count, "the run has finished");
 
   return (await readAll(history)).find(({ seq }) => seq > count)?.outcome;
@@ -223,8 +250,34 @@ test("a leader that can't repair itself yet runs a job with another node's paylo
   damageSoonAfterRepair(await addFollowers());
   damageSoonAfterRepair(leader);
 
-  assert.strictEqual(await runFirstTimer(), "SUCCEEDED");
+  assert.strictEqual(await runNow(), "SUCCEEDED");
   assert.deepEqual(await findLostPayloads(leader.host.engine.state), []);
+});
+
+test("a run that was given a copy of a damaged payload gets another node's", async () => {
+  await pinPayloadAfterDamage([await addFollowers(), leader]);
+
+  assert.strictEqual(await runNow("export"), "SUCCEEDED");
+});
+
+test("a run dies if every node gave it a damaged payload", async () => {
+  await addFollowers();
+  await pinPayloadAfterDamage(nodes);
+
+  assert.strictEqual(await runNow("export"), "DEAD");
+});
+
+test("a leader doesn't pass on a run's copy of a damaged payload", async () => {
+  const follower = await addFollowers();
+  await pinPayloadAfterDamage([leader]);
+  await follower.host.close(0);
+
+  markBehind(follower.directory, disk);
+  await follower.start();
+
+  const [run] = follower.host.engine.state.runs.values();
+  assert.ok((run?.payload?.length ?? 0) > 500_000);
+  await waitForSameState();
 });
 
 test("a job waits for a node that's down, and dies once no node has its payload", async () => {
@@ -236,7 +289,7 @@ test("a job waits for a node that's down, and dies once no node has its payload"
   const hold = async () => state.timers.payloads.large.hold(findTimer(state, "timer-0"));
   await assert.rejects(hold, { code: "KRON_PAYLOAD_UNREADABLE" });
 
-  const [result] = await Promise.all([runFirstTimer(), follower.start()]);
+  const [result] = await Promise.all([runNow(), follower.start()]);
   assert.strictEqual(result, "DEAD");
   await leader.run("the next job");
 });

@@ -86,8 +86,8 @@ export const payloadCopies: readonly Mutant[] = [
   {
     bug: "a job dies although a node that's down may have its payload",
     file: "src/cluster/peer-payloads.ts",
-    from: 'answers.get(id) === "lacks it"',
-    to: 'answers.get(id) !== "behind"',
+    from: '.get(id) === "lacks it"',
+    to: '.get(id) !== "behind"',
     killedBy: ["cluster/payload-files.integration", "a job waits for a node"],
   },
   {

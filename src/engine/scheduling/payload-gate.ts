@@ -4,6 +4,7 @@
  * attempt.
  */
 
+import type { Run } from "../../core/model/runs/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { LargePayloads } from "../../core/state/timers/large-payloads.ts";
 import type { Clock } from "../../ports.ts";
@@ -35,7 +36,9 @@ export class PayloadGate {
   }
 
   /** Holds the payload of a lane's first job (see `LargePayloads.hold`), or else closes the lane and returns false. */
-  admit(lane: Lane, timerIndex: number): boolean {
+  admit(lane: Lane, timerIndex: number, run: Run | undefined): boolean {
+    if (run?.payload) return this.#admitUnlessRecovering(lane, this.#deps.state.runs.recoverPayload(run));
+
     const fetching = this.#payloads.fetch(timerIndex);
     if (fetching !== undefined) {
       this.#closeUntil(lane, fetching, "fetching a payload from the database");
@@ -43,9 +46,7 @@ export class PayloadGate {
     }
 
     try {
-      const recovering = this.#payloads.hold(timerIndex);
-      if (recovering !== undefined) this.#closeUntil(lane, recovering, "asking the other nodes for a damaged payload");
-      return recovering === undefined;
+      return this.#admitUnlessRecovering(lane, this.#payloads.hold(timerIndex));
     } catch (error) {
       if (!isKronError(error, "KRON_PAYLOAD_UNREADABLE")) throw error;
       this.#retryLater(lane, error);
@@ -60,6 +61,11 @@ export class PayloadGate {
     this.retryAtMs = Number.POSITIVE_INFINITY;
     for (const lane of this.#failed) this.#lanes.setPayloadDelay(lane, undefined);
     this.#failed.clear();
+  }
+
+  #admitUnlessRecovering(lane: Lane, recovering: Promise<void> | undefined): boolean {
+    if (recovering !== undefined) this.#closeUntil(lane, recovering, "asking the other nodes for a damaged payload");
+    return recovering === undefined;
   }
 
   #closeUntil(lane: Lane, fetching: Promise<void>, reason: string): void {
