@@ -1,11 +1,12 @@
 /** An unreadable payload makes its job wait. Only one that's gone kills it, and it never runs without one. */
 
-import { deepStrictEqual as equal, ok } from "node:assert/strict";
+import { deepStrictEqual as equal, ok, throws } from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, truncateSync } from "node:fs";
 import { executeOperation } from "../../src/api/handlers.ts";
 import type { InputOf } from "../../src/contract/operations.ts";
 import { Kind } from "../../src/core/model/record.ts";
 import { planPrioritize } from "../../src/core/plan/change-plans.ts";
+import { LargePayloads } from "../../src/core/state/timers/large-payloads.ts";
 import type { Location, RemoteFiles } from "../../src/core/state/timers/payload-files.ts";
 import type { TimerPlan } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
@@ -209,6 +210,25 @@ test("a lost job waits for as long as its payload may be recovered", async () =>
   equal(
     ran,
     ["a", "b"].map((id) => [payloadOf(id), 1]),
+  );
+});
+
+test("a lost payload is a critical issue, and its job's onDead hook runs without it", async () => {
+  const { volume, rig, call, work } = await startEngine({ onDead: "report" });
+  const reports: { payloadOmitted?: boolean }[] = [];
+  rig.task("report", ({ payload }) => void reports.push(payload as object));
+  await saveFiles(rig);
+  volume.flipCount = Number.POSITIVE_INFINITY;
+  await work();
+
+  const { issues } = await call("health", {});
+  equal(issues.find(({ kind }) => kind === "payloads-damaged")?.severity, "critical");
+  equal(
+    reports.map((report) => [report.payloadOmitted, "payload" in report]),
+    [
+      [true, false],
+      [true, false],
+    ],
   );
 });
 
@@ -418,6 +438,46 @@ test("a database's file is fetched once it's reachable, and kept until it's empt
   files.free(location);
   files.collect(() => false);
   equal([readdirSync(payloadsPath(volume.directory)), files.localBytes], [[], 0]);
+});
+
+test("a payload in the database isn't readable until its file has been fetched", async () => {
+  const { location, database, files } = await openRemote();
+  const payloads = new LargePayloads(files);
+  payloads.restore(0, location);
+
+  database.isDown = true;
+  equal(payloads.isReadable(0), false);
+  equal(await codeOf(() => payloads.fetch(0)), "KRON_PAYLOAD_UNREADABLE");
+
+  database.isDown = false;
+  await payloads.fetch(0);
+  equal(payloads.isReadable(0), true);
+});
+
+test("only a payload that can be read moves to a newer file", async () => {
+  const volume = new Volume();
+  const payloads = new LargePayloads(volume.open());
+  payloads.add(0, bytes);
+  equal([payloads.move(0), payloads.get(0)], [true, bytes]);
+
+  const [location] = await volume.save(1);
+  const damaged = new LargePayloads(volume.open());
+  damaged.restore(0, location);
+  volume.flipCount = Number.POSITIVE_INFINITY;
+  equal([damaged.move(0), damaged.locationOf(0)], [false, location]);
+});
+
+test("damage that a restart would repair isn't mistaken for an unreadable payload", async () => {
+  const volume = new Volume();
+  const payloads = new LargePayloads(volume.open());
+  payloads.add(0, bytes);
+  volume.flipCount = Number.POSITIVE_INFINITY;
+  throws(() => payloads.isReadable(0), { code: "KRON_JOURNAL_FAILED" });
+
+  const engine = await startEngine();
+  engine.volume.flipCount = Number.POSITIVE_INFINITY;
+  const update = () => engine.call("job.update", { id: "a", options: { payload: payloadOf("a") } });
+  equal(await codeOf(update), "KRON_JOURNAL_FAILED");
 });
 
 test("a damaged row loses its payload", async () => {

@@ -12,20 +12,20 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("alerts about an abandoned app");
 
-type Change = readonly [IssueChanged[0], IssueReport["kind"], IssueReport["severity"]];
+type Change = readonly [IssueChanged[0], IssueReport["kind"], IssueReport["severity"], key?: string];
 
-/** Applies the changes to one issue, and returns the notifications that are pending, and the recoveries to come. */
+/** Applies the changes, and returns the notifications that are pending, and the recoveries to come. */
 function outcomeOf(changes: readonly Change[], { format = 6, on = ["critical", "recovered"] } = {}) {
   const state = new State();
   const rules = parseNotify([{ task: "page", on }]);
   apply(state, 1, 0, [1_000, [Kind.FORMAT_RAISED, format], [Kind.RULES_DECLARED, "application", rules]]);
 
-  const subject = { key: "app", check: "runtime", sinceMs: 1_000, tenant: null, message: "" } as const;
-  for (const [at, [change, kind, severity]] of changes.entries())
-    apply(state, at + 2, 0, [2_000, issueRecord(change, { ...subject, kind, severity })]);
+  const subject = { check: "runtime", sinceMs: 1_000, tenant: null, message: "" } as const;
+  for (const [at, [change, kind, severity, key = "app"]] of changes.entries())
+    apply(state, at + 2, 0, [2_000, issueRecord(change, { ...subject, key, kind, severity })]);
 
-  const pending = (["app-down", "app-abandoned"] as const)
-    .flatMap((kind) => pendingNotificationsOf(state, kind))
+  const notifications = (["app-down", "app-abandoned"] as const).flatMap((kind) => pendingNotificationsOf(state, kind));
+  const pending = [...new Set(notifications)]
     .map((timerIndex) => state.timers.payload(timerIndex) as NotificationFacts)
     .map(({ event, timers }) => `${event} ${timers.map(({ issue }) => issue?.kind)}`);
   const recoveries = [...state.alerts.incidents.values()].flatMap(({ recovery }) => recovery?.timer.issue?.kind ?? []);
@@ -47,6 +47,12 @@ test("it's the same issue as the crash loop, in different words", () => {
 
 test("replaces a crash loop's alert that hasn't been sent", () => {
   assert.equal(outcomeOf([crashLoop, [Kind.ISSUE_ESCALATED, "app-abandoned", "critical"]]), abandoned);
+});
+
+test("leaves the rest of that alert as it was", () => {
+  const other: Change = [Kind.ISSUE_OPENED, "app-down", "critical", "other app"];
+  const { pending } = outcomeOf([crashLoop, other, [Kind.ISSUE_ESCALATED, "app-abandoned", "critical"]]);
+  assert.equal(pending, ["critical app-abandoned,app-down"]);
 });
 
 test("is news even if the crash loop had only just cleared, and cancels its recovery", () => {

@@ -178,6 +178,14 @@ test("an issue behind a wait names it", () => {
   assert.match(describeIssue({ ...late, reason: "approval" }, nowMs).cause, "approval");
 });
 
+test("an issue with payload files says how many there are", () => {
+  for (const kind of ["payloads-damaged", "payloads-unreadable"] as const) {
+    const issue = { check: "runtime", kind, sinceMs: 1, tenant: null } as const;
+    assert.match(describeIssue({ ...issue, count: 1 }, nowMs).title, /^A /);
+    assert.match(describeIssue({ ...issue, count: 3 }, nowMs).title, /^3 /);
+  }
+});
+
 test("a crash loop is blamed on its job", () => {
   assert.is(culpritOf({ kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" }), "resize:1");
 });
