@@ -36,7 +36,7 @@ export class MutationRunner {
     if (result.problems.length === 0) return { kind: "survived", result };
 
     // A mutant that can't even be loaded would fail any test.
-    return { kind: result.report?.registered ? "killed" : "broken", result };
+    return { kind: result.hasStarted ? "killed" : "broken", result };
   }
 
   close(): void {

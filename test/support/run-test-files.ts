@@ -15,11 +15,14 @@ import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABL
 export interface FileResult {
   readonly file: string;
   readonly report: TestReport | undefined;
+  /** Whether it got as far as a test or a hook, even if the process then died without a report. */
+  readonly hasStarted: boolean;
   readonly problems: readonly string[];
   readonly output: string;
   readonly seconds: number;
 }
 
+const startup = "startup";
 const outputGraceMs = 3_000;
 /**
  * Campaigns run against the published bundle, without coverage. They repeat paths that other tests cover, and coverage
@@ -65,8 +68,9 @@ export interface RunOptions {
 export async function runTestFiles(files: readonly string[], options: RunOptions, isRetry = false): Promise<void> {
   const remaining = [...files];
   let startedMs = performance.now();
-  const finishFile = (result: Omit<FileResult, "file" | "seconds">): void => {
-    options.onResult({ ...result, file: remaining.shift() ?? "", seconds: (performance.now() - startedMs) / 1000 });
+  const finishFile = (result: Pick<FileResult, "report" | "problems" | "output">): void => {
+    const seconds = (performance.now() - startedMs) / 1000;
+    options.onResult({ ...result, file: remaining.shift() ?? "", hasStarted: currentTest.name !== startup, seconds });
     startedMs = performance.now();
   };
 
@@ -75,7 +79,7 @@ export async function runTestFiles(files: readonly string[], options: RunOptions
   const reports = child.stdio[REPORT_FD] as Readable;
 
   const enterTest = (line: string): CurrentTest => {
-    const [, deadlineMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(line) ?? [];
+    const [, deadlineMs = "0", name = startup] = /^(\d+) (.*)$/.exec(line) ?? [];
     const test = { file: remaining[0] ?? "", name, deadlineMs: Number(deadlineMs), startedMs: performance.now() };
     currentTests.set(child, test);
     return test;
