@@ -37,8 +37,8 @@ export const runs: readonly Mutant[] = [
     bug: "a job imports a run",
     file,
     after: "function createImportedRun(",
-    from: "state.isJob(timerIndex)",
-    to: "false",
+    from: "state.isJob(timerIndex) || ",
+    to: "",
     killedBy: ["core/apply/stale-records", "only an unfinished recurring timer imports runs"],
   },
   {
