@@ -205,7 +205,7 @@ function renderLosses(
       const medians = rivalIds.map((rival) => summarize(results, name, rival, id)?.median ?? kron);
       const isHigherBetter = column.unit === "/s" || column.unit === "jobs";
       const best = isHigherBetter ? Math.max(kron, ...medians) : Math.min(kron, ...medians);
-      if (best === kron) return [];
+      if (formatValue(best) === formatValue(kron)) return [];
 
       const winner = rivalIds.length === 1 ? "" : `${peers[rivalIds[medians.indexOf(best)] ?? ""]?.title}'s `;
       const label = `${column.table ?? ""} ${column.title}`
