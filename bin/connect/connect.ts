@@ -101,6 +101,7 @@ export async function withConnection<A extends Access, T>(
   const canFallBack = access === "read" || (access === "write" && isIdempotent);
   let isOffline = context.isOffline;
   let via: Connection["via"] | undefined;
+  let disconnection: KronError | undefined;
 
   for (let attempt = 1; ; attempt += 1) {
     try {
@@ -109,9 +110,15 @@ export async function withConnection<A extends Access, T>(
       via = connection.via;
       return await work(connection).finally(() => connection.client.close());
     } catch (error) {
+      // A lock error would promise that nothing was changed, but the runtime may have committed the write.
+      const isLocked = isKronError(error, "KRON_DIR_LOCKED") || isKronError(error, "KRON_STORE_LOCKED");
+      if (isLocked) throw disconnection ?? error;
+
       const isStaleRead = access === "read" && via !== "socket" && isKronError(error, "KRON_SNAPSHOT_FAILED");
-      if (canFallBack && via === "socket" && isGone(error)) warnOfFallback(context, "is unreachable", error);
-      else if (!isStaleRead || attempt === maxReadAttempts) throw error;
+      if (canFallBack && via === "socket" && isGone(error)) {
+        warnOfFallback(context, "is unreachable", error);
+        disconnection = error;
+      } else if (!isStaleRead || attempt === maxReadAttempts) throw error;
       isOffline = true;
     }
   }

@@ -6,10 +6,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { ExitCode } from "../../../bin/exit-codes.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { kronJson, scratchDirectory } from "../command-line.ts";
-import { KronProcess, kronAsync } from "../kron-process.ts";
+import { KronProcess } from "../kron-process.ts";
 
 const test = suite("a runtime that crashes before responding");
 
@@ -36,13 +37,18 @@ async function startRuntime(marker: string) {
     location,
     states: () => (kronJson(["timer", "list", ...location]).timers as { state: string }[]).map(({ state }) => state),
     /** Runs a command, kills the runtime after `beforeCrash`, and resolves to the command's exit code. */
-    async crashDuring(args: readonly string[], beforeCrash?: () => unknown) {
-      const command = kronAsync([...location, ...args]);
+    async crashDuring(args: readonly string[], beforeCrash?: () => unknown, afterCrash?: () => unknown) {
+      const command = new KronProcess([...location, ...args]);
       await runtime.waitForStderr(/response dropped/);
       await beforeCrash?.();
+
+      // A dying process can close its socket before it releases its lock.
+      command.child.kill("SIGSTOP");
       runtime.child.kill("SIGKILL");
       await runtime.exited();
-      return (await command).exitCode;
+      await afterCrash?.();
+      command.child.kill("SIGCONT");
+      return (await command.exited()).exitCode;
     },
   };
 }
@@ -66,6 +72,22 @@ test("enqueue --unique waiting doesn't bring back a job that has since been canc
   const cancel = () => kronJson(["job", "cancel", "job", ...location]);
   assert.is(await crashDuring(["enqueue", "mail", "--id", "job", "--unique", "waiting"], cancel), 0);
   assert.is((kronJson(["job", "status", "job", ...location]).job as { state: string }).state, "cancelled");
+});
+
+test("a command doesn't claim that nothing changed when another runtime has taken over", async () => {
+  const { location, crashDuring } = await startRuntime("isDuplicate");
+  let successor: KronProcess | undefined;
+  const takeOver = () => {
+    successor = new KronProcess(["runtime", "start", ...location]);
+    return successor.waitForStderr(/Kron is ready/);
+  };
+
+  const exitCode = await crashDuring(["enqueue", "mail"], undefined, takeOver);
+  successor?.child.kill("SIGTERM");
+  await successor?.exited();
+
+  assert.is((kronJson(["job", "list", ...location]).jobs as unknown[]).length, 1);
+  assert.is(exitCode, ExitCode.UNREACHABLE);
 });
 
 test.run();
