@@ -166,6 +166,12 @@ test.slow("promoting a running job cuts its snooze short, but not a wait or a ba
     await check(calls(scheduleNow), promote, promote, end(ending), end("snooze"));
 });
 
+test.slow("a pause doesn't cut short the snooze or wait that follows a cursor and a step", async () => {
+  const progress = [{ op: "saveCursors", cursor: 1 }, takeSteps] as const;
+  for (const ending of ["snooze", "sleep", "waitFor"] as const)
+    await check(calls(scheduleNow), ...progress, { op: "pauseAll" }, end(ending), { op: "resumeAll" });
+});
+
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
 
 test("a signal tells a timer's finished job from one that it never had", () => {
