@@ -140,6 +140,33 @@ test("a run with dependencies can absorb a request that has none", () => {
   equal([lab.release(run).state, lab.nextAtMs("a")], ["waiting", 0]);
 });
 
+test("a merged request waits for a failed dependency that has since been retried", () => {
+  const lab = new JobLab();
+  const dependency = lab.create("dependency", onceOf(), 9_000);
+  lab.do([Kind.TIMER_BLOCKED, "a", 1, ["dependency"]]);
+  lab.do([Kind.TIMER_CANCELLED, dependency]);
+  const retried = lab.run([Kind.RUN_REOPENED, dependency, null]);
+  const isBlocked = () => lab.state.dependencies.isBlocked(lab.timerIndex("a"));
+  is(isBlocked(), false);
+
+  lab.merge(10_000);
+  lab.do([Kind.TIMER_BLOCKED, "a", 1, []]);
+  is(isBlocked(), true);
+
+  lab.succeed(lab.run([Kind.RUN_STARTED, retried.id, 1]));
+  is(isBlocked(), false);
+});
+
+test("a run that's moved while the clock is distrusted follows the clock", () => {
+  const lab = new JobLab();
+  const run = lab.start(0);
+  lab.do([Kind.CLOCK_DISTRUSTED, 0, 0]);
+  lab.do(lab.update(20_000, JobIntent.MOVE));
+
+  lab.do([Kind.CLOCK_TRUSTED, 5_000]);
+  is(run.retryAtMs, 25_000);
+});
+
 test("postponing a delayed job moves its anchor, as its format did", () => {
   const anchorOf = (format: number, afterMs: number): number => {
     const lab = new JobLab(9_000, { schedule: { kind: "after", afterMs }, target: { kind: "task", task: "t" } });
