@@ -48,7 +48,7 @@ export class PayloadRig {
   declare checkpointer: Checkpointer;
   readonly #report = ({ kind }: { kind: string }): void => void this.notices.push(kind);
 
-  private constructor({ disk = new SimDisk(), log = [], format = 6, budgetBytes = 0 }: PayloadRigOptions) {
+  private constructor({ disk = new SimDisk(), log = [], format = 7, budgetBytes = 0 }: PayloadRigOptions) {
     this.disk = disk;
     this.log = [...log];
     this.files = new DiskPayloadFiles({ directory, disk, isOwner: true, budgetBytes, report: this.#report });
