@@ -6,6 +6,7 @@ import { Client } from "../../src/client.ts";
 import { jobActionNames, timerActionNames } from "../../src/contract/operations/fields.ts";
 import { targetOptions } from "../../src/core/options/target-options.ts";
 import { Kron } from "../../src/kron.ts";
+import { taskHashOf } from "../../src/primitives/hash.ts";
 import { createTestKron } from "../../src/testing.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -324,6 +325,59 @@ test("the next release's handle can declare another task's timer, or take over o
 
   assert.strictEqual((await kron.timers.get("renamed"))?.options.task, "remind");
   assert.strictEqual((await remind.schedule("moved", { every: "2d" })).action, "updated");
+});
+
+for (const isEvicted of [false, true]) {
+  test(`a task's handle can't take over another task's ${isEvicted ? "evicted" : "finished"} job`, async () => {
+    await using kron = await createTestKron({ logger: false });
+    const charge = kron.task("charge", () => "receipt");
+    const ids = ["completed", "cancelled"];
+    await charge.enqueue(null, { id: "completed" });
+    await (await charge.enqueue(null, { id: "cancelled", after: "1d" })).cancel();
+    if (isEvicted) await charge.enqueueMany(Array.from({ length: 2_100 }, () => ({ payload: null })));
+    await kron.clock.advance("5m");
+
+    // A tombstone only has a short hash of its task.
+    const names = Array.from({ length: 50_000 }, (_, index) => `preview-${index}`);
+    const twin = names.find((name) => taskHashOf(name) === taskHashOf("charge")) as string;
+    const merges = [{ debounce: "1s" }, { throttle: "1s" }, { unique: "waiting" }, { unique: "unfinished" }] as const;
+    for (const preview of [twin, "preview"].map((name) => kron.task(name, noop))) {
+      for (const id of ids) {
+        for (const options of merges) {
+          await assert.rejects(preview.enqueue(null, { id, ...options }), idTaken);
+          await assert.rejects(preview.enqueueMany([{ payload: null, id, ...options }]), idTaken);
+        }
+        await assert.rejects(preview.enqueue(null, { id }), idTaken);
+        await assert.rejects(preview.schedule(id, { after: "1h" }), idTaken);
+      }
+    }
+
+    for (const id of ids) assert.strictEqual((await charge.jobs.get(id))?.state, id);
+    for (const id of ids) await charge.enqueue(null, { id, unique: "waiting" });
+  });
+}
+
+test("a task's handle can't enqueue over a declared timer, even a cancelled one", async () => {
+  const app = new Kron({ logger: false });
+  const remind = app.task("remind", noop);
+  await remind.schedule("daily", { every: "1d" });
+  await remind.schedule("once", { after: "1d", payload: "mine" });
+  await using kron = await createTestKron(app);
+  await kron.timers.cancel("daily");
+
+  await assert.rejects(remind.enqueue(null, { id: "daily" }), idTaken);
+  await assert.rejects(remind.enqueue(null, { id: "once", debounce: "1s" }), idTaken);
+});
+
+test("a task's handle can't update a job that another task is still enqueuing", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const charge = kron.task("charge", () => "receipt");
+  const preview = kron.task("preview", () => "image");
+
+  const enqueued = charge.enqueue(42, { id: "order", after: "1s" });
+  await assert.rejects(preview.jobs.update("order", { payload: 0 }), { code: "KRON_JOB_NOT_FOUND" });
+  await enqueued;
+  assert.strictEqual((await charge.jobs.get("order"))?.payload, 42);
 });
 
 test.run();

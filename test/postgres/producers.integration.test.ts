@@ -296,6 +296,25 @@ test("a job whose ID is taken doesn't stand for the other task's job", async () 
   equal([...codes, changed], ["KRON_ID_TAKEN", "KRON_ID_TAKEN", "KRON_JOB_STATE", true]);
 });
 
+test("a task's row can't take over another task's finished job, from a transaction or a producer", async () => {
+  await using worker = stores.createFactory()();
+  await using producer = createProducer();
+  const preview = producer.task("preview", () => undefined);
+  await startWithTask(worker);
+  await (await worker.enqueue("note", null, { id: "completed" })).finished();
+  await (await worker.enqueue("note", null, { id: "cancelled", after: "1h" })).cancel();
+
+  const ids = ["completed", "cancelled"];
+  for (const handle of [preview, preview.within((text: string) => sql(text))])
+    for (const id of ids) await handle.enqueue(null, { id, debounce: "10s" });
+
+  for (const id of ids) {
+    const job = await worker.jobs.get(id);
+    equal([job?.task, job?.state], ["note", id]);
+  }
+  is(await worker.jobs.count({ task: "preview", state: "dead" }), 4);
+});
+
 test("a handle rejects as soon as its ID turns out to be taken, from a transaction or a producer", async () => {
   const worker = stores.createFactory()();
   const producer = createProducer();

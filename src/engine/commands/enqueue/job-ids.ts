@@ -9,7 +9,15 @@ import { Status } from "../../../core/model/runs/outcome.ts";
 import type { TimerDefinition } from "../../../core/model/timers/timer-definition.ts";
 import { taskHashOf } from "../../../primitives/hash.ts";
 import type { Engine } from "../../engine.ts";
-import { checkIdConflict, checkTombstoneConflict, isOffLimits, isRerun, type Registration } from "../registration.ts";
+import {
+  checkIdConflict,
+  checkTombstoneConflict,
+  isConfinedToTask,
+  isOffLimits,
+  isRerun,
+  type Registration,
+  takenByDeclarationError,
+} from "../registration.ts";
 
 export class JobIds {
   readonly #engine: Engine;
@@ -27,6 +35,7 @@ export class JobIds {
     const owner = this.#ownerOf(job);
     const conflict = owner && checkIdConflict(owner, job, "enqueue");
     if (conflict !== undefined) throw conflict;
+    if (!isGenerated && this.#wouldChangeDeclaration(job)) throw takenByDeclarationError(job.id);
 
     return this.#definitionOf(job.id) !== undefined || (!isGenerated && this.#hasTombstone(job));
   }
@@ -34,6 +43,8 @@ export class JobIds {
   /** Whether a rejected job's ID is in use. A mere duplicate keeps it, and so is still ignored. */
   needsAlias(job: Registration): boolean {
     const { timers, tombstones } = this.#engine.state;
+    if (this.#wouldChangeDeclaration(job)) return true;
+
     const isMerging = job.intent === "coalesce";
     const owner = this.#ownerOf(job) ?? this.#definitionOf(job.id);
     if (owner !== undefined) return isMerging || checkIdConflict(owner, job, "enqueue") !== undefined;
@@ -43,8 +54,8 @@ export class JobIds {
     if (timerIndex !== undefined) return timers.liveRuns.get(timerIndex) > 0;
 
     const tombstone = tombstones.get(job.id);
-    if (tombstone === undefined || tombstone.status === Status.CANCELLED) return false;
-    return isMerging || checkTombstoneConflict(tombstone, job) !== undefined;
+    if (tombstone === undefined) return false;
+    return (isMerging && tombstone.status !== Status.CANCELLED) || checkTombstoneConflict(tombstone, job) !== undefined;
   }
 
   /** Whether `restore` has to come before `isDuplicate`. */
@@ -72,6 +83,12 @@ export class JobIds {
     return isReusable && !state.isDeclaredJob(timerIndex) && !isOffLimits(definition, job) ? undefined : definition;
   }
 
+  /** Whether a task's handle would merge into a declared timer, or take its ID while it's cancelled or removed. */
+  #wouldChangeDeclaration(job: Registration): boolean {
+    if (!isConfinedToTask(job) || !this.#engine.declaredTimers.has(job.id)) return false;
+    return job.intent === "coalesce" || this.#definitionOf(job.id) === undefined;
+  }
+
   /** Returns the definition of the timer with this ID, or undefined if the ID is free. */
   #definitionOf(id: string): TimerDefinition | undefined {
     const { state } = this.#engine;
@@ -86,13 +103,12 @@ export class JobIds {
   #hasTombstone(job: Registration): boolean {
     const { tombstones, timers } = this.#engine.state;
     const tombstone = tombstones.get(job.id);
-    if (tombstone === undefined || tombstone.status === Status.CANCELLED || timers.indexOf(job.id) !== undefined)
-      return false;
+    if (tombstone === undefined || timers.indexOf(job.id) !== undefined) return false;
     if (this.#replacingExpired.has(job)) return false;
 
     const takenError = checkTombstoneConflict(tombstone, job);
     if (takenError !== undefined) throw takenError;
-    return true;
+    return tombstone.status !== Status.CANCELLED;
   }
 
   async #restoreJob(job: Registration): Promise<void> {
@@ -130,6 +146,8 @@ export class JobIds {
     if (job.row !== undefined && previous.taskHash === taskHashOf(undefined)) return "always";
 
     const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
+    // Two tasks can have the same hash.
+    if (getsRun && isConfinedToTask(job)) return "always";
     if (status === Status.DEAD || status === Status.DISMISSED) return getsRun ? "always" : "if-rejected";
     return getsRun && job.atMs !== undefined ? "always" : undefined;
   }
