@@ -364,6 +364,20 @@ test("successful jobs don't evict dead or cancelled timers, and large payloads a
   );
 });
 
+test("evicts the jobs that finished during a bulk change by ID, even if nothing else happens", async () => {
+  const shop = Object.assign(new Shop(), { rig: new EngineRig() });
+  shop.rig.task("store", () => undefined);
+  const ids = Array.from({ length: 100 }, (_, n) => `upload:${n}`);
+  for (const id of ids) await shop.enqueue("store", id, { payload: new Uint8Array(300_000), after: "1h" });
+
+  await shop.call("job.change", { action: "promote", ids, tenant: "" });
+  await shop.rig.clock.advance("1s");
+
+  const { evictable } = shop.rig.engine.state;
+  is(shop.rig.engine.state.historyCount, ids.length);
+  ok(evictable.payloadBytes <= 8 << 20, `${evictable.size} finished jobs`);
+});
+
 test("due jobs take priority over eviction, up to a limit, unless timers are being added", async () => {
   /** Runs 3,000 jobs and returns the peak and final number of finished timers in the state. */
   const finishedCounts = async (isAdding: boolean): Promise<[peak: number, last: number]> => {
