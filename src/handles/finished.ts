@@ -25,13 +25,14 @@ export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
    * Waits for the job to complete, and returns its handler's result.
    *
    * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as
-   *   `finished`.
+   *   `finished`, including `KRON_STOPPED` at shutdown.
    */
   result(options?: FinishedOptions): Promise<Result>;
   /**
    * Resolves when the job finishes, whatever the outcome.
    *
-   * @throws `KRON_JOB_NOT_FOUND` if it was removed or has expired, or the signal's reason.
+   * @throws `KRON_JOB_NOT_FOUND` if it was removed or has expired, the signal's reason, or `KRON_STOPPED` if Kron shuts
+   *   down first. That doesn't mean that the job has failed, so a handler should rethrow it.
    */
   finished(options?: FinishedOptions): Promise<RunResult<Result>>;
 }
