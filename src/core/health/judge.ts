@@ -3,7 +3,8 @@
  *
  * It only looks at symptoms: jobs that are late, dead, or missed. A cause, such as a missing handler, explains an issue
  * but never raises or excuses one, because every excuse is a place for an outage to hide. There are two exceptions.
- * A missing handler caps a long allowance, and a job behind a wait is only a warning, since the one ahead is judged too.
+ * A missing handler or a deadlock caps a long allowance, and a job behind a wait is only a warning, since the one ahead
+ * is judged too.
  */
 
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";

@@ -266,6 +266,23 @@ test("a deadlocked queue is critical", () =>
     assertHas(await expect("critical stuck child"), { cause: "deadlock" });
   }));
 
+for (const timeout of [undefined, "1d"]) {
+  test(`a task that waits for its own job is deadlocked, ${timeout ? "despite its" : "with no"} timeout`, () =>
+    withLab(async ({ kron, clock }) => {
+      kron.task<number>("pages", { groupConcurrency: 1, timeout }, async ({ payload: page }) => {
+        if (page === 1) await (await kron.enqueue("pages", 2, { group: "acme" })).result();
+      });
+      await kron.enqueue("pages", 1, { group: "acme" });
+
+      for (const duration of ["6m", "2h"]) {
+        await clock.advance(duration);
+        const { issues } = await kron.health();
+        assert.is(issues.length, 1);
+        assertHas(issues[0] as HealthIssue, { task: "pages", cause: "deadlock", severity: "critical" });
+      }
+    }));
+}
+
 test("waiting for a task's own rate isn't an issue", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task("geocode", { rate: "10/1h" }, () => undefined);
