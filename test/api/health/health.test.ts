@@ -57,6 +57,27 @@ test.slow("counts the dead jobs that have the same error, and shows what it says
   }),
 );
 
+test("an outage lasts until a dead job's retry succeeds, and only blames replacement if there was one", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    let isFull = true;
+    kron.task("invoice", { retry: { maxAttempts: 2, base: "1m", jitter: false } }, () => {
+      if (isFull) throw new Error("The mailbox is full");
+    });
+    const { id } = await kron.enqueue("invoice");
+    await clock.advance("1h");
+    await kron.jobs.retry(id);
+    await clock.advance("1s");
+    assertHas(await expect("critical failing invoice"), { cause: "retrying", count: 1, error: "The mailbox is full" });
+
+    await kron.enqueue("invoice", null, { id, unique: "waiting" });
+    await clock.advance("1s");
+    assertHas(await expect("critical failing invoice"), { cause: "replaced" });
+
+    isFull = false;
+    await clock.advance("1h");
+    await expect();
+  }));
+
 test("an outage shows its most common error, not its latest", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<string>("mail", { retry: false }, ({ payload }) => Promise.reject(new Error(payload)));
