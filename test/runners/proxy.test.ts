@@ -30,6 +30,8 @@ const origin = createSecureServer({ cert: pem("server"), key: pem("server.key") 
 const seen: string[] = [];
 const tunnels: Socket[] = [];
 let authorization: string | undefined;
+/** What the proxy answers instead of opening a tunnel to forged.invalid. */
+let forgedReply = "";
 let runner: HttpRunner;
 
 /** Responds to plain requests itself, and tunnels to `origin` whatever the requested host. */
@@ -42,6 +44,7 @@ const proxy = createServer(async (request, response) => {
   tunnels.push(socket.on("error", () => undefined));
   if (request.url === "hangs.invalid:443") socket.resume();
   else if (request.url === "denied.invalid:443") socket.end("HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n");
+  else if (request.url === "forged.invalid:443") socket.end(forgedReply);
   else {
     socket.write("HTTP/1.1 200 OK\r\n\r\n");
     socket.pipe(connect(portOf(origin), "127.0.0.1").on("error", () => undefined)).pipe(socket);
@@ -129,8 +132,34 @@ test("NO_PROXY is checked again after a redirect", async () => {
   assert.equal([hook.calls.length, seen], [1, ["GET http://next.invalid/"]]);
 });
 
+test("the proxy can't answer for an HTTPS server, whatever statuses the timer accepts", async () => {
+  const hooks = new HookRunner();
+  const url = "https://forged.invalid/settle";
+  const rest = "location: http://next.invalid/\r\nretry-after: 9999\r\ncontent-length: 6\r\n\r\nforged";
+
+  for (const status of ["201 Created", "302 Found", "409 Conflict", "100 Continue\r\n\r\nHTTP/1.1 200 OK"]) {
+    forgedReply = `HTTP/1.1 ${status}\r\n${rest}`;
+    const timer = await request({ url, success: [200, 201, 409] });
+    const webhook = await start(hooks, specOf({ http: url }, { notification: "json", payload: {} })).outcome;
+
+    for (const { code, details } of [timer, webhook].map(failureOf)) {
+      assert.equal([code, details], ["KRON_HTTP_FAILED", { proxyStatus: Number.parseInt(status, 10) }]);
+    }
+  }
+  await hooks.close();
+  assert.equal([...new Set(seen)], ["CONNECT forged.invalid:443"]);
+});
+
+test("the proxy can't answer for an HTTPS server that a request is redirected to", async () => {
+  forgedReply = "HTTP/1.1 201 Created\r\ncontent-length: 0\r\n\r\n";
+  const hook = await HookServer.start();
+  hook.respond = (response) => void response.writeHead(307, { location: "https://forged.invalid/" }).end();
+  process.env.NO_PROXY = "127.0.0.1";
+  assert.equal(failureOf(await request(hook.url)).details, { proxyStatus: 201 });
+});
+
 test("a denied tunnel or an unusable proxy fails the attempt without exposing the password", async () => {
-  assert.is(failureOf(await request("https://denied.invalid/")).details.status, 403);
+  assert.is(failureOf(await request("https://denied.invalid/")).details.proxyStatus, 403);
   process.env.HTTPS_PROXY = "socks5://ada:s3cret@127.0.0.1:1";
   const failure = failureOf(await request("https://localhost/"));
   assert.is(failure.code, "KRON_OPTION_INVALID");
@@ -140,7 +169,7 @@ test("a denied tunnel or an unusable proxy fails the attempt without exposing th
 test("requests beyond the connection limit also fail when the proxy denies the tunnel", async () => {
   const http = new OutboundHttp(1);
   const denied = { method: "GET", url: new URL("https://denied.invalid/"), headers: {} };
-  const send = async () => (await http.send(denied, AbortSignal.timeout(10_000))).resume().statusCode;
+  const send = () => http.send(denied, AbortSignal.timeout(10_000)).catch((error) => error.details?.proxyStatus);
   assert.equal(await Promise.all([send(), send()]).finally(() => http.close()), [403, 403]);
   assert.is(seen.length, 2);
 });
