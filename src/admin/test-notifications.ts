@@ -1,8 +1,6 @@
 /** Sends test notifications and reports whether they were delivered. */
 
-import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { parseKronOptions } from "../config/kron-options.ts";
 import type { Config } from "../config/read-config.ts";
 import type { ResponseOf } from "../contract/operations.ts";
@@ -11,6 +9,7 @@ import type { State } from "../core/state/state.ts";
 import type { HistoryEntry } from "../core/views/views.ts";
 import { EventHub } from "../engine/events/event-hub.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { createTempDirectory } from "../system/own-directory.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -58,7 +57,8 @@ export async function sendTestNotifications(
   const settings = parseKronOptions({ notify: runtime.notify, baseDir, logger, ipc: false });
   const rules = settings.notify.rules ?? (await readState()).alerts.rules.map(([, rule]) => rule);
 
-  const directory = mkdtempSync(join(tmpdir(), "kron-notify-"));
+  const tempDir = createTempDirectory(tmpdir(), "kron-notify-");
+  const directory = tempDir.path;
   try {
     const sender = await LocalRuntime.open(directory, {
       settings: { ...settings, notify: { ...settings.notify, rules } },
@@ -79,6 +79,6 @@ export async function sendTestNotifications(
       await sender.closeNow();
     }
   } finally {
-    rmSync(directory, { recursive: true, force: true });
+    tempDir.remove();
   }
 }

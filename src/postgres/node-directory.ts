@@ -6,14 +6,14 @@
  */
 
 import { createHash } from "node:crypto";
-import { closeSync, existsSync, lstatSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { closeSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { namespaceOf } from "../ipc/pid-namespace.ts";
 import { identifyProcess, isStillRunning, openLocked, readBootId } from "../journal/fs/lock.ts";
-import { currentUid } from "../journal/fs/ownership.ts";
 import { codeOf, ignoreErrors, KronError } from "../primitives/errors.ts";
 import { scratchDirectory } from "../system/disk-space.ts";
+import { createTempDirectory, isOwnDirectory, type OwnDirectory } from "../system/own-directory.ts";
 
 const prefix = "kron-node-";
 /** Machines and containers may share a temp directory and use the same PIDs. */
@@ -27,7 +27,7 @@ const lockName = `owner-${bootId}.lock`;
 
 /** A private directory that lasts as long as its process. */
 export class NodeDirectory {
-  readonly path: string;
+  readonly #directory: OwnDirectory;
   #lockFile: number | undefined;
 
   /** Creates the directory. Throws `KRON_DIR_UNUSABLE`. */
@@ -37,7 +37,7 @@ export class NodeDirectory {
     ignoreErrors(() => removeAbandoned(parent));
 
     try {
-      this.path = mkdtempSync(join(parent, `${namespacePrefix}${pid}-${startTicks}-`));
+      this.#directory = createTempDirectory(parent, `${namespacePrefix}${pid}-${startTicks}-`);
     } catch (cause) {
       const message = `Cannot write to the temp directory ${parent}: ${codeOf(cause)}`;
       const hint =
@@ -49,9 +49,13 @@ export class NodeDirectory {
     if (bootId !== "") ignoreErrors(() => this.#lock());
   }
 
+  get path(): string {
+    return this.#directory.path;
+  }
+
   /** Never throws, and is safe to call twice. */
   remove(): void {
-    ignoreErrors(() => rmSync(this.path, { recursive: true, force: true }));
+    ignoreErrors(() => this.#directory.remove());
     if (this.#lockFile !== undefined) closeSync(this.#lockFile);
     this.#lockFile = undefined;
   }
@@ -68,6 +72,9 @@ function removeAbandoned(parent: string): void {
   for (const name of readdirSync(parent).filter((entry) => entry.startsWith(prefix))) {
     const path = join(parent, name);
     ignoreErrors(() => {
+      // Anyone can create a directory with such a name.
+      if (!isOwnDirectory(path)) return;
+
       const isAbandoned = name.startsWith(namespacePrefix) ? hasOwnerExited(name) : isLockReleased(path);
       if (isAbandoned) rmSync(path, { recursive: true, force: true });
     });
@@ -81,7 +88,7 @@ function hasOwnerExited(name: string): boolean {
 
 function isLockReleased(directory: string): boolean {
   const path = join(directory, lockName);
-  if (lstatSync(directory).uid !== currentUid() || !existsSync(path)) return false;
+  if (!existsSync(path)) return false;
 
   const file = openLocked(path);
   if (file !== undefined) closeSync(file);

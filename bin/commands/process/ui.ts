@@ -3,10 +3,11 @@
  */
 
 import { spawn } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { messageOf } from "../../../src/primitives/errors.ts";
+import { createTempDirectory } from "../../../src/system/own-directory.ts";
 import { hostPath } from "../../../src/system/process/host-path.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { type LoopbackDashboard, listenOnLoopback } from "../../../src/ui/on-loopback.ts";
@@ -104,13 +105,13 @@ function openBrowser(link: string): (() => void) | undefined {
   try {
     // Browsers installed as snaps, as on Ubuntu, can read neither /tmp nor hidden directories in the home directory.
     const parent = existsSync(join(hostPath(homedir()), "snap")) ? hostPath(homedir()) : tmpdir();
-    const directory = mkdtempSync(join(parent, "kron-ui-"));
-    const path = join(directory, "login.html");
+    const directory = createTempDirectory(parent, "kron-ui-");
+    const path = join(directory.path, "login.html");
     writeFileSync(path, `<!doctype html>\n<meta http-equiv="refresh" content="0; url=${link}">\n`, { mode: 0o600 });
     spawn(command, [...args, path], { stdio: "ignore", detached: true })
       .on("error", () => undefined)
       .unref();
-    return () => rmSync(directory, { recursive: true, force: true });
+    return () => directory.remove();
   } catch {
     return undefined;
   }

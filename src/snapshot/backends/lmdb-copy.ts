@@ -5,13 +5,14 @@
  * LMDB would put its lock file in a directory that we must not, or can't, write to.
  */
 
-import { constants, mkdtempSync, rmSync } from "node:fs";
+import { constants } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Disk } from "../../ports.ts";
 import { codeOf, ignoreErrors, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { scratchDirectory } from "../../system/disk-space.ts";
+import { createTempDirectory, type OwnDirectory } from "../../system/own-directory.ts";
 import { readError } from "../errors.ts";
 import type { Database } from "./lmdb-database.ts";
 import { readHeader } from "./lmdb-header.ts";
@@ -27,12 +28,12 @@ const maxCopyAttempts = 20;
 
 /** Copies, verifies and maps the file at `path`. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_SNAPSHOT_FAILED`. */
 export async function mapPrivateCopy(disk: Disk, path: string): Promise<Mapping> {
-  let directory: string | undefined;
-  const removeCopy = () => ignoreErrors(() => directory && rmSync(directory, { recursive: true, force: true }));
+  let directory: OwnDirectory | undefined;
+  const removeCopy = () => ignoreErrors(() => directory?.remove());
 
   try {
-    directory = mkdtempSync(join(scratchDirectory(), "kron-read-"));
-    const copy = join(directory, "kron.snapshot");
+    directory = createTempDirectory(scratchDirectory(), "kron-read-");
+    const copy = join(directory.path, "kron.snapshot");
     await copyBetweenCommits(disk, path, copy);
     await verifyLmdb(nodeDisk, copy, path);
 
