@@ -45,6 +45,9 @@ function checkContents(installed) {
     /(^|\/)(test|docs|bench|scripts|examples|node_modules|\.ci)(\/|$)|\.(tgz|map)$/.test(name),
   );
   assert.deepEqual(unexpected, [], "files that should not be in the package");
+  const code = names.filter((name) => /\.[cm]?[jt]s$/.test(name));
+  const mapped = code.filter((name) => /^\/\/# sourceMappingURL=/m.test(readFileSync(join(installed, name), "utf8")));
+  assert.deepEqual(mapped, [], "files that refer to a source map");
   for (const name of ["LICENSE", "README.md", "SECURITY.md"]) assert.ok(names.includes(name), `${name} is missing`);
   const files = filesIn(installed);
   const bytes = files.reduce((sum, { size }) => sum + size, 0);
