@@ -15,6 +15,7 @@ import { doubledMs } from "../../core/model/timers/retry.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
+import { checkExecutable } from "../../system/process/executable.ts";
 import { packageFile } from "../../system/process/package-files.ts";
 import { ownProcessGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
 import { IdleTimeout } from "../../system/waiting.ts";
@@ -77,8 +78,18 @@ export class ModuleHosts implements TargetRunner {
   /** Attempts that wait for a host, oldest first. Bounded by the concurrency limit. */
   readonly #waiting = new Set<WaitingAttempt>();
 
-  /** Throws `KRON_MODULE_UNUSABLE` if a bundler left out the hosts' entry point. */
+  /**
+   * Throws `KRON_PLATFORM_UNSUPPORTED` if the executable is the app itself, or `KRON_MODULE_UNUSABLE` if a bundler left
+   * out the hosts' entry point.
+   */
   constructor(deps: HostDeps) {
+    const problem = checkExecutable();
+    if (problem !== undefined) {
+      // The advice is in the message, because the history doesn't store hints.
+      const message = `This module needs its own process, but ${problem}. Use a task with a function instead`;
+      throw new KronError("KRON_PLATFORM_UNSUPPORTED", message);
+    }
+
     this.#deps = deps;
     entryPath(entryName, initialEntryPath);
   }

@@ -8,6 +8,7 @@
 
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { checkExecutable } from "../../system/process/executable.ts";
 import { bundledHint, packageFile } from "../../system/process/package-files.ts";
 import { bundledReason, corruptError, readError } from "../errors.ts";
 import { type Database, loadLmdb, openDatabase } from "./lmdb-database.ts";
@@ -63,6 +64,9 @@ export function openVerified(disk: Disk, path: string): Database {
 }
 
 function verifierPath(snapshotPath: string): string {
+  const problem = checkExecutable();
+  if (problem !== undefined) throw unavailableError(snapshotPath, problem);
+
   const script = packageFile("./lmdb-verify-process.js", () => import.meta.url);
   if (script === undefined) throw unavailableError(snapshotPath, bundledReason);
   return script;
