@@ -1,10 +1,13 @@
 /** Signals and checkpoints over HTTP. */
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { Client, Worker } from "../../src/client.ts";
 import { formatCheckpoint } from "../../src/core/model/runs/parse-checkpoint.ts";
-import { EntryKind, encodeCheckpoint } from "../../src/core/model/runs/steps.ts";
+import { EntryKind, encodeCheckpoint, maxStepCount } from "../../src/core/model/runs/steps.ts";
 import { encodeTrusted } from "../../src/core/values/encoded-value.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 import { adminToken, ServerRig, silent } from "./server-rig.ts";
 
@@ -66,6 +69,40 @@ test("another language's worker gets back its plain cursor, and can't save a sig
   await report("cursor", { cursor });
   await report("snooze", { snooze_ms: 1 });
   assert.deepEqual([first.cursor, (await post("workers/poll", worker)).cursor], [undefined, cursor]);
+});
+
+test("a worker is held to a handler's limits, and whatever it could save can be exported and imported", async () => {
+  const worker = { worker_id: "greedy", tasks: ["hoard"] };
+  await client.enqueue("hoard", null, { id: "hoard" });
+  await post("workers/register", worker);
+  let claim = await post("workers/poll", worker);
+  const report = (action: string, body: object) =>
+    post(`runs/${claim.run_id}/${action}`, { worker_id: "greedy", fencing_token: claim.fencing_token, ...body });
+  const save = async (from: number, length: number) => {
+    // These characters take the most bytes.
+    const entries = Array.from({ length }, (_, at) => [EntryKind.STEP, `${from + at}`.padEnd(96, "€"), null] as const);
+    return (await report("cursor", { checkpoint: formatCheckpoint(encodeCheckpoint({ entries })) })).status;
+  };
+
+  assert.equal(await save(0, maxStepCount + 1), 400);
+  assert.deepEqual([await save(0, maxStepCount), await save(maxStepCount, 1)], [200, 429]);
+
+  await report("snooze", { snooze_ms: 3_600_000 });
+  const [file, dataDir] = [join(rig.directory, "export.jsonl"), join(rig.directory, "copy")];
+  const exported = await kronAsync(["--data-dir", join(rig.directory, "data"), "export"]);
+  writeFileSync(file, exported.stdout);
+  assert.equal((await kronAsync(["--data-dir", dataDir, "import", file])).exitCode, 0);
+  const shown = await kronAsync(["--data-dir", dataDir, "--json", "job", "show", "hoard"]);
+  assert.ok(shown.stdout.includes(`${maxStepCount - 1}€`));
+
+  await client.jobs.promote("hoard");
+  claim = await post("workers/poll", worker);
+  const details = { snoozeMs: 1, waitKey: [EntryKind.SLEEP, "nap"] };
+  const error = { name: "SnoozeError", message: "The job is sleeping", details };
+  const runs = [{ run_id: claim.run_id, fencing_token: claim.fencing_token, outcome: "failed", error }];
+  assert.equal((await post("runs/complete", { worker_id: "greedy", runs })).status, 200);
+  const job = await client.jobs.get("hoard");
+  assert.deepEqual([job?.state, job?.error?.code], ["dead", "KRON_LIMIT_REACHED"]);
 });
 
 test.run();

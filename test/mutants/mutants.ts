@@ -17,6 +17,7 @@ import { retention } from "./retention.ts";
 import { runs } from "./runs.ts";
 import { signals } from "./signals.ts";
 import { standby } from "./standby.ts";
+import { stepLimits } from "./step-limits.ts";
 import { stepReplay } from "./step-replay.ts";
 import { supervisor } from "./supervisor.ts";
 import { syncs } from "./syncs.ts";
@@ -33,6 +34,7 @@ export const mutants: readonly Mutant[] = [
   ...payloadReads,
   ...historyReads,
   ...stepReplay,
+  ...stepLimits,
   ...pendingRuns,
   ...raft,
   ...requestData,

@@ -1,0 +1,26 @@
+import type { Mutant } from "./mutant.ts";
+
+/** Bugs that let a worker give a run more steps than a handler could. */
+export const stepLimits: readonly Mutant[] = [
+  {
+    bug: "small saves add up to too many steps",
+    file: "src/core/apply/apply-run.ts",
+    from: "!isWithinLimits(after.entries)",
+    to: "false",
+    killedBy: ["core/apply/apply-steps", "over its number of steps"],
+  },
+  {
+    bug: "an import has too many steps",
+    file: "src/core/model/runs/parse-checkpoint.ts",
+    from: " && isWithinLimits(entries)",
+    to: "",
+    killedBy: ["core/apply/apply-steps", "over its number of steps"],
+  },
+  {
+    bug: "a wait begins without room for its end",
+    file: "src/engine/execution/result-recorder.ts",
+    from: "!hasRoomForWait(run.metadata?.cursor, waitKey)",
+    to: "false",
+    killedBy: ["client/signals.integration", "held to a handler's limits"],
+  },
+];
