@@ -13,6 +13,20 @@ const wrappers: ReadonlySet<string> = new Set([
 const interpreters: ReadonlySet<string> = new Set([
   ...["sh", "bash", "dash", "zsh", "node", "perl", "php", "python", "python2", "python3", "ruby", "deno", "bun"],
 ]);
+/** These take a script through their `run` subcommand. */
+const runtimesWithRun: ReadonlySet<string> = new Set(["deno", "bun"]);
+/** The options of wrappers and interpreters whose value is the next word, and isn't the script. */
+const valueOptions: readonly (readonly [programs: RegExp, options: RegExp])[] = [
+  [/^(node|bun)$/, /^(-r|-C|--(require|import|preload|(experimental-)?loader|conditions|env-file(-if-exists)?|cwd))$/],
+  [/^deno$/, /^(-c|--(config|import-map))$/],
+  [/^(ba|da|z)?sh$/, /^-[a-z]*[oO]$/],
+  [/^php$/, /^-[cd]$/],
+  [/^python\d?$/, /^-[WX]$/],
+  [/^ruby$/, /^-[CIr]$/],
+  [/^perl$/, /^-I$/],
+  [/^env$/, /^(-[uC]|--(unset|chdir))$/],
+  [/^timeout$/, /^(-s|--signal)$/],
+];
 /** Setup commands that precede the real one, before an `&&`, `||`, or `;`. */
 const setupCommands: ReadonlySet<string> = new Set([
   ...[
@@ -50,7 +64,8 @@ export function commandName(shellText: string, fallback = "job"): string {
   const text = shellText
     .replace(/\$\{(\w*)[^{}]*\}/g, "$$$1")
     .replace(ignoredWords, " ")
-    .replace(assignments, " ");
+    // An assignment may be an option's value, so it has to remain a word.
+    .replace(assignments, " = ");
   for (const part of text.split(/&&|\|\||[;|&(){}]/)) {
     const name = programOf(part.trim().split(/\s+/));
     if (name !== "") return name;
@@ -59,17 +74,27 @@ export function commandName(shellText: string, fallback = "job"): string {
 }
 
 function programOf(words: readonly string[]): string {
-  let isAfterWrapper = false;
-  for (const raw of words) {
-    const word = raw.replace(/["'`$\\]/g, "");
+  let wrapper: string | undefined;
+  for (let at = 0; at < words.length; at++) {
+    const word = (words[at] as string).replace(/["'`$\\]/g, "");
     const program = word.slice(word.lastIndexOf("/") + 1);
     if (setupCommands.has(program)) return "";
-    if (word === "") continue;
-    if (wrappers.has(program) || interpreters.has(program)) isAfterWrapper = true;
-    // Skip a wrapper's options and numeric arguments.
-    else if (!isAfterWrapper || !/^(-|\d)/.test(word)) return slug(program);
+    if (word === "" || word === "=") continue;
+
+    if (wrapper !== undefined && takesValue(wrapper, word)) at += 1;
+    else if (wrappers.has(program) || interpreters.has(program)) wrapper = program;
+    else if (wrapper === undefined || !isOwnArgument(wrapper, word)) return slug(program);
   }
-  return isAfterWrapper ? slug(words[0] as string) : "";
+  return wrapper === undefined ? "" : slug(words[0] as string);
+}
+
+function takesValue(wrapper: string, option: string): boolean {
+  return valueOptions.some(([programs, options]) => programs.test(wrapper) && options.test(option));
+}
+
+/** Whether `word` is an option, a number, or a subcommand that's meant for the wrapper. */
+function isOwnArgument(wrapper: string, word: string): boolean {
+  return /^(-|\d)/.test(word) || (word === "run" && runtimesWithRun.has(wrapper));
 }
 
 function slug(program: string): string {
