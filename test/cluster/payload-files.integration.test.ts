@@ -5,6 +5,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
+import { examine } from "../../src/admin/doctor/doctor.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import { fetchState, isBehind, markBehind, markForRepair, replaceState } from "../../src/cluster/replace-state.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
@@ -244,6 +245,21 @@ test("a node repairs a damaged payload, but not again within ten minutes", async
   markBehind(follower.directory, disk, "file");
   assert.strictEqual(markForRepair(follower.directory, { disk, clock }), true);
   assert.strictEqual(readFileSync(join(follower.directory, "kron.needs-snapshot"), "utf8"), "file");
+});
+
+test("the doctor doesn't advise giving up on a payload that other nodes have", async () => {
+  const follower = await addFollowers();
+  flipByte(follower);
+
+  const { report } = await examine({
+    dataDir: follower.directory,
+    nowMs: Date.now,
+    progress: { begin: () => undefined, add: () => undefined },
+  });
+  const [advice, ...others] = report.problems.filter(({ code }) => code === "payload-lost");
+  assert.deepEqual(others, []);
+  assert.match(advice?.message ?? "", /cluster/);
+  assert.doesNotMatch(advice?.message ?? "", /cancel|new payload/i);
 });
 
 test("a leader that can't repair itself yet runs a job with another node's payload", async () => {

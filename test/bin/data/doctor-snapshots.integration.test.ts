@@ -123,7 +123,7 @@ test("reports missing entries and that Kron can't start when both snapshots are 
     const copy = copyOf(directory);
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
     const report = runDoctor(copy, ["entries-missing", "snapshot-damaged", "older-snapshot-damaged"]);
-    assert.match(messageOf(report), /no usable snapshot covers entries 1 to \d+\. Restore a backup/);
+    assert.match(messageOf(report), /no usable snapshot covers entries 1 to \d+\. .*restore a backup/);
     assert.is(startOf(report), false);
   }
 });
