@@ -85,5 +85,6 @@ export function hintOf(error: unknown): string | undefined {
 
 export function exitCodeOf(error: unknown): ExitCodeValue {
   if (error instanceof CommandError) return error.exitCode;
+  if (isKronError(error, "KRON_BACKUP_FAILED") && error.details?.isIncomplete === true) return ExitCode.PROBLEMS;
   return (isKronError(error) ? exitCodeByErrorCode[error.code] : undefined) ?? ExitCode.FAILURE;
 }

@@ -11,7 +11,7 @@ import { isHolderWaitingForPeers } from "../journal/fs/lock.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
-import type { WrittenBackup } from "./backup.ts";
+import type { BackupOptions, WrittenBackup } from "./backup.ts";
 import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { Offline } from "./offline.ts";
@@ -80,9 +80,9 @@ export class DirectoryStorage implements Storage {
     return (await import("./journal-maintenance.ts")).scanJournal(this.#options.dataDir, from, visit);
   }
 
-  async backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup> {
+  async backUp(path: string, options: Omit<BackupOptions, "progress">): Promise<WrittenBackup> {
     const { dataDir, progress } = this.#options;
-    return (await import("./backup.ts")).backUpDirectory(dataDir, path, { progress, withUncommitted });
+    return (await import("./backup.ts")).backUpDirectory(dataDir, path, { ...options, progress });
   }
 
   close(): Promise<void> {

@@ -9,7 +9,7 @@ import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import type { RuntimeClient } from "../ipc/caller.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
-import type { WrittenBackup } from "./backup.ts";
+import type { BackupOptions, WrittenBackup } from "./backup.ts";
 import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { LockOptions } from "./locked-directory.ts";
@@ -49,8 +49,8 @@ export interface Storage {
    * PostgreSQL or if the scan stopped early.
    */
   scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
-  /** Writes a backup file. `withUncommitted` only matters for a cluster node. */
-  backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup>;
+  /** Writes a backup file. If it rejects, any existing file is unchanged. */
+  backUp(path: string, options: Omit<BackupOptions, "progress">): Promise<WrittenBackup>;
   close(): Promise<void>;
 }
 

@@ -6,6 +6,7 @@
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
+import { kronAsync } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, leaderOf, type ServerProcess, startCluster, waitForTimer } from "./server-cluster.ts";
 
@@ -26,6 +27,14 @@ test("a damaged node restores its state from the cluster at startup", async () =
   await waitForTimer(damaged, "before");
   await damaged.kill();
   damage(damaged);
+  for (const command of [
+    ["journal", "repair"],
+    ["backup", `${damaged.dataDir}.kron`],
+  ]) {
+    const { stderr } = await kronAsync([...command, "--data-dir", damaged.dataDir]);
+    ok(stderr.includes("from the rest of its cluster"), stderr);
+  }
+
   await damaged.restart();
   await damaged.process.waitForStderr(/node's files are damaged(.|\n)*Restored this node's state/);
   await waitForTimer(damaged, "before");

@@ -22,6 +22,7 @@ export function addDataCommands(program: KronCommand): void {
     .command("backup <file>")
     .description("Back up to a file (safe while Kron is running)")
     .option("--force", "Overwrite an existing file")
+    .option("--accept-loss", "Write the backup even if some payloads or history can't be read")
     .option(
       "--uncommitted",
       "Include changes that a majority never confirmed (for recovering a node whose cluster is gone)",
