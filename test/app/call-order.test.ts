@@ -36,6 +36,20 @@ test("calls keep their order through validation, the start, and the shutdown", a
   assert.strictEqual(cleared.changedCount, 2);
 });
 
+test("enqueues to an ordered group keep their order through an async schema", async () => {
+  await using kron = createKron();
+  const ran: unknown[] = [];
+  const schema = z.number().refine(async (step) => step > 1 || (await setImmediate(true)));
+  const sync = kron.task("sync", { schema, ordered: true }, ({ payload }) => void ran.push(payload));
+  await kron.start();
+
+  for (const options of [[], [{ group: "ada" }, { group: "ada", id: "second" }, { group: "ada" }]]) {
+    const jobs = await Promise.all([1, 2, 3].map((step, index) => sync.enqueue(step, options[index])));
+    await Promise.all(jobs.map((job) => job.result()));
+    assert.deepEqual(ran.splice(0), [1, 2, 3]);
+  }
+});
+
 test("a job that merges within a batch keeps its place, even if the clock ticks during the call", async () => {
   const clock = new VirtualClock();
   await using kron = createKron({ clock });
