@@ -59,6 +59,30 @@ test("a tenant's calls affect only its own timers in an attached app", async () 
   await leader.shutdown();
 });
 
+test("jobs.history only has the tenant's own runs", async () => {
+  await using kron = createKron();
+  kron.task("whoami", ({ tenant }) => tenant ?? "nobody");
+  await kron.start();
+  const owners = { nobody: kron, acme: kron.tenant("acme"), other: kron.tenant("other") };
+
+  const runIds: string[] = [];
+  for (const owner of Object.values(owners)) {
+    await (await owner.enqueue("whoami", null, { id: "shared" })).finished();
+    await owner.schedule("daily", { task: "whoami", every: "1d" });
+    const run = await owner.timers.trigger("daily");
+    await run.finished();
+    runIds.push(run.id);
+  }
+
+  for (const [index, [name, { jobs }]] of Object.entries(owners).entries()) {
+    const resultsOf = async (id: string) => (await jobs.history(id)).map(({ result }) => result);
+    assert.equal([await resultsOf("shared"), await resultsOf(runIds[index] as string)], [[name], [name]]);
+
+    for (const id of [...runIds.filter((_, at) => at !== index), "acme\u241fshared", "\u241fshared"])
+      assert.is(await codeOf(() => jobs.history(id)), "KRON_JOB_NOT_FOUND", `${name} read ${id}`);
+  }
+});
+
 test("a task serves all tenants, and the context identifies the run's tenant", async () => {
   const kron = createKron();
   const received: string[] = [];
