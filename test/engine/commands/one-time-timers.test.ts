@@ -262,7 +262,6 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => enqueue(["nightly", "invoice"]),
     () => enqueue(["callback", "invoice"]),
     () => rig.add("42", { task: "invoice", after: 0 }),
-    () => rig.declare("42", { task: "receipt", after: 0 }),
     () => rig.add("42", { task: "invoice", every: "1d" }),
     () => rig.add("nightly", { task: "receipt", after: 0 }),
   ];

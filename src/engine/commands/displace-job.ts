@@ -1,0 +1,65 @@
+/**
+ * Takes an ID from a job, for a timer that an app declares. A request can choose a job's ID, so refusing the declaration
+ * would let anyone keep the next release from starting.
+ */
+
+import { scopedId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import { CancelMode, Kind, type LogRecord, payloadBytesOf, previousTimer } from "../../core/model/record.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import { jobIdPrefix } from "../../core/options/job-options.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import { isKronError, type KronErrorCode } from "../../primitives/errors.ts";
+import type { Engine } from "../engine.ts";
+import { taskOf } from "./registration.ts";
+import { ignoreOutcome } from "./timer-locks.ts";
+
+/** What `schedule` throws for an enqueued job, for one that has a run with a payload, and for one that has a signal. */
+const refusalCodes: readonly KronErrorCode[] = ["KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_JOB_STATE"];
+
+/** Whether `error` refuses a declaration because a task's job has its ID. */
+export function isRefusedByJob({ state }: Engine, timerIndex: number, error: unknown): boolean {
+  const isTaskJob = state.isJob(timerIndex) && taskOf(state.definitionOf(timerIndex)) !== undefined;
+  return isTaskJob && isKronError(error) && refusalCodes.includes(error.code);
+}
+
+/**
+ * Cancels the job, or removes it if it has finished. Unless it completed, the same entry creates a dead copy under another
+ * ID, as for a rejected outbox row. The job may change in the meantime, so the caller has to plan again.
+ */
+export async function displaceJob(engine: Engine, timerIndex: number): Promise<void> {
+  const { state, logWriter, logger } = engine;
+  const { timers } = state;
+  const id = timers.ids.read(timerIndex);
+  engine.requireWritable();
+
+  const task = taskOf(state.definitionOf(timerIndex)) as string;
+  const copyId = scopedId(tenantOf(id), `${jobIdPrefix(task)}:displaced-${state.recordCount}-${timerIndex}`);
+  const needsCopy = timers.status.get(timerIndex) !== Status.COMPLETED;
+  const copy = needsCopy ? deadCopyRecords(engine, timerIndex, copyId) : [];
+  const release: LogRecord = state.evictable.has(timerIndex)
+    ? [Kind.TIMER_REMOVED, id]
+    : [Kind.TIMER_CANCELLED, timers.reference(timerIndex), CancelMode.LET_FINISH];
+
+  await logWriter.inSameEntry(undefined, () => {
+    for (const record of copy) logWriter.propose(record, ignoreOutcome, 256 + payloadBytesOf(record));
+    return logWriter.submit(release);
+  });
+  logger.warn({ timerId: id, task, ...(needsCopy && { copyId }) }, "A declared timer took the ID of a job");
+}
+
+function deadCopyRecords({ state, clock }: Engine, timerIndex: number, copyId: string): LogRecord[] {
+  const { timers } = state;
+  const nowMs = clock.nowMs();
+  const definition = encodeDefinition(state.definitionOf(timerIndex));
+  const stored = timers.payloads.get(timerIndex);
+  // The table may return a view of a buffer that it reuses.
+  const payload = stored === undefined ? null : (new Uint8Array(stored) as EncodedValue);
+  const labels = [timers.ownTags(timerIndex) ?? [], timers.groups.get(timerIndex) ?? ""] as const;
+
+  const message = `A declared timer took this job's ID, "${splitScopedId(timers.ids.read(timerIndex)).name}"`;
+  return [
+    [Kind.TIMER_CREATED, copyId, definition, nowMs, nowMs, payload, ...labels],
+    [Kind.RUN_REJECTED, previousTimer, ["KronError", message, null, "KRON_ID_TAKEN"]],
+  ];
+}
