@@ -2,6 +2,7 @@
 
 import { deepEqual } from "node:assert/strict";
 import { apply } from "../../src/core/apply/apply.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
 import { State } from "../../src/core/state/state.ts";
@@ -23,7 +24,6 @@ const definition = encodeDefinition(onceOf());
 interface PayloadRigOptions {
   readonly disk?: SimDisk;
   readonly log?: readonly Entry[];
-  readonly format?: number;
   readonly generation?: "newest" | "older";
   /** By default, every large payload goes straight to a file. */
   readonly budgetBytes?: number;
@@ -48,11 +48,11 @@ export class PayloadRig {
   declare checkpointer: Checkpointer;
   readonly #report = ({ kind }: { kind: string }): void => void this.notices.push(kind);
 
-  private constructor({ disk = new SimDisk(), log = [], format = 7, budgetBytes = 0 }: PayloadRigOptions) {
+  private constructor({ disk = new SimDisk(), log = [], budgetBytes = 0 }: PayloadRigOptions) {
     this.disk = disk;
     this.log = [...log];
     this.files = new DiskPayloadFiles({ directory, disk, isOwner: true, budgetBytes, report: this.#report });
-    this.state = Object.assign(new State(undefined, this.files), { format });
+    this.state = Object.assign(new State(undefined, this.files), { format: maxFormat });
   }
 
   static async open(options: PayloadRigOptions = {}): Promise<PayloadRig> {
