@@ -34,7 +34,7 @@ function fileOf(text: string): string {
 }
 
 function header(extra: object = {}): string {
-  return JSON.stringify({ kind: "export", format: 1, ...extra });
+  return JSON.stringify({ kind: "export", format: 2, ...extra });
 }
 
 function timer(id: string, options: object, extra: object = {}): string {
@@ -75,7 +75,7 @@ test("export prints a header and the timers sorted by ID, without modifying the 
     {
       kind: "export",
       version: 1,
-      format: 1,
+      format: 2,
       source: "",
       asOfEntry: 34,
       asOfMs: 1_774_834_200_000,
@@ -313,7 +313,7 @@ test("import rejects an incomplete or malformed export", () => {
   const cases: [string, RegExp][] = [
     ["", /The file is empty; expected a header line of kind "export"/],
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
-    [JSON.stringify({ kind: "export", format: 2 }), /format 1/],
+    [JSON.stringify({ kind: "export", format: 3 }), /format 2/],
     [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /the header lists 6 timers, but the file has 5/],
     [`${header()}\n${"x".repeat(32 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 33,554,432 bytes\)/],
   ];

@@ -223,7 +223,7 @@ test("jobs keep their IDs and order through an export, and a repeated import doe
   const { state, recurrences } = source.engine;
   const parser = new ImportParser(recurrences);
   const lines = selectTimers(state).timerIndexes.map((timerIndex) => timerLine(state, timerIndex, true));
-  for (const [number, line] of [{ kind: "export", format: 1 }, ...lines].entries())
+  for (const [number, line] of [{ kind: "export", format: 2 }, ...lines].entries())
     parser.addLine({ number, text: JSON.stringify(line) });
   assert.deepEqual(parser.problems, []);
 
