@@ -105,7 +105,7 @@ export class Fleet {
   readonly delaysMs: number[] = [];
   readonly payloadFiles = new PayloadFileWatch();
   readonly workflows = new WorkflowChecker();
-  /** Whether new processes run jobs with steps, which older builds and formats can't. */
+  /** Whether new processes run jobs with steps. */
   hasWorkflows = false;
   hasPayloads = false;
   #server: PostgresServer | undefined;

@@ -1,9 +1,20 @@
 /** Copies data into and out of `test/golden/releases`. */
 
-import { chmodSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
+
+/** Has a subdirectory for each release. */
+export const releasesPath = repositoryPath("test/golden/releases");
+
+/** Lists the releases whose data is checked in, and then this build, whose data the test writes to `thisBuildPath`. */
+export function listReleases(thisBuildPath: string): { readonly version: string; readonly path: string }[] {
+  const versions = existsSync(releasesPath) ? readdirSync(releasesPath) : [];
+  const released = versions.map((version) => ({ version, path: join(releasesPath, version) }));
+  return [...released, { version: "this build", path: thisBuildPath }];
+}
 
 export function saveDirectory(dataDir: string, target: string): void {
   copyDirectory(dataDir, target);
@@ -13,6 +24,7 @@ export function saveDirectory(dataDir: string, target: string): void {
 }
 
 export async function saveSchema(server: PostgresServer, target: string): Promise<void> {
+  mkdirSync(dirname(target), { recursive: true });
   // Older versions of psql don't have `\restrict`.
   writeFileSync(target, (await server.dump("kron")).replace(/^\\(un)?restrict .*\n/gm, ""));
 }

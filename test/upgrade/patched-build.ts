@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 
@@ -19,4 +21,12 @@ export function createPatchedBuild(patches: readonly Patch[]): string {
     writeFileSync(path, readFileSync(path, "utf8").replace(find, replacement));
   }
   return directory;
+}
+
+/** Runs a patched build's CLI, and resolves to its output. Rejects unless it exits with 0. */
+export async function runPatchedCli(build: string, ...args: readonly string[]): Promise<string> {
+  const { stdout } = await promisify(execFile)(process.execPath, [join(build, "kron.js"), ...args], {
+    maxBuffer: 1 << 28,
+  });
+  return stdout;
 }

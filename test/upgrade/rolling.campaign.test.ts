@@ -4,9 +4,7 @@
  */
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { kronAsync } from "../bin/kron-process.ts";
@@ -16,16 +14,12 @@ import { seedFromEnvironment } from "../support/seeded.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { createNextBuild, newOption, newRecord, upgradeDelayMs } from "./next-build.ts";
+import { runPatchedCli } from "./patched-build.ts";
 
 const test = suite("rolling upgrades", 400_000);
 const nextBuild = createNextBuild();
 const nextLibrary = join(nextBuild, "index.js");
-
-/** Runs the next build's CLI, and rejects unless it exits with 0. */
-async function nextKron(...args: readonly string[]): Promise<string> {
-  return (await promisify(execFile)(process.execPath, [join(nextBuild, "kron.js"), ...args], { maxBuffer: 1 << 28 }))
-    .stdout;
-}
+const nextKron = (...args: readonly string[]): Promise<string> => runPatchedCli(nextBuild, ...args);
 
 /** Adds a timer named `weighted`. */
 function useNewOption(location: readonly string[]): Promise<string> {
