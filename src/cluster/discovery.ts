@@ -54,7 +54,7 @@ export function describeNode(
 /**
  * Resolves to the addresses of members to join through, or to an empty array if this node should bootstrap. `hasData`
  * is whether it has a standalone journal to bring along. Rejects with `KRON_UNAUTHORIZED`, `KRON_PEERS_MISMATCH`,
- * `KRON_NODE_CLONED`, `KRON_LISTEN_FAILED`, or the abort reason of `context.signal`.
+ * `KRON_DATA_VERSION`, `KRON_NODE_CLONED`, `KRON_LISTEN_FAILED`, or the abort reason of `context.signal`.
  */
 export async function discoverCluster(
   settings: ClusterSettings,
@@ -185,7 +185,8 @@ async function surveyPeer(
     description = (await callNode(address, dialContext, "describe", [])) as NodeDescription;
   } catch (error) {
     if (!isKronError(error)) throw error;
-    return { name, address, kind: error.code === "KRON_UNAUTHORIZED" ? "conflict" : "unreachable", error };
+    const isConflict = error.code === "KRON_UNAUTHORIZED" || error.code === "KRON_DATA_VERSION";
+    return { name, address, kind: isConflict ? "conflict" : "unreachable", error };
   }
 
   const [actualName, cluster, peers, hasData, peerInstance] = description;

@@ -6,7 +6,13 @@
 
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { maxFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
+import {
+  maxFormat,
+  minPeerFormat,
+  newerVersionError,
+  newerVersionHint,
+  olderVersionError,
+} from "../../core/model/format.ts";
 import { parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
@@ -94,6 +100,9 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
     !isNonNegativeInteger(format)
   )
     throw handshakeError("an invalid challenge");
+
+  // Joining would add a member to a log that it can't read. Members carry on, so that one stray node can't stop them.
+  if (from === 0 && format < minPeerFormat) throw olderVersionError();
 
   link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", helloMessage, challengeBody, protocolName)]));
   await nextFrame(link, context.clock, FRAME_KIND.nodeWelcome);
