@@ -23,14 +23,25 @@ Kron.prototype.start = function (this: Runtime, ...rest) {
   timersByInstance.set(this, timersByInstance.get(this) ?? new Set());
   return start.call(this, ...rest);
 };
+
 // Samples that enqueue jobs don't always repeat the `start()` call.
-for (const name of ["enqueue", "enqueueMany"] as const) {
-  const enqueue = Kron.prototype[name];
-  Kron.prototype[name] = async function (this: Runtime, ...rest: unknown[]) {
-    if (this === shared && this.state === "new") await this.start();
-    return Reflect.apply(enqueue, this, rest);
-  };
+function startOnEnqueue(target: Record<"enqueue" | "enqueueMany", (...call: never[]) => unknown>): void {
+  for (const name of ["enqueue", "enqueueMany"] as const) {
+    const enqueue = target[name];
+    target[name] = async function (this: unknown, ...rest: unknown[]) {
+      if (shared.state === "new") await shared.start();
+      return Reflect.apply(enqueue, this, rest);
+    };
+  }
 }
+
+const { task } = shared;
+startOnEnqueue(shared);
+shared.task = ((...rest: unknown[]) => {
+  const handle = Reflect.apply(task, shared, rest);
+  startOnEnqueue(handle);
+  return handle;
+}) as typeof task;
 
 // A fragment that only works with existing jobs or queues continues from a sample that started Kron.
 const code = readFileSync(file, "utf8");
