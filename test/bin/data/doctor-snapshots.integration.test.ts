@@ -6,6 +6,7 @@ import * as assert from "uvu/assert";
 import { createContext } from "../../../bin/context.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { examine } from "../../../src/admin/doctor/doctor.ts";
+import { voteName } from "../../../src/journal/fs/files.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { readJournalInfo } from "../../../src/journal/inspect.ts";
 import { createJournal } from "../../../src/journal/opening.ts";
@@ -161,6 +162,15 @@ test("detects a snapshot that disagrees with the replayed journal", async () => 
     await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, runtimeId: "another" })]] }));
     const report = runDoctor(copy, ["snapshot-differs"]);
     assert.is((report.replay as { snapshotMatches: boolean }).snapshotMatches, false);
+    assert.match(messageOf(report), /restore a backup/);
+
+    // A cluster node has peers, and a backup would be older than their state.
+    writeFileSync(join(copy, voteName), "", { mode: 0o600 });
+    const progress = { begin: () => undefined, add: () => undefined };
+    const { problems } = (await examine({ dataDir: copy, nowMs: Date.now, progress })).report;
+    const advice = problems.find(({ code }) => code === "snapshot-differs")?.message ?? "";
+    assert.match(advice, /other nodes/);
+    assert.not.match(advice, /backup/);
   }
 });
 
