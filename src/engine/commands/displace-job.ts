@@ -5,6 +5,7 @@
 
 import { scopedId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { CancelMode, Kind, type LogRecord, payloadBytesOf, previousTimer } from "../../core/model/record.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { jobIdPrefix } from "../../core/options/job-options.ts";
@@ -32,6 +33,7 @@ export async function displaceJob(engine: Engine, timerIndex: number): Promise<v
   const { timers } = state;
   const id = timers.ids.read(timerIndex);
   engine.requireWritable();
+  if (state.isIdFree(timerIndex)) return abandonAttempts(engine, timerIndex);
 
   const task = taskOf(state.definitionOf(timerIndex)) as string;
   const copyId = scopedId(tenantOf(id), `${jobIdPrefix(task)}:displaced-${state.recordCount}-${timerIndex}`);
@@ -46,6 +48,19 @@ export async function displaceJob(engine: Engine, timerIndex: number): Promise<v
     return logWriter.submit(release);
   });
   logger.warn({ timerId: id, task, ...(needsCopy && { copyId }) }, "A declared timer took the ID of a job");
+}
+
+/**
+ * A cancelled job's last attempt still has its payload, so the ID can't go to a command, module, or request until that
+ * run ends. Its handler may never return, so we stop waiting for it, as we do when a lease expires.
+ */
+async function abandonAttempts({ state, logWriter, results }: Engine, timerIndex: number): Promise<void> {
+  const error: LoggedError = ["KronError", "A declared timer took this job's ID", null, "KRON_ID_TAKEN"];
+  const records = state.runs
+    .ofTimer(timerIndex)
+    .map((run) => results.failure(run, { kind: Kind.RUN_LOST, token: run.token, durationUs: 0, error, isFinal: true }));
+
+  await Promise.all(records.map((record) => logWriter.submit(record)));
 }
 
 function deadCopyRecords({ state, clock }: Engine, timerIndex: number, copyId: string): LogRecord[] {
