@@ -387,7 +387,8 @@ async function simulate(random: Seeded): Promise<void> {
 
   for (const [id, { earliestMs, gapMs }] of expectations) {
     const times = machine.timesOf(id);
-    assert.ok(times.length + rig.view(id).missedCount > 0, `${id} never came due`);
+    // A job that ran may have expired by now.
+    assert.ok(times.length > 0 || rig.view(id).missedCount > 0, `${id} never came due`);
     for (const [n, trueMs] of times.entries()) {
       assert.ok(trueMs >= (n === 0 ? earliestMs : Number(times[n - 1]) + gapMs), `attempt ${n} of ${id} ran early`);
     }
