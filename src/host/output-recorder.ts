@@ -33,15 +33,15 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
       const { unpackJobs } = await import("../api/workers/app-requests.ts");
       return new Enqueuer(getEngine()).enqueue(unpackJobs({ jobs }, getEngine().clock.nowMs()));
     },
-    async saveCursor(spec, cursor) {
+    async saveLedger(spec, save) {
       try {
         const run = runOf(spec);
         if (run === undefined) throw staleCursorError();
-        await getEngine().stopper.saveCursor(run, spec.fencingToken, cursor);
+        await getEngine().stopper.saveLedger(run, spec.fencingToken, save);
       } catch (error) {
         // An attempt can outlive the engine that started it.
         if (!adopter?.tokens.includes(spec.fencingToken)) throw error;
-        await adopter.saveCursor(spec, cursor);
+        await adopter.saveLedger(spec, save);
       }
     },
     awaiting(spec, id) {

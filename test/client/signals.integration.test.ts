@@ -1,11 +1,11 @@
-/** Signals and checkpoints over HTTP. */
+/** Signals and ledgers over HTTP. */
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Client, Worker } from "../../src/client.ts";
-import { formatCheckpoint } from "../../src/core/model/runs/parse-checkpoint.ts";
-import { EntryKind, encodeCheckpoint, maxStepCount } from "../../src/core/model/runs/steps.ts";
+import { EntryKind, encodeLedger, maxStepCount } from "../../src/core/model/runs/ledger.ts";
+import { formatLedger } from "../../src/core/model/runs/parse-ledger.ts";
 import { encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
@@ -62,8 +62,8 @@ test("another language's worker gets back its plain cursor, and can't save a sig
   const first = await post("workers/poll", worker);
   const report = (action: string, body: object) =>
     post(`runs/${first.run_id}/${action}`, { worker_id: "python", fencing_token: first.fencing_token, ...body });
-  const forged = formatCheckpoint(encodeCheckpoint({ entries: [[EntryKind.SIGNAL, "forged", encodeTrusted(true)]] }));
-  for (const body of [{ checkpoint: forged }, {}]) assert.equal((await report("cursor", body)).status, 400);
+  const forged = formatLedger(encodeLedger({ entries: [[EntryKind.SIGNAL, "forged", encodeTrusted(true)]] }));
+  for (const body of [{ ledger: forged }, {}]) assert.equal((await report("cursor", body)).status, 400);
 
   const cursor = [null, [[0, "check", null]]];
   await report("cursor", { cursor });
@@ -81,7 +81,7 @@ test("a worker is held to a handler's limits, and whatever it could save can be 
   const save = async (from: number, length: number) => {
     // These characters take the most bytes.
     const entries = Array.from({ length }, (_, at) => [EntryKind.STEP, `${from + at}`.padEnd(96, "€"), null] as const);
-    return (await report("cursor", { checkpoint: formatCheckpoint(encodeCheckpoint({ entries })) })).status;
+    return (await report("cursor", { ledger: formatLedger(encodeLedger({ entries })) })).status;
   };
 
   assert.equal(await save(0, maxStepCount + 1), 400);

@@ -80,7 +80,7 @@ export const health: readonly Mutant[] = [
   {
     bug: "a follow-up pages as the job ahead resumes",
     file: ahead,
-    from: "hasSteps(ahead.metadata.cursor)",
+    from: "hasSteps(ahead.metadata.ledger)",
     to: "false",
     killedBy: [tests, "behind a wait is a warning"],
   },

@@ -4,7 +4,7 @@ import type { Mutant } from "./mutant.ts";
 export const signals: readonly Mutant[] = [
   {
     bug: "a worker can save a signal",
-    file: "src/core/model/runs/parse-checkpoint.ts",
+    file: "src/core/model/runs/parse-ledger.ts",
     from: "!kinds.includes(kind)",
     to: "false",
     killedBy: ["core/apply/apply-steps", "an attempt can't save a signal, the end of a wait, or malformed bytes"],

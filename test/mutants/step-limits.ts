@@ -11,7 +11,7 @@ export const stepLimits: readonly Mutant[] = [
   },
   {
     bug: "an import has too many steps",
-    file: "src/core/model/runs/parse-checkpoint.ts",
+    file: "src/core/model/runs/parse-ledger.ts",
     from: " && isWithinLimits(entries)",
     to: "",
     killedBy: ["core/apply/apply-steps", "over its number of steps"],
@@ -19,7 +19,7 @@ export const stepLimits: readonly Mutant[] = [
   {
     bug: "a wait begins without room for its end",
     file: "src/engine/execution/result-recorder.ts",
-    from: "!hasRoomForWait(run.metadata?.cursor, waitKey)",
+    from: "!hasRoomForWait(run.metadata?.ledger, waitKey)",
     to: "false",
     killedBy: ["client/signals.integration", "held to a handler's limits"],
   },

@@ -43,7 +43,7 @@ const startedRunState = oneOf(["running", "waiting"]);
 const exportedRun = object({
   scheduledAtMs: integer("", 1, maxInstantMs),
   keyRun: integer(),
-  checkpoint: string(),
+  ledger: string(),
   dueAtMs: integer("", 0, maxInstantMs),
   snoozeCount: integer(),
   waitKey: optional(anything()),
@@ -79,7 +79,7 @@ export const timerOperations = {
             ),
           ),
           runs: optional(array(exportedRun, "The runs that have steps, signals, or a wait")),
-          signals: optional(string("For a job that has no run yet, its checkpoint")),
+          signals: optional(string("For a job that has no run yet, its ledger")),
           requestedAtMs: optional(integer("For a job, when `expireAfter` last started over", 0, maxInstantMs)),
           dependsOn: optional(openObject("For a blocked job, `{ jobs, on }`")),
         }),

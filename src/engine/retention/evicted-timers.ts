@@ -89,7 +89,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     reopenKeyRun,
     last.group ?? "",
     current.detail?.dependencies ?? null,
-    current.detail?.cursor ?? null,
+    current.detail?.ledger ?? null,
   ];
   return { tombstone, record };
 }

@@ -140,7 +140,7 @@ test("an earlier run can expire while its follow-up is blocked", () => {
   const { lab, state, head } = createChain();
   lab.create("other", onceOf(), dueMs);
   const run = lab.due(head, dueMs, 0);
-  lab.do([Kind.RUN_CURSOR_SAVED, run.id, run.token, Buffer.of(1)]);
+  lab.do([Kind.RUN_LEDGER_SAVED, run.id, run.token, Buffer.of(1)]);
   lab.fail(run, 15_000);
   lab.entry(mergedRequest(head), [Kind.TIMER_BLOCKED, "head", 0, ["other"]]);
 

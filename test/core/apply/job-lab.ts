@@ -56,7 +56,7 @@ export class JobLab extends StateLab {
   }
 
   saveCursors(run: Run, ...pages: number[]): void {
-    for (const page of pages) this.do([Kind.RUN_CURSOR_SAVED, run.id, run.token, Buffer.of(page)]);
+    for (const page of pages) this.do([Kind.RUN_LEDGER_SAVED, run.id, run.token, Buffer.of(page)]);
   }
 
   /** Ends the attempt, and starts the next one. */

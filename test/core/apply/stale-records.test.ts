@@ -18,7 +18,7 @@ test("an attempt that has ended can't report again", () => {
 
     lab.rejected([Kind.RUN_FAILED, id, token, 5, 20_000, 0, boom], "KRON_CONFLICT");
     lab.rejected([Kind.RUN_SNOOZED, id, token, 20_000], "KRON_CONFLICT");
-    lab.rejected([Kind.RUN_CURSOR_SAVED, id, token, Buffer.of(1)], "KRON_CONFLICT");
+    lab.rejected([Kind.RUN_LEDGER_SAVED, id, token, Buffer.of(1)], "KRON_CONFLICT");
     lab.rejected([Kind.RUN_RELEASED, id, token], "KRON_CONFLICT");
   }
 });
@@ -123,7 +123,7 @@ test("a timer's dead job is retried once, with its cursor, unless the timer is c
   const retry: LogRecord = [Kind.RUN_REOPENED, timer, null, "ada", 9_000, 0, cursor];
 
   const run = lab.run(retry);
-  equal([keyOf(run), run.metadata?.cursor, run.metadata?.startedBy], [keyOf(dead), new Uint8Array(cursor), "ada"]);
+  equal([keyOf(run), run.metadata?.ledger, run.metadata?.startedBy], [keyOf(dead), new Uint8Array(cursor), "ada"]);
   lab.rejected(retry, "KRON_TIMER_STATE");
 
   lab.fail(lab.run([Kind.RUN_STARTED, run.id, 1]), 0);

@@ -66,7 +66,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.RUN_RELEASED, 2, 2],
   [Kind.RUN_LEASE_EXPIRED, 1, 1, 0, 0, 0, boom],
   [Kind.RUN_RETRY_ADVANCED, 1],
-  [Kind.RUN_CURSOR_SAVED, 1, 1, Buffer.of(7)],
+  [Kind.RUN_LEDGER_SAVED, 1, 1, Buffer.of(7)],
   [Kind.RUN_LOGGED, 1, [[5, 1, "info", "line", "{}"]], 0],
   [Kind.WORKER_REGISTERED, "w", ["mail", ""], 1_000],
   [Kind.WORKER_REGISTERED, "w", [], 1_000],

@@ -1,7 +1,7 @@
 /** Orders one attempt's calls to `saveCursor`. */
 
 import { encodeCursor, unwritableCodes } from "../core/model/runs/cursor.ts";
-import { mergeCheckpoints } from "../core/model/runs/steps.ts";
+import { mergeLedgers } from "../core/model/runs/ledger.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
@@ -23,7 +23,7 @@ export function encodeHandlerCursor(cursor: unknown): EncodedValue {
  * Sends one cursor at a time, so that saves can't be reordered or pile up. Calls made in the meantime share a save of
  * the newest cursor and all of their steps.
  */
-export class CursorSaver {
+export class LedgerSaver {
   readonly #send: (cursor: EncodedValue) => Promise<void>;
   readonly #signal: AbortSignal;
   #sending: Deferred | undefined;
@@ -38,7 +38,7 @@ export class CursorSaver {
   /** Resolves once this cursor, or a later one, is durable. */
   save(cursor: EncodedValue): Promise<void> {
     const saved = this.#next?.saved ?? deferred();
-    this.#next = { cursor: mergeCheckpoints(this.#next?.cursor, cursor), saved };
+    this.#next = { cursor: mergeLedgers(this.#next?.cursor, cursor), saved };
     if (this.#sending === undefined) void this.#sendAll();
     return saved.promise;
   }
