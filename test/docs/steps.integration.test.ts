@@ -1,5 +1,6 @@
 /** Runs the recipes in "Steps, sleeps, and signals". */
 
+import { rejects } from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, type ServerResponse } from "node:http";
@@ -14,11 +15,23 @@ import { parsePage } from "./markdown.ts";
 import { calls } from "./pages/guide-steps.ts";
 
 interface Recipes {
+  reorder(jobId: string, orderId: string): Promise<void>;
   review(jobId: string, turn: number, isApproved: boolean): Promise<void>;
   streamJob(id: string, response: ServerResponse): Promise<void>;
 }
 
 const test = suite("the guide to steps");
+/** Whether to skip every guarded step, like the release that didn't have it. */
+let isOldRelease = false;
+appKron.configure({
+  middleware: [
+    (context, next) => {
+      if (isOldRelease) Object.assign(context, { isPast: () => true });
+      return next();
+    },
+  ],
+});
+
 const recipes = await importRecipes();
 let kron: TestKron;
 
@@ -35,12 +48,24 @@ test("an order is shipped after one 503", async () => {
   equal([(await job.get())?.state, calls], ["completed", ["charge", "ship", "ship"]]);
 });
 
-test("an order that can't be shipped is refunded once, even if it's retried", async () => {
+test("an order that can't be shipped is refunded once, and only a restart charges it again", async () => {
   const job = await kron.enqueue("order", { orderId: "lost" });
   await kron.runJobs({ delayed: true });
-  await kron.jobs.retry(job.id);
+  await rejects(kron.jobs.retry(job.id), { code: "KRON_JOB_STATE" });
+  equal([(await job.get())?.state, calls], ["dead", ["charge", "ship", "ship", "ship", "cancel", "refund"]]);
+
+  await recipes.reorder(job.id, "found");
   await kron.runJobs();
-  equal([(await job.get())?.state, calls], ["dead", ["charge", "ship", "ship", "ship", "refund"]]);
+  equal([(await job.get())?.state, calls.slice(6)], ["completed", ["charge", "ship"]]);
+});
+
+test("the guarded text starts with the month that a customer is in", async () => {
+  isOldRelease = true;
+  await kron.enqueue("subscription", "ada");
+  await kron.clock.advance("100d");
+  isOldRelease = false;
+  await kron.clock.advance("25d");
+  equal(calls, ["charge", "charge", "charge", "charge", "charge", "text 5"]);
 });
 
 test("the agent only runs an approved tool, and repeats no call", async () => {

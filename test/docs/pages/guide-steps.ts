@@ -12,8 +12,10 @@ async function record(call: string): Promise<string> {
 export const shop = {
   charge: (_orderId: string, _key: string): Promise<string> => record("charge"),
   refund: (_chargeId: string, _key: string): Promise<string> => record("refund"),
+  cancelShipment: (_orderId: string): Promise<string> => record("cancel"),
+  text: (_customerId: string, month: number): Promise<string> => record(`text ${month}`),
   /** Fails once, or always for the order "lost". */
-  async ship(orderId: string, _key: string): Promise<void> {
+  async ship(orderId: string, _key: string, _signal: AbortSignal): Promise<void> {
     const isFirst = !calls.includes("ship");
     await record("ship");
     if (isFirst || orderId === "lost") throw new Error("503");

@@ -326,7 +326,7 @@ test.scenario("only Kron emits an event in every instance", {
 
 test.scenario("only Kron rejects an unknown ID", {
   quotes: [
-    "| `rescheduleJobs`, `remove_job()` | `kron.jobs.update(id, { at })`, `kron.jobs.cancel(id)`. They reject an unknown ID |",
+    "| `rescheduleJobs`, `remove_job()` | `kron.jobs.update(id, { at })`, `kron.jobs.cancel(id)`. They reject an unknown ID. Moving a sleep takes `keepProgress` |",
   ],
   async peer(context) {
     const { utils, sql } = await open(context);
