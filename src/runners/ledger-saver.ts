@@ -1,7 +1,7 @@
-/** Orders one attempt's calls to `saveCursor`. */
+/** Orders one attempt's saves of its cursor and steps. */
 
 import { encodeCursor, unwritableCodes } from "../core/model/runs/cursor.ts";
-import { mergeLedgers } from "../core/model/runs/ledger.ts";
+import { encodeLedger, type Ledger, type LedgerEntry } from "../core/model/runs/ledger.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
@@ -19,31 +19,41 @@ export function encodeHandlerCursor(cursor: unknown): EncodedValue {
   }
 }
 
+/** The saves that are waiting for the one in flight. */
+interface Batch {
+  cursor: EncodedValue | undefined;
+  readonly entries: LedgerEntry[];
+  readonly saved: Deferred;
+}
+
 /**
- * Sends one cursor at a time, so that saves can't be reordered or pile up. Calls made in the meantime share a save of
- * the newest cursor and all of their steps.
+ * Sends one save at a time, so that they can't be reordered or pile up. Calls made in the meantime share a save of the
+ * newest cursor and all of their entries.
  */
 export class LedgerSaver {
-  readonly #send: (cursor: EncodedValue) => Promise<void>;
+  readonly #send: (save: EncodedValue) => Promise<void>;
   readonly #signal: AbortSignal;
   #sending: Deferred | undefined;
-  #next: { readonly cursor: EncodedValue; readonly saved: Deferred } | undefined;
+  #next: Batch | undefined;
 
   /** `signal` is the attempt's. */
-  constructor(signal: AbortSignal, send: (cursor: EncodedValue) => Promise<void>) {
+  constructor(signal: AbortSignal, send: (save: EncodedValue) => Promise<void>) {
     this.#signal = signal;
     this.#send = send;
   }
 
-  /** Resolves once this cursor, or a later one, is durable. */
-  save(cursor: EncodedValue): Promise<void> {
-    const saved = this.#next?.saved ?? deferred();
-    this.#next = { cursor: mergeLedgers(this.#next?.cursor, cursor), saved };
+  /** Resolves once these entries, and this cursor or a later one, are durable. */
+  save({ cursor, entries }: Ledger): Promise<void> {
+    this.#next ??= { cursor, entries: [], saved: deferred() };
+    this.#next.cursor = cursor ?? this.#next.cursor;
+    this.#next.entries.push(...entries);
+
+    const { saved } = this.#next;
     if (this.#sending === undefined) void this.#sendAll();
     return saved.promise;
   }
 
-  /** Rejects the calls that are waiting. Their cursors may still be saved. */
+  /** Rejects the calls that are waiting. Their saves may still succeed. */
   rejectWaiting(reason: Error): void {
     this.#sending?.reject(reason);
     this.#next?.saved.reject(reason);
@@ -51,19 +61,20 @@ export class LedgerSaver {
 
   async #sendAll(): Promise<void> {
     while (this.#next !== undefined) {
-      const { cursor, saved } = this.#next;
+      const { cursor, entries, saved } = this.#next;
+      const save = cursor !== undefined && entries.length === 0 ? cursor : encodeLedger({ cursor, entries });
       this.#next = undefined;
       this.#sending = saved;
-      await this.#sendWhenWritable(cursor).then(saved.resolve, saved.reject);
+      await this.#sendWhenWritable(save).then(saved.resolve, saved.reject);
     }
     this.#sending = undefined;
   }
 
   /** Waits out a full disk, since an error would fail the attempt. A disk takes real time, even under a virtual clock. */
-  async #sendWhenWritable(cursor: EncodedValue): Promise<void> {
+  async #sendWhenWritable(save: EncodedValue): Promise<void> {
     for (;;) {
       try {
-        return await this.#send(cursor);
+        return await this.#send(save);
       } catch (error) {
         if (!unwritableCodes.some((code) => code === codeOf(error))) throw error;
       }
