@@ -15,6 +15,7 @@ const icons: Readonly<Record<TimelineLine["kind"], IconName>> = {
   sleep: "succeeded",
   signal: "succeeded",
   timeout: "waiting",
+  restart: "waiting",
   wait: "scheduled",
 };
 

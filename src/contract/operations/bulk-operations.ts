@@ -22,6 +22,9 @@ const bulkItem = object({
   changed: boolean(),
   runId: optional(runId),
   reason: optional(string("Why it wasn't changed")),
+  details: optional(
+    object({ needs: oneOf(["restart"]), from: optional(string("The step to suggest restarting from")) }),
+  ),
   code: optional(string("The error code, if the change was rejected rather than unnecessary")),
 });
 const bulkResult = schemaOf<BulkResult>()(

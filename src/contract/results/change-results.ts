@@ -16,6 +16,12 @@ export interface ChangeResult {
   readonly changed: boolean;
 }
 
+/** The result of sending a signal. */
+export interface SignalResult extends ChangeResult {
+  /** The signal that the job is waiting for, if it has another name. Yours is kept for a later wait. */
+  readonly waitingFor?: string | undefined;
+}
+
 /** What an `enqueue` call did. */
 export interface EnqueueResult {
   /** The job's ID. */
@@ -61,4 +67,6 @@ export interface BulkItem {
   readonly reason?: string | undefined;
   /** The error code, if the change was rejected rather than unnecessary. */
   readonly code?: string | undefined;
+  /** Set if it takes `from`, `startOver`, or `keepProgress`. `from` is the step to suggest. */
+  readonly details?: { readonly needs: "restart"; readonly from?: string | undefined } | undefined;
 }

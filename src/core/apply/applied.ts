@@ -9,6 +9,8 @@ export interface Rejection {
   readonly kind: "rejected";
   readonly code: KronErrorCode;
   readonly reason: string;
+  /** Set by a plan that needs its caller to choose a restart. `from` is the step to suggest. */
+  readonly details?: { readonly needs: "restart"; readonly from?: string | undefined };
   /** For a duplicate request, the runs that the original affected. See `AppliedRequest`. */
   readonly originalRuns?: readonly number[];
 }

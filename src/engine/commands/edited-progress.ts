@@ -1,0 +1,79 @@
+/** Progress belongs to the payload and task that made it, so an edit of either has to say what happens to it. */
+
+import type { Rejection } from "../../core/apply/applied.ts";
+import { checkRestart, jobInWait, jobRunning, progressOfJob } from "../../core/apply/apply-restart.ts";
+import { splitScopedId } from "../../core/model/ids.ts";
+import { fieldsOf, Kind, keepDueTime, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
+import { timerUpdatedWith } from "../../core/model/record-builders.ts";
+import { failedStepOf } from "../../core/model/runs/ledger.ts";
+import { hasProgress, type Progress, type Restart, RestartMode } from "../../core/model/runs/restart.ts";
+import { isHandlerTarget } from "../../core/model/timers/definition.ts";
+import { planRestart, restartHint } from "../../core/plan/restart-plans.ts";
+import { hasPayload } from "../../core/plan/schedule-plan.ts";
+import type { State } from "../../core/state/state.ts";
+import { isLostValue } from "../../core/values/encoded-value.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { type Registration, taskOf } from "./registration.ts";
+
+type Change = TimerCreated | TimerUpdated;
+
+/**
+ * Returns `change` with what the request does to the job's progress, which `apply` checks again. Throws `KRON_TIMER_STATE` if
+ * the caller has to choose.
+ */
+export function withRestart(state: State, request: Registration, change: Change): Change {
+  if (change[0] === Kind.TIMER_CREATED) return change;
+
+  const { id, intent, definition, isDeclared } = request;
+  const { timer, nextAtMs } = fieldsOf(change);
+  const timerIndex = state.timers.resolve(timer) as number;
+  const isMove = intent === "move";
+  if (!state.isJob(timerIndex) || (!isMove && nextAtMs !== keepDueTime)) return change;
+
+  const isSameTask = taskOf(definition) === taskOf(state.definitionOf(timerIndex));
+  const progress = progressOfJob(state, timerIndex);
+  // `schedule` has no way to say that an edit of a running job is safe.
+  if (intent === undefined && !hasProgress(progress)) return change;
+  if (isDeclared && isSameTask) return withStoredPayload(state, timerIndex, request, change);
+
+  const canMakeProgress = isHandlerTarget(definition.target) || hasProgress(progress);
+  const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, timerIndex, request));
+  const chosen: Restart | undefined = request.restart ?? (isNewWork ? [RestartMode.NO_PROGRESS] : undefined);
+  const restart = chosen && planRestart(id, progress, chosen);
+
+  const rejection = checkRestart(state, timerIndex, restart, isMove);
+  if (rejection !== undefined) throw needsRestartError(id, progress, rejection);
+  return restart === undefined ? change : timerUpdatedWith(change, request, restart);
+}
+
+/**
+ * A declaration can't choose, and refusing it would keep the app from starting. So the job keeps the payload that made its
+ * progress, as a recurring timer's job does. Declaring a lost payload is how to recover it.
+ */
+function withStoredPayload(
+  state: State,
+  timerIndex: number,
+  request: Registration,
+  change: TimerUpdated,
+): TimerUpdated {
+  if (hasPayload(state, timerIndex, request)) return change;
+
+  const stored = state.timers.payloads.get(timerIndex) ?? null;
+  const [kind, timer, definition, anchorMs, nextAtMs, , ...rest] = change;
+  return isLostValue(stored) ? change : [kind, timer, definition, anchorMs, nextAtMs, stored, ...rest];
+}
+
+function needsRestartError(id: string, { error }: Progress, rejection: Rejection): KronError {
+  const message = `Cannot update ${quote(splitScopedId(id).name)}: ${rejection.reason}`;
+  if (rejection === jobRunning)
+    return new KronError("KRON_TIMER_STATE", message, { hint: "Pause it and let it stop, or pass keepProgress" });
+  if (rejection === jobInWait) {
+    const hint = "To end the wait, promote the job. To change when it ends, pass keepProgress";
+    return new KronError("KRON_TIMER_STATE", message, { hint, details: { needs: "restart" } });
+  }
+
+  const from = failedStepOf(error);
+  const details = { needs: "restart", ...(from !== undefined && { from }) };
+  return new KronError("KRON_TIMER_STATE", message, { hint: restartHint, details });
+}
