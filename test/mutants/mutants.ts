@@ -13,6 +13,7 @@ import { pendingRuns } from "./pending-runs.ts";
 import { raft } from "./raft.ts";
 import { requestData } from "./request-data.ts";
 import { reservations } from "./reservations.ts";
+import { restarts } from "./restarts.ts";
 import { retention } from "./retention.ts";
 import { runs } from "./runs.ts";
 import { signals } from "./signals.ts";
@@ -39,6 +40,7 @@ export const mutants: readonly Mutant[] = [
   ...raft,
   ...requestData,
   ...reservations,
+  ...restarts,
   ...retention,
   ...runs,
   ...signals,

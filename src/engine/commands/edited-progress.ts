@@ -1,19 +1,21 @@
 /** Progress belongs to the payload and task that made it, so an edit of either has to say what happens to it. */
 
 import type { Rejection } from "../../core/apply/applied.ts";
-import { checkRestart, jobInWait, jobRunning, progressOfJob } from "../../core/apply/apply-restart.ts";
+import { checkRestart, jobInWait, jobRunning, ownRunOf, progressOfJob } from "../../core/apply/apply-restart.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { fieldsOf, Kind, keepDueTime, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";
 import { failedStepOf } from "../../core/model/runs/ledger.ts";
 import { hasProgress, type Progress, type Restart, RestartMode } from "../../core/model/runs/restart.ts";
 import { isHandlerTarget } from "../../core/model/timers/definition.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
 import { planRestart, restartHint } from "../../core/plan/restart-plans.ts";
 import { hasPayload } from "../../core/plan/schedule-plan.ts";
 import type { State } from "../../core/state/state.ts";
 import { isLostValue } from "../../core/values/encoded-value.ts";
 import { quote } from "../../primitives/describe.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
+import type { Engine } from "../engine.ts";
 import { type Registration, taskOf } from "./registration.ts";
 
 type Change = TimerCreated | TimerUpdated;
@@ -29,7 +31,7 @@ export function withRestart(state: State, request: Registration, change: Change)
   const { timer, nextAtMs } = fieldsOf(change);
   const timerIndex = state.timers.resolve(timer) as number;
   const isMove = intent === "move";
-  if (!state.isJob(timerIndex) || (!isMove && nextAtMs !== keepDueTime)) return change;
+  if (!state.isJob(timerIndex) || !isOneShot(definition) || (!isMove && nextAtMs !== keepDueTime)) return change;
 
   const isSameTask = taskOf(definition) === taskOf(state.definitionOf(timerIndex));
   const progress = progressOfJob(state, timerIndex);
@@ -45,6 +47,12 @@ export function withRestart(state: State, request: Registration, change: Change)
   const rejection = checkRestart(state, timerIndex, restart, isMove);
   if (rejection !== undefined) throw needsRestartError(id, progress, rejection);
   return restart === undefined ? change : timerUpdatedWith(change, request, restart);
+}
+
+/** A prefetched job only looks like it's running, so the edit can go ahead once it has been recalled. */
+export function isRefusedByPrefetch({ state, dispatcher }: Engine, timerIndex: number, error: unknown): boolean {
+  const run = ownRunOf(state, timerIndex);
+  return isKronError(error, "KRON_TIMER_STATE") && run !== undefined && dispatcher.prefetch.has(run);
 }
 
 /**

@@ -33,7 +33,7 @@ function setUp(handler: Parameters<ServiceRig["rig"]["task"]>[1]) {
 
 test("a timeline has every kind of entry, with times, but no values or numbering", async () => {
   const { rig, call, enqueue, times } = setUp(async ({ step, sleep, waitFor }) => {
-    for (const _ of [1, 2]) await step("ask", () => "private");
+    for (const n of [1, 2]) await step(`ask${n}`, () => "private");
     await step("try", () => Promise.reject(new NonRetriableError("no"))).catch(() => undefined);
     await sleep("nap", "1h");
     await waitFor("reply", { timeout: "1h" });
@@ -47,9 +47,9 @@ test("a timeline has every kind of entry, with times, but no values or numbering
   ok(job);
   equal(
     job.timeline?.map(({ kind, name, atMs }) => `${kind} ${name} ${(atMs - times.nowMs) / hourMs}`),
-    ["step ask 0", "step ask 0", "failure try 0", "sleep nap 1", "timeout reply 2", "signal early 2"],
+    ["step ask1 0", "step ask2 0", "failure try 0", "sleep nap 1", "timeout reply 2", "signal early 2"],
   );
-  equal([job.steps, job.waitingFor], [["ask", "ask"], { kind: "sleep", name: "nap" }]);
+  equal([job.steps, job.waitingFor], [["ask1", "ask2"], { kind: "sleep", name: "nap" }]);
   not.match(JSON.stringify(await call("job.explain", { id })), "private");
 
   await call("job.act", { id, action: "cancel" });

@@ -162,6 +162,7 @@ test("names the invalid field and its value", () => {
     [[Kind.TIMER_CREATED, "a", null, 0, 0, null], /bad definition/],
     [[Kind.TIMER_CREATED, "a", -1, 0, 0, null], /bad definition/],
     [[Kind.TIMER_UPDATED, 1, definition, 0, -2, null], /bad nextAtMs: .* or -1/],
+    [[Kind.RUN_RETRY_ADVANCED, 1, 0, "start"], /bad restart/],
     [[Kind.TIMER_RESUMED, -1], /bad timer: expected a non-negative integer/],
     [[Kind.TIMER_PAUSED, -2], /bad timer: expected an integer of at least -1/],
     [[Kind.TIMER_PAUSED, 2 ** 53], /bad timer/],
