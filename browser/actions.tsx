@@ -3,7 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplanation } from "../src/contract/results/dashboard-views.ts";
-import { summarizeMessage } from "../src/core/model/runs/error-fingerprint.ts";
+import { summarizeError } from "../src/contract/text/step-text.ts";
 import { bidiIsolate, formatDurationLabel, sentence, sentences } from "../src/text/prose.ts";
 import { ErrorMessage, formatApiError, type WithChildren } from "./components.tsx";
 import { callApi, toApiError } from "./connection.ts";
@@ -194,7 +194,8 @@ function describeTriggeredRun(
   times: TimeFormatter,
 ): readonly [tone: string, text: string] {
   const { entry, run, timer, typicalMs } = details ?? {};
-  const error = bidiIsolate(summarizeMessage((entry ?? run)?.failures.at(-1)?.error.message ?? "", 200));
+  const failure = (entry ?? run)?.failures.at(-1);
+  const error = failure === undefined ? "" : bidiIsolate(summarizeError(failure.error, 200));
 
   if (entry?.outcome === "SUCCEEDED")
     return ["", `Succeeded ${times.at(entry.finishedAtMs)} in ${formatDurationLabel(entry.durationMs ?? 0)}.`];

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import type { BulkResult } from "../../src/contract/results/change-results.ts";
 import type { JobRow, JobState } from "../../src/contract/results/job-views.ts";
 import {
   confirmJobAction,
@@ -10,11 +11,15 @@ import {
   jobActions,
   minCountForTypedConfirmation,
 } from "../../src/contract/text/job-text.ts";
+import { describeSkippedReplays } from "../../src/contract/text/step-text.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
+import { pluralize } from "../../src/text/format.ts";
+import { sentence, sentences, shortId } from "../../src/text/prose.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { bindText, DescriptionList, formatApiError } from "../components.tsx";
 import { callApi, connection, newRequestId, toApiError } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
+import { jobHref } from "../route.ts";
 
 /**
  * The jobs to act on: those in `ids`, or else all that match. Jobs that have left `state` by the time of the change are
@@ -33,15 +38,57 @@ export interface JobSelection {
   readonly asOfMs?: number | undefined;
 }
 
-/** Applies an action, and returns how many jobs it changed, or would change. */
-export async function changeJobs(
+/** The jobs that a plain retry would skip. */
+interface RetryPreview {
+  /** How many would only replay a step's failure, and the IDs of some. */
+  readonly replayCount: number;
+  readonly replayIds: readonly string[];
+  /** How many can't be retried at all, and why one of them can't. */
+  readonly refusedCount: number;
+  readonly reason: string | undefined;
+}
+
+const maxLinkedJobs = 5;
+
+/** Applies an action, or reports what it would change. */
+export function changeJobs(
   action: JobAction,
   { queue, state, isAnyState, query, ids, asOfMs }: JobSelection,
-  options: { readonly timezone: string } & ({ readonly dryRun: true } | { readonly requestId: string }),
-): Promise<number> {
+  options: { readonly timezone: string } & (
+    | { readonly dryRun: true; readonly keepProgress?: true }
+    | { readonly requestId: string }
+  ),
+): Promise<BulkResult> {
   const filter = ids === undefined ? { query: query || undefined, asOf: asOfMs } : { ids: [...ids] };
   const input = { ...jobActions[action].change, queue, state: isAnyState ? undefined : [state], ...filter, ...options };
-  return (await callApi("job.change", input)).changedCount;
+  return callApi("job.change", input);
+}
+
+/** Asks once what a retry would skip. It's undefined until Kron answers. If Kron doesn't, the retry has the last word. */
+export function useRetryPreview(selection: JobSelection | undefined): RetryPreview | undefined {
+  const timezone = usePageState().times.zone.name;
+  const [preview, setPreview] = useState<RetryPreview>();
+  useEffect(() => {
+    if (selection === undefined) return;
+    changeJobs("retry", selection, { timezone, dryRun: true })
+      .then((plain) => previewRetry(selection, plain, timezone))
+      .then(setPreview, () => setPreview(undefined));
+  }, []);
+  return preview;
+}
+
+/** Sorts out what a plain retry skipped. */
+async function previewRetry(selection: JobSelection, plain: BulkResult, timezone: string): Promise<RetryPreview> {
+  const skipped = plain.items.filter(({ changed }) => !changed);
+  const replayIds = skipped.filter(({ details }) => details?.needs === "restart").map(({ id }) => id);
+  const reason = skipped.find(({ details }) => details === undefined)?.reason;
+
+  // A response only lists some of the matches. The rest are counted by what `keepProgress` still skips.
+  const refusedCount =
+    skipped.length === plain.skippedCount
+      ? skipped.length - replayIds.length
+      : (await changeJobs("retry", selection, { timezone, dryRun: true, keepProgress: true })).skippedCount;
+  return { replayCount: Math.max(0, plain.skippedCount - refusedCount), replayIds, refusedCount, reason };
 }
 
 /** Confirms an action with the exact number of jobs that it will change, then reports the result to `onResult`. */
@@ -67,20 +114,30 @@ export function JobActionDialog(
   const [count, setCount] = useState<number>();
   const [countError, setCountError] = useState("");
   const [typed, setTyped] = useState("");
+  const [preview, setPreview] = useState<RetryPreview>();
   useEffect(() => {
-    if (id !== undefined) return;
-    changeJobs(action, selection, { timezone, dryRun: true }).then(setCount, (error: unknown) =>
-      setCountError(formatApiError(toApiError(error))),
-    );
+    if (id !== undefined && action !== "retry") return;
+
+    const countJobs = async (): Promise<void> => {
+      const result = await changeJobs(action, selection, { timezone, dryRun: true });
+      if (action === "retry") setPreview(await previewRetry(selection, result, timezone));
+      setCount(result.changedCount);
+    };
+    countJobs().catch((error: unknown) => setCountError(formatApiError(toApiError(error))));
   }, []);
 
   const jobs = id ?? count;
   const text = confirmJobAction(action, state, jobs ?? 0, ids && rows.filter((row) => ids.includes(row.id)));
+  const replayCount = preview?.replayCount ?? 0;
   const scope = queue ?? "all queues";
   const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
   const confirm = async (): Promise<void> => {
-    const changedCount = await changeJobs(action, selection, { timezone, requestId });
-    onResult(describeJobResult(action, state, jobs ?? 0, changedCount));
+    const { changedCount, items } = await changeJobs(action, selection, { timezone, requestId });
+    // One job can be confirmed before the dry run has answered.
+    if (id !== undefined && items[0]?.details?.needs === "restart") return onResult(describeSkippedReplays(1));
+
+    const done = describeJobResult(action, state, jobs ?? 0, changedCount);
+    onResult(sentences(done, replayCount > 0 && describeSkippedReplays(replayCount)));
   };
 
   return (
@@ -92,7 +149,8 @@ export function JobActionDialog(
       })}
       {...(countError && { description: countError })}
       {...(count === 0 && { title: "No jobs to change", description: "This action no longer applies to any of them." })}
-      isDisabled={!jobs || (needsTyping && typed !== scope)}
+      {...(count === 0 && replayCount > 0 && { title: "Nothing to retry from here", description: "" })}
+      isDisabled={!jobs || count === 0 || (needsTyping && typed !== scope)}
       close={close}
       onConfirm={confirm}
     >
@@ -106,7 +164,8 @@ export function JobActionDialog(
           ]}
         />
       )}
-      {queue !== undefined && action !== "cancel" && action !== "dismiss" && (
+      {preview !== undefined && <SkippedJobs {...preview} />}
+      {queue !== undefined && count !== 0 && action !== "cancel" && action !== "dismiss" && (
         <StartNote queue={queue} action={action} />
       )}
       {needsTyping && (
@@ -119,8 +178,28 @@ export function JobActionDialog(
   );
 }
 
+/** Says which jobs a retry leaves out, with links to those that can be retried from their own page. */
+function SkippedJobs({ replayCount, replayIds, refusedCount, reason }: RetryPreview): VNode | null {
+  if (replayCount + refusedCount === 0) return null;
+  return (
+    <div class="box anywhere" role="status">
+      {replayCount > 0 && <p class="warn">{describeSkippedReplays(replayCount, "Skips")}</p>}
+      {replayIds.slice(0, maxLinkedJobs).map((id) => (
+        <a key={id} class="link block" href={jobHref(id)}>
+          {shortId(id)}
+        </a>
+      ))}
+      {refusedCount > 0 && (
+        <p class="warn">
+          Skips {pluralize(refusedCount, "job")} that can't be retried. {sentence(reason)}
+        </p>
+      )}
+    </div>
+  );
+}
+
 /** Warns if a pause or a missing handler would keep the jobs from starting, or if retries are likely to fail. */
-function StartNote({ queue, action }: { readonly queue: string; readonly action: JobAction }): VNode {
+export function StartNote({ queue, action }: { readonly queue: string; readonly action: JobAction }): VNode {
   const { pulse } = usePageState();
   const { value } = useLive(
     queue,

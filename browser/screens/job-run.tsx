@@ -3,8 +3,9 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { RunExplanation } from "../../src/contract/results/dashboard-views.ts";
-import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
-import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
+import type { JobRow } from "../../src/contract/results/job-views.ts";
+import { summarizeError } from "../../src/contract/text/step-text.ts";
+import type { AttemptView, ErrorInfo, HistoryEntry, LedgerView, RunView } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, sentence, withoutBidiControls } from "../../src/text/prose.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
@@ -16,31 +17,37 @@ import { jobHref, timerHref } from "../route.ts";
 import type { Attempt } from "../small-charts.tsx";
 import { outcomeLabels, type TimeFormatter, timerGroupName } from "../text.ts";
 import { groupHref } from "./failures.tsx";
+import { useRestart } from "./job-restart.tsx";
 
 /** Starts a run with an edited payload. The text is tagged JSON, so dates, bigints, and bytes keep their types. */
 export function EditPayloadDialog(
   props: DialogProps & {
-    readonly id: string;
+    readonly job: JobRow;
     readonly payload: unknown;
-    readonly group: string | undefined;
-    readonly isJob: boolean;
+    /** Its steps or cursor, if it has any. */
+    readonly progress: LedgerView | undefined;
     readonly onRun: (jobId: string) => void;
   },
 ): VNode {
-  const { id, isJob, onRun, close } = props;
+  const { onRun, close } = props;
+  // The choices describe the job as it was when the dialog opened.
+  const [{ job, progress }] = useState(props);
+  const { id, timerId } = job;
+  const isJob = timerId === undefined;
+  const { restart, fields } = useRestart(job, isJob ? progress : undefined, "edit");
   const [text, setText] = useState(formatIndentedJson(props.payload ?? {}));
-  const [group, setGroup] = useState(props.group ?? "");
-  const hasGroup = isJob && props.group !== undefined;
+  const [group, setGroup] = useState(job.group ?? "");
+  const hasGroup = isJob && job.group !== undefined;
   // Resubmitting the same payload after a lost response must not start a second run.
-  const updateRequestId = useMemo(newRequestId, [text, group]);
-  const requestId = useMemo(newRequestId, [text, group]);
+  const updateRequestId = useMemo(newRequestId, [text, group, JSON.stringify(restart)]);
+  const requestId = useMemo(newRequestId, [text, group, JSON.stringify(restart)]);
 
   const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
-    if (!isJob) return onRun((await callApi("timer.trigger", { id, payload, requestId })).jobId);
+    if (!isJob) return onRun((await callApi("timer.trigger", { id: timerId, payload, requestId })).jobId);
 
     const options = hasGroup ? { payload, group } : { payload };
-    await callApi("job.update", { id, options, requestId: updateRequestId });
+    await callApi("job.update", { id, options, ...restart, requestId: updateRequestId });
     const [item] = (await callApi("job.change", { action: "retry", ids: [id], requestId })).items;
     if (item?.code !== undefined) throw new Error(`The payload was saved, but the job wasn't retried. ${item.reason}`);
     onRun(id);
@@ -53,12 +60,13 @@ export function EditPayloadDialog(
         isJob ? "This replaces the job's payload and retries it." : "This creates a new job. The timer isn't changed."
       }
       confirmLabel="Run"
+      isDisabled={restart === undefined}
       close={close}
       onConfirm={submit}
     >
       <label class="field">
         <span>Payload (JSON)</span>
-        <textarea rows={8} spellcheck={false} {...bindText(text, setText)} />
+        <textarea rows={fields === undefined ? 8 : 5} spellcheck={false} {...bindText(text, setText)} />
       </label>
       {hasGroup && (
         <label class="field">
@@ -66,6 +74,7 @@ export function EditPayloadDialog(
           <input required spellcheck={false} {...bindText(group, setGroup)} />
         </label>
       )}
+      {fields}
     </ConfirmDialog>
   );
 }
@@ -112,7 +121,7 @@ export function RunOutput({
 }
 
 /**
- * Shows the last error with its stack trace, plus any earlier errors with a different message. `children` extend the
+ * Shows the last error with its stack trace, plus any earlier errors with a different message or step. `children` extend the
  * summary line.
  */
 export function Errors({
@@ -130,7 +139,7 @@ export function Errors({
 
   const { error, attempt } = last;
   const { noRetry: _, ...details } = error.details ?? {};
-  const others = failures.filter((other) => other.error.message !== error.message);
+  const others = failures.filter((other) => other.error.message !== error.message || other.error.step !== error.step);
   const all = hasRecovered || attempt > failures.length ? "" : "all ";
   const attemptLabel =
     others.length === 0 && failures.length > 1
@@ -144,6 +153,7 @@ export function Errors({
       >
         <strong dir="auto">{withoutBidiControls(error.message.trim() || error.name)}</strong>
         <p class="soft">
+          {error.step !== undefined && <span class="anywhere">In step "{bidiIsolate(error.step)}". </span>}
           {sentence(
             error.name !== "Error" && bidiIsolate(error.name),
             !error.message.includes(error.code ?? "") && bidiIsolate(error.code ?? ""),
@@ -163,7 +173,7 @@ export function Errors({
             <li key={other.attempt}>
               <span class="faint nowrap">Attempt {other.attempt}</span>
               <span class="rest clamped" dir="auto">
-                {withoutBidiControls(summarizeMessage(other.error.message))}
+                {withoutBidiControls(summarizeError(other.error))}
               </span>
             </li>
           ))}

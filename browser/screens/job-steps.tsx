@@ -15,9 +15,11 @@ const icons: Readonly<Record<TimelineLine["kind"], IconName>> = {
   sleep: "succeeded",
   signal: "succeeded",
   timeout: "waiting",
-  restart: "waiting",
+  restart: "retrying",
   wait: "scheduled",
 };
+
+const textClasses: Partial<Record<TimelineLine["kind"], string>> = { wait: "live", failure: "bad" };
 
 export function Steps({ lines, note }: { readonly lines: readonly TimelineLine[]; readonly note: string }): VNode {
   const { times } = usePageState();
@@ -27,8 +29,8 @@ export function Steps({ lines, note }: { readonly lines: readonly TimelineLine[]
         {lines.map(({ kind, name, text, atMs }, index) => (
           <li key={String(index)} aria-current={kind === "wait" ? "step" : undefined}>
             <Icon name={icons[kind]} />
-            <bdi class="anywhere">{withoutBidiControls(name)}</bdi>
-            <span class={kind === "wait" ? "live" : "soft"}>{text}</span>
+            <bdi class="anywhere">{withoutBidiControls(name) || "All steps"}</bdi>
+            <span class={textClasses[kind] ?? "soft"}>{text}</span>
             <Time atMs={atMs}>
               {kind === "wait" ? `until ${times.when(atMs)}` : times.when(atMs, { hasSeconds: true })}
             </Time>
@@ -49,8 +51,8 @@ export function SignalDialog(
   const requestId = useMemo(newRequestId, [text]);
 
   const send = async (): Promise<void> => {
-    const { changed } = await callApi("job.signal", { id, name, value: JSON.parse(text), requestId });
-    onResult(describeSignalResult(name, changed));
+    const { changed, waitingFor } = await callApi("job.signal", { id, name, value: JSON.parse(text), requestId });
+    onResult(describeSignalResult(name, changed, waitingFor));
   };
 
   return (

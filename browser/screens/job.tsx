@@ -23,13 +23,20 @@ import {
   jobStateText,
   needsConfirmation,
 } from "../../src/contract/text/job-text.ts";
-import { awaitedSignalOf, describeTimeline, followUpNote, timelineLines } from "../../src/contract/text/step-text.ts";
+import {
+  awaitedSignalOf,
+  describeTimeline,
+  followUpNote,
+  hasProgress,
+  summarizeError,
+  timelineLines,
+} from "../../src/contract/text/step-text.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
-import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { fingerprintOf, fingerprintTerm } from "../../src/core/model/runs/error-fingerprint.ts";
 import { waitReasons } from "../../src/core/model/runs/run-details.ts";
-import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
+import type { HistoryEntry, LedgerView, RunView } from "../../src/core/views/views.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
-import { capitalize, formatDurationLabel, formatRoughDuration, shortId } from "../../src/text/prose.ts";
+import { bidiIsolate, capitalize, formatDurationLabel, formatRoughDuration, shortId } from "../../src/text/prose.ts";
 import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import {
   Breadcrumbs,
@@ -62,6 +69,7 @@ import {
 } from "../route.ts";
 import { type Attempt, Attempts, WaitingTime } from "../small-charts.tsx";
 import { jobOutcomeLabels, outcomeLabels } from "../text.ts";
+import { RetryDialog } from "./job-restart.tsx";
 import {
   describeTrigger,
   EditPayloadDialog,
@@ -148,7 +156,9 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
   const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
   const attempts = view === undefined || hasNeverStarted ? [] : listAttempts(view, times.nowMs);
-  const steps = timelineLines(view ?? {}, run?.retryAtMs, times.nowMs);
+  const ledger = details.kept ?? current ?? {};
+  const steps = timelineLines(earlier ?? ledger, run?.retryAtMs, times.nowMs);
+  const progress = hasProgress(ledger) ? ledger : undefined;
   const earlierRuns = history.filter((entry) => entry !== current);
   // Before a job is due, the limits say nothing about when it will start.
   const hasConditions = state === "waiting" || isStalled(conditions);
@@ -183,7 +193,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           </>
         }
       >
-        <Actions job={job} payload={payload} onResult={showResult} />
+        <Actions job={job} payload={payload} progress={progress} onResult={showResult} />
       </Title>
       <div class="columns">
         <div>
@@ -209,7 +219,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
               {earlier === undefined && <SameErrorLink job={job} />}
             </Errors>
           )}
-          {steps.length > 0 && <Steps lines={steps} note={describeTimeline(view ?? {})} />}
+          {steps.length > 0 && <Steps lines={steps} note={describeTimeline(earlier ?? ledger)} />}
           {details.pipeline !== undefined && <Pipeline details={details} />}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
           {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
@@ -255,19 +265,22 @@ interface ActionProps {
   readonly onResult: (message: VNode | string) => void;
 }
 
-function Actions({ job, payload, onResult }: ActionProps & { readonly payload: unknown }): VNode {
+function Actions(props: ActionProps & { readonly payload: unknown; readonly progress: LedgerView | undefined }): VNode {
+  const { job, payload, progress, onResult } = props;
   const { times } = usePageState();
-  const { id, queue, state, timerId } = job;
+  const { id, queue, state } = job;
   const [isBusy, setBusy] = useState(false);
   // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is
   // open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
   const [isEditing, setEditing] = useState(false);
+  const [progressToRetry, setProgressToRetry] = useState<LedgerView>();
   const [signalToSend, setSignalToSend] = useState<string>();
   const signal = awaitedSignalOf(job);
 
   const finish = (message: VNode | string): void => {
     setEditing(false);
+    setProgressToRetry(undefined);
     setSignalToSend(undefined);
     setRequest(undefined);
     setBusy(false);
@@ -275,6 +288,11 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
   };
 
   const start = (action: JobAction): void => {
+    if (action === "retry" && progress !== undefined) {
+      setProgressToRetry(progress);
+      return;
+    }
+
     const selection = { queue, state, ids: [id], rows: [job] };
     if (needsConfirmation(job, action)) {
       setRequest({ action, selection });
@@ -283,7 +301,7 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
 
     setBusy(true);
     refreshAfter(changeJobs(action, selection, { timezone: times.zone.name, requestId: newRequestId() })).then(
-      (changedCount) => finish(describeJobResult(action, state, id, changedCount)),
+      ({ changedCount }) => finish(describeJobResult(action, state, id, changedCount)),
       (error: unknown) => finish(<span class="bad">{formatApiError(toApiError(error))}</span>),
     );
   };
@@ -321,10 +339,9 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
       )}
       {isEditing && (
         <EditPayloadDialog
-          id={timerId ?? id}
+          job={job}
           payload={payload}
-          group={job.group}
-          isJob={timerId === undefined}
+          progress={progress}
           onRun={(jobId) =>
             finish(
               jobId === id ? (
@@ -337,6 +354,14 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
             )
           }
           close={() => setEditing(false)}
+        />
+      )}
+      {progressToRetry !== undefined && (
+        <RetryDialog
+          job={job}
+          progress={progressToRetry}
+          onResult={finish}
+          close={() => setProgressToRetry(undefined)}
         />
       )}
       {request !== undefined && <JobActionDialog {...request} close={() => setRequest(undefined)} onResult={finish} />}
@@ -441,7 +466,8 @@ function AttemptList(props: {
       {attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
       <ul class="lines">
         {attempts.toReversed().map(({ attempt, outcome, fromMs, toMs }, index) => {
-          const { process, workerId } = view.failures.find((failure) => failure.attempt === attempt) ?? view;
+          const failure = view.failures.find((each) => each.attempt === attempt);
+          const { process, workerId } = failure ?? view;
           const where = process?.name ?? workerId;
           const isFailure = outcome !== "SUCCEEDED" && outcome !== "RUNNING" && outcome !== "CANCELLED";
           const failureIcon = index === 0 && isDead(view) ? "failed" : "retrying";
@@ -453,6 +479,7 @@ function AttemptList(props: {
               <span class="label">Attempt {attempt}</span>
               <span class="rest soft">
                 {capitalize(outcome.toLowerCase().replaceAll("_", " "))}
+                {failure?.error.step !== undefined && ` in step "${bidiIsolate(failure.error.step)}"`}
                 {where && ` on ${where}`}
               </span>
               <span class="soft nowrap medium">
@@ -483,7 +510,7 @@ function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: r
               {jobOutcomeLabels[outcome]}
               {attempts > 1 && ` after ${attempts} attempts`}
               {outcome === "DEAD"
-                ? `: ${summarizeMessage(failures.at(-1)?.error.message ?? "")}`
+                ? failures.slice(-1).map(({ error }) => `: ${summarizeError(error)}`)
                 : reason && `: ${outcomeReasons[reason] ?? reason}`}
             </span>
             {runId !== undefined && (

@@ -3,7 +3,7 @@
 import { Fragment, type VNode } from "preact";
 import type { JobSummary } from "../../src/contract/results/dashboard-views.ts";
 import { isEarlierRun } from "../../src/contract/text/job-text.ts";
-import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson, pluralize } from "../../src/text/format.ts";
@@ -233,12 +233,12 @@ function highlight(text: string, pattern: RegExp): VNode[] {
 
 function describeJob(item: SearchItem, job: JobSummary): readonly [IconName, string] {
   const label = isEarlierRun(item, job) ? `${job.state}. Earlier run` : job.state;
-  const detail = item.delayedBy ?? (item.error && summarizeMessage(item.error.message));
+  const detail = item.delayedBy ?? (item.error && summarizeError(item.error));
   return [stateIcons[job.state], detail ? `${label}: ${bidiIsolate(detail)}` : label];
 }
 
 function describeState({ state, outcome, error, delayedBy, entry }: SearchItem): readonly [IconName, string] {
-  const message = bidiIsolate(summarizeMessage(error?.message ?? ""));
+  const message = error === undefined ? "" : bidiIsolate(summarizeError(error));
   if (outcome === "SUCCEEDED") return ["succeeded", `Completed in ${formatDurationLabel(entry?.durationMs ?? 0)}`];
   if (outcome === "DEAD") return ["failed", `Failed: ${message}`];
   if (outcome !== undefined) return [outcomeLabels[outcome], capitalize(outcomeLabels[outcome])];

@@ -3,8 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { hasJobPage } from "../../src/contract/text/job-text.ts";
-import { describeEndingWait, describeWait } from "../../src/contract/text/step-text.ts";
-import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { describeEndingWait, describeWait, summarizeError } from "../../src/contract/text/step-text.ts";
 import type { CronSpec, TargetSpec } from "../../src/core/model/timers/definition.ts";
 import { nextOccurrence } from "../../src/core/plan/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
@@ -256,7 +255,8 @@ function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   const { timerId, runId, outcome, count, dueAtMs, durationMs, failures, isManual } = entry;
   const label = outcomeLabels[outcome];
   const when = <Time atMs={dueAtMs} />;
-  const error = outcome === "DEAD" ? `: ${bidiIsolate(summarizeMessage(failures.at(-1)?.error.message ?? ""))}` : "";
+  const failure = outcome === "DEAD" ? failures.at(-1) : undefined;
+  const error = failure === undefined ? "" : `: ${bidiIsolate(summarizeError(failure.error))}`;
 
   return (
     <li>

@@ -6,7 +6,7 @@
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
-import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, sentence, sentences } from "../../src/text/prose.ts";
@@ -263,8 +263,8 @@ function Row(props: {
 function useRunError(spot: Hotspot | undefined): string | undefined {
   const { timerId = "", runId } = spot?.failed ?? {};
   const { key, value } = useLive(runId, () => callApi("run.explain", { id: timerId, runId: runId ?? "" }));
-  const message = runId !== undefined && key === runId ? value?.entry?.failures.at(-1)?.error.message : undefined;
-  return message && bidiIsolate(summarizeMessage(message));
+  const error = runId !== undefined && key === runId ? value?.entry?.failures.at(-1)?.error : undefined;
+  return error && bidiIsolate(summarizeError(error));
 }
 
 /** Finds the closest mark within `hoverRadius`, with a slight bias toward problems. */

@@ -1,10 +1,12 @@
-/** Checks a waiting job's page in Chromium. */
+/** Checks the pages of jobs with steps in Chromium. */
 
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { equal, is } from "uvu/assert";
+import { equal, is, match } from "uvu/assert";
 import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { NonRetriableError, type RunContext } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
 import { defineRefund, untilWaiting } from "../support/refund-task.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
@@ -62,5 +64,199 @@ test("only an operator of a job's tenant can send its signal, and Run now warns 
   is((await acme.jobs.finished("b")).result, "expired");
   equal(rig.errors, []);
 });
+
+test("Retry says what it skips, and resumes, goes back to a step, or starts over", async () => {
+  await using shop = await openShop();
+  const { rig, calls } = shop;
+  const { page } = rig;
+  await shop.addDeadOrder("a");
+
+  await shop.open("job/a");
+  await rig.waitForText('In step "ship".');
+  equal(await shop.timeline(), ["reserve Completed", "charge Completed", "ship Failed"]);
+
+  for (const [choice, text, expected] of [
+    ["Resume", 'Skips "reserve" and "charge".', ["ship"]],
+    ["From a step", 'Skips "reserve". Runs "charge" again', ["charge", "ship"]],
+    ["Start over", "Runs every step again", ["reserve", "charge", "ship"]],
+  ] as const) {
+    calls.length = 0;
+    await rig.button("Retry…").click();
+    is(await page.getByRole("radio", { name: "Resume" }).isChecked(), true);
+    if (choice === "From a step") await page.getByLabel("Step", { exact: true }).selectOption("charge");
+    else await page.getByRole("radio", { name: choice }).check();
+    await rig.waitForText(text);
+    if (choice === "From a step") await rig.assertUsable();
+
+    await rig.confirm("Retry job");
+    await shop.kron.jobs.finished("a");
+    equal(calls, expected);
+    await page.reload();
+    if (choice === "From a step")
+      equal(await shop.timeline(), [
+        "reserve Completed",
+        "charge Restarted from here",
+        "charge Completed",
+        "ship Failed",
+      ]);
+  }
+  equal(await shop.timeline(), [
+    "charge Restarted from here",
+    "All steps Started over",
+    "reserve Completed",
+    "charge Completed",
+    "ship Failed",
+  ]);
+
+  await shop.open("queue/order?state=dead");
+  await rig.waitForText('Step "ship": No such address');
+  equal(rig.errors, []);
+});
+
+test("an edit has to say where to start, and only an operator of the job's tenant can make it", async () => {
+  await using shop = await openShop();
+  const { rig, calls } = shop;
+  const { page } = rig;
+  await shop.addDeadOrder("a");
+  await shop.addDeadOrder("b");
+  calls.length = 0;
+
+  await shop.open("job/a");
+  await rig.button("Edit payload and run…").click();
+  await page.getByLabel("Payload (JSON)").fill('{"address":"1 Main St"}');
+  is(await rig.button("Run").getAttribute("aria-disabled"), "true");
+  await page.getByLabel("Step", { exact: true }).selectOption("reserve");
+  await rig.assertUsable();
+  const [request] = await Promise.all([page.waitForRequest(/job\.update/), rig.confirm("Run")]);
+  is((await shop.kron.jobs.finished("a")).result, "1 Main St");
+  equal(calls, ["reserve", "charge", "ship"]);
+
+  const edit = { ...request.postDataJSON(), id: "b", requestId: undefined };
+  const retry = { action: "retry", ids: ["b"], startOver: true };
+  for (const [call, access, data, code] of [
+    ["job.update", { role: "reader" }, edit, "KRON_FORBIDDEN"],
+    ["job.change", { role: "reader" }, retry, "KRON_FORBIDDEN"],
+    ["job.update", { role: "operator", tenant: "globex" }, edit, "KRON_JOB_NOT_FOUND"],
+    ["job.update", { role: "operator" }, { id: "b", options: { payload: {}, startOver: true } }, "KRON_OPTION_INVALID"],
+  ] as const) {
+    const headers = { ...request.headers(), "x-access": JSON.stringify(access) };
+    const response = await page.request.post(request.url().replace("job.update", call), { headers, data });
+    is((await response.json()).error.code, code);
+  }
+  equal((await shop.kron.jobs.get("b"))?.steps, ["reserve", "charge"]);
+
+  // An edit that wasn't followed by a retry isn't in the history.
+  await shop.kron.jobs.update("b", { payload: { address: "2 Main St" } }, { from: "charge" });
+  await shop.open("job/b");
+  await rig.button("Retry…").click();
+  await page.getByText('Skips "reserve".', { exact: true }).waitFor();
+  equal(rig.errors, []);
+});
+
+test("a bulk retry skips a job that would only replay a failure, and links to the retry that works", async () => {
+  await using shop = await openShop();
+  const { rig, calls } = shop;
+  const { page } = rig;
+  await shop.addDeadOrder("a");
+  await shop.addDeadOrder("b");
+  await shop.addDeadOrder("refunded", { refunds: true });
+
+  await shop.open("queue/order?state=dead");
+  await page.getByLabel("Select this page").check();
+  await rig.button("Retry…").click();
+  await rig.waitForText("Skips 1 job, because it would only replay");
+  await rig.assertUsable();
+  const href = await page.getByRole("dialog").getByRole("link", { name: "refunded" }).getAttribute("href");
+  await rig.confirm("Retry 2 jobs");
+  match(await page.locator(".result:focus").innerText(), "Queued 2 jobs. Skipped 1 job");
+  await Promise.all(["a", "b"].map((id) => shop.kron.jobs.finished(id)));
+
+  calls.length = 0;
+  await shop.open(String(href).replace(/^.*#\//, ""));
+  await rig.button("Retry…").click();
+  await rig.waitForText('already handled the failure of "ship"');
+  is(await page.getByRole("radio", { name: "Resume" }).count(), 0);
+  is(await rig.button("Retry job").getAttribute("aria-disabled"), "true");
+  await page.getByLabel("Step", { exact: true }).selectOption("charge");
+  await rig.confirm("Retry job");
+  await shop.kron.jobs.finished("refunded");
+  equal(calls, ["charge", "ship", "refund"]);
+  equal(rig.errors, []);
+});
+
+test("a signal says so if the job has moved on to another wait", async () => {
+  await using shop = await openShop();
+  const { kron, rig } = shop;
+  await kron.enqueue("contract", {}, { id: "a" });
+  await untilWaiting(kron.jobs, "a");
+
+  await shop.open("job/a");
+  await rig.button("Send signal…").click();
+  await kron.jobs.promote("a");
+  await until(async () => (await kron.jobs.get("a"))?.waitingFor?.name === "escalation", "the second wait");
+  await rig.confirm("Send signal");
+  await rig.waitForText('still waiting for a different signal, "escalation"');
+});
+
+interface Order {
+  readonly address?: string;
+  readonly refunds?: boolean;
+}
+
+/** Serves a shop whose orders can't ship without an address. `calls` lists the steps that have run. */
+async function openShop() {
+  const kron = createKron({ dataDir: freshDirectory() });
+  const calls: string[] = [];
+  kron.task("order", { retry: false }, async ({ payload, step }: RunContext<Order>) => {
+    const record = (name: string): void => void calls.push(name);
+    const address = await step("reserve", () => {
+      record("reserve");
+      return payload.address;
+    });
+    await step("charge", () => record("charge"));
+
+    try {
+      await step("ship", () => {
+        record("ship");
+        if (address === undefined) throw new NonRetriableError("No such address");
+      });
+    } catch (error) {
+      if (payload.refunds) await step("refund", () => record("refund"));
+      throw error;
+    }
+    return address;
+  });
+  kron.task("contract", async ({ waitFor }) => {
+    return (await waitFor("signature", { timeout: "3d" })) ?? (await waitFor("escalation", { timeout: "3d" }));
+  });
+  await kron.start();
+
+  const authorize = ({ headers }: { headers: Record<string, unknown> }): DashboardAccess =>
+    JSON.parse(String(headers["x-access"] ?? '{"role":"operator"}'));
+  const server = createServer(dashboard(kron, { authorize })).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const browser = await startChromium();
+  const rig = await PageRig.create(browser);
+
+  return {
+    kron,
+    rig,
+    calls,
+    open: (path: string) => rig.open(`http://127.0.0.1:${(server.address() as AddressInfo).port}/#/${path}`),
+    async addDeadOrder(id: string, order: Order = {}): Promise<void> {
+      await kron.enqueue("order", order, { id });
+      is((await kron.jobs.finished(id)).state, "dead");
+    },
+    async timeline(): Promise<string[]> {
+      const list = rig.page.getByRole("list", { name: "Steps" });
+      await list.waitFor();
+      const texts = await list.locator("li > span").allInnerTexts();
+      return (await list.locator("bdi").allInnerTexts()).map((name, index) => `${name} ${texts[index]}`);
+    },
+    async [Symbol.asyncDispose](): Promise<void> {
+      for (const resource of [browser, server, kron]) await resource[Symbol.asyncDispose]();
+    },
+  };
+}
 
 test.run();

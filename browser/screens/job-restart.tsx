@@ -1,0 +1,144 @@
+/** Asks what a retry does with a job's steps or cursor: resume, go back to a step, or start over. */
+
+import type { VNode } from "preact";
+import { useId, useMemo, useState } from "preact/hooks";
+import type { JobRow } from "../../src/contract/results/job-views.ts";
+import { describeJobResult } from "../../src/contract/text/job-text.ts";
+import { describeReplayedFailure, describeRestart } from "../../src/contract/text/step-text.ts";
+import type { RestartOptions } from "../../src/core/model/runs/restart.ts";
+import type { LedgerView } from "../../src/core/views/views.ts";
+import { shortId, withoutBidiControls } from "../../src/text/prose.ts";
+import { ConfirmDialog, type DialogProps } from "../actions.tsx";
+import type { WithChildren } from "../components.tsx";
+import { callApi, newRequestId } from "../connection.ts";
+import { StartNote, useRetryPreview } from "../queues/job-actions.tsx";
+
+type Choice = "resume" | "from" | "startOver";
+
+/** Retries a job that has progress. */
+export function RetryDialog(
+  props: DialogProps & {
+    readonly job: JobRow;
+    readonly progress: LedgerView;
+    readonly onResult: (message: string) => void;
+  },
+): VNode {
+  // The choices describe the job as it was when the dialog opened.
+  const [{ job, progress }] = useState(props);
+  const { id, queue, state } = job;
+  const { restart, fields } = useRestart(job, progress, "retry");
+  const requestId = useMemo(newRequestId, [JSON.stringify(restart)]);
+
+  const retry = async (): Promise<void> => {
+    const [item] = (await callApi("job.change", { action: "retry", ids: [id], state: [state], ...restart, requestId }))
+      .items;
+    if (item?.changed !== true) throw new Error(item?.reason ?? describeJobResult("retry", state, id, 0));
+    props.onResult(describeJobResult("retry", state, id, 1));
+  };
+
+  return (
+    <ConfirmDialog
+      title={`Retry ${shortId(id)}?`}
+      description="It gets a fresh set of attempts."
+      confirmLabel="Retry job"
+      isDisabled={restart === undefined}
+      close={props.close}
+      onConfirm={retry}
+    >
+      {fields}
+      {queue !== undefined && <StartNote queue={queue} action="retry" />}
+    </ConfirmDialog>
+  );
+}
+
+/**
+ * Returns the fields, and the options that they select, which are undefined until the user has chosen. Only a retry that
+ * can resume has a default, since Kron can't know which steps used the old payload, or which ones were undone.
+ */
+export function useRestart(
+  job: JobRow,
+  progress: LedgerView | undefined,
+  purpose: "retry" | "edit",
+): { readonly restart: RestartOptions | undefined; readonly fields: VNode | undefined } {
+  const { id, queue, state, timerId, error } = job;
+  const { restartPoints = [] } = progress ?? {};
+  const name = useId();
+  const preview = useRetryPreview(progress && { queue, state, ids: [id] });
+  const [picked, setPicked] = useState<Choice>();
+  const [from, setFrom] = useState(restartPoints.find((step) => step === error?.step) ?? restartPoints.at(-1));
+  if (progress === undefined) return { restart: {}, fields: undefined };
+
+  const canResume = !preview?.replayCount;
+  const wanted = picked ?? (purpose === "retry" ? "resume" : undefined);
+  const choice = wanted === "resume" && !canResume ? undefined : wanted;
+  const options: Record<Choice, RestartOptions> = {
+    resume: purpose === "edit" ? { keepProgress: true } : {},
+    from: { from },
+    startOver: { startOver: true },
+  };
+
+  const radio = (value: Choice) => ({
+    name,
+    isChecked: choice === value,
+    description: describeRestart(progress, options[value]),
+    onPick: () => setPicked(value),
+  });
+  const pickStep = (step: string): void => {
+    setFrom(step);
+    setPicked("from");
+  };
+
+  const fields = (
+    <fieldset class="restart-choices">
+      <legend>Where should it start?</legend>
+      {purpose === "edit" && <p class="soft">Anything that it skips was done with the old payload.</p>}
+      {canResume ? (
+        <Radio {...radio("resume")} label="Resume" />
+      ) : (
+        <p class="box warn" role="status">
+          {describeReplayedFailure(error?.step)}
+        </p>
+      )}
+      {from !== undefined && (
+        <Radio {...radio("from")} label="From a step">
+          <select aria-label="Step" value={from} onChange={({ currentTarget }) => pickStep(currentTarget.value)}>
+            {restartPoints.map((step) => (
+              <option key={step} value={step}>
+                {withoutBidiControls(step)}
+                {step === error?.step && " (failed)"}
+              </option>
+            ))}
+          </select>
+        </Radio>
+      )}
+      {/* The ID of a timer's job is made from its key, so it can't get a new one. */}
+      {timerId === undefined && <Radio {...radio("startOver")} label="Start over" />}
+    </fieldset>
+  );
+  return { restart: choice && options[choice], fields };
+}
+
+function Radio(
+  props: WithChildren & {
+    readonly name: string;
+    readonly label: string;
+    readonly description: string;
+    readonly isChecked: boolean;
+    readonly onPick: () => void;
+  },
+): VNode {
+  const { name, label, description, isChecked, onPick, children } = props;
+  const descriptionId = useId();
+  return (
+    <div>
+      <label>
+        <input type="radio" name={name} checked={isChecked} aria-describedby={descriptionId} onChange={onPick} />
+        {label}
+      </label>
+      {children}
+      <p id={descriptionId} class="soft anywhere">
+        {description}
+      </p>
+    </div>
+  );
+}
