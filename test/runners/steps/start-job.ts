@@ -4,6 +4,11 @@ import { createTestKron } from "../../../src/testing.ts";
 /** Enqueues one job, with the ID "job", on a virtual clock. */
 export async function startJob(handler: Callback, options: TaskOptions = {}, middleware: Middleware[] = []) {
   const kron = await createTestKron({ logger: false, middleware });
+  /** Each line's level and message. */
+  const lines: string[] = [];
+  let progressCount = 0;
+  kron.on("log", ({ level, message }) => void lines.push(`${level} ${message}`));
+  kron.on("job:progress", () => void progressCount++);
   await kron.task("flow", options, handler).enqueue(null, { id: "job" });
 
   /** Resolves to the job's state, and its result or else its error's code or message. */
@@ -12,5 +17,12 @@ export async function startJob(handler: Callback, options: TaskOptions = {}, mid
     const job = await kron.jobs.get("job");
     return [job?.state, job?.result ?? job?.error?.code ?? job?.error?.message];
   };
-  return { kron, runDue: () => run(false), finish: () => run(true), [Symbol.asyncDispose]: () => kron.shutdown() };
+  return {
+    kron,
+    lines,
+    progressCount: () => progressCount,
+    runDue: () => run(false),
+    finish: () => run(true),
+    [Symbol.asyncDispose]: () => kron.shutdown(),
+  };
 }
