@@ -98,4 +98,11 @@ export const restarts: readonly Mutant[] = [
     to: "run",
     killedBy: [api, "shows its edit"],
   },
+  {
+    bug: "restart: a prefetched job can't be edited",
+    file: "src/engine/commands/schedules.ts",
+    from: "isRefusedByPrefetch(engine, existing, error)",
+    to: "false",
+    killedBy: ["engine/scheduling/app-prefetch", "with its updated payload"],
+  },
 ];
