@@ -387,11 +387,12 @@ function toTimerInfo(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone
 function errorLines(error: ErrorInfo | undefined): string[] {
   if (error === undefined) return [];
 
-  const { code, details = {} } = error;
+  const { step, code, details = {} } = error;
   const detailLines = Object.entries(details).map(
     ([field, value]) => `${field}: ${typeof value === "string" ? value : formatJson(value)}`,
   );
-  return [traceOf(error), ...(code === undefined ? [] : [`code: ${code}`]), ...detailLines]
+  const trace = step === undefined ? traceOf(error) : `step "${step}": ${traceOf(error)}`;
+  return [trace, ...(code === undefined ? [] : [`code: ${code}`]), ...detailLines]
     .flatMap((text) => text.split("\n"))
     .map(printable);
 }

@@ -76,9 +76,14 @@ function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts)
   const { error } = facts;
   if (error === undefined) return facts;
 
-  const { name, message, code } = error;
-  const redacted = { name: redactErrorText(name), message: redactErrorText(message) };
-  return { ...facts, error: { ...error, ...redacted, ...(code && { code: redactErrorText(code) }) } };
+  const { name, message, code, step } = error;
+  const redacted = {
+    name: redactErrorText(name),
+    message: redactErrorText(message),
+    ...(code && { code: redactErrorText(code) }),
+    ...(step && { step: redactErrorText(step) }),
+  };
+  return { ...facts, error: { ...error, ...redacted } };
 }
 
 /**
@@ -170,8 +175,9 @@ function issueLine(event: NotifyEvent, { message, nextStep, tenant }: IssueRepor
 }
 
 /** Redacts the result too, because joining an error's lines can put a secret next to the word that gives it away. */
-function formatError({ name, message }: ErrorInfo): string {
-  return redactText(`${name}: ${summarizeMessage(message, maxErrorChars)}`);
+function formatError({ name, message, step }: ErrorInfo): string {
+  const where = step === undefined ? "" : `Step "${step}": `;
+  return redactText(`${where}${name}: ${summarizeMessage(message, maxErrorChars)}`);
 }
 
 function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask, isNode }: NotifiedTimer): string {

@@ -104,6 +104,7 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
       [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
       [cell(outcome.toLowerCase().replace("_", " "), 10), toneOf(outcome)],
       [cell(formatDurationLabel(durationMs), 7, "right"), "dim"],
+      error.step === undefined ? "" : `  step "${error.step}":`,
       `  ${summarizeMessage(error.message) || error.name}`,
     ),
   );
