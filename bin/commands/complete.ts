@@ -113,6 +113,10 @@ async function lookUpCandidates(
         new Date(modifiedMs).toISOString(),
       ]);
     }
+    case "steps": {
+      const job = await tryQueryRuntime(context, ({ client }) => client.call("job.get", { id: timerId }));
+      return (job?.restartPoints ?? []).map((name) => [name, ""]);
+    }
     case "zones":
       return ["UTC", ...Intl.supportedValuesOf("timeZone")].map((zone) => [zone, ""]);
     default:
@@ -229,13 +233,14 @@ function quoteForBash(quote: string, text: string): string {
 /** The kind of value to complete. IDs and time zones are looked up on demand. */
 type ValueSpec =
   | { readonly kind: "words"; readonly words: readonly string[]; readonly isList: boolean }
-  | { readonly kind: "timers" | "logs" | "zones" | "files" | "directories" | "anything" };
+  | { readonly kind: "timers" | "logs" | "steps" | "zones" | "files" | "directories" | "anything" };
 type ValueKind = Exclude<ValueSpec["kind"], "words">;
 
 /** Keyed by the placeholder in the usage, or by the flag where the placeholder is ambiguous. */
 const valueKinds: Readonly<Record<string, ValueKind>> = {
   timer: "timers",
   job: "timers",
+  step: "steps",
   zone: "zones",
   directory: "directories",
   file: "files",
@@ -263,7 +268,7 @@ interface CompletionContext {
   readonly value: ValueSpec;
   /** The part of the typed word that precedes the value, such as `--state=`. */
   readonly before: string;
-  /** The first positional argument. When completing `--run`, this is the timer ID. */
+  /** The first positional argument. When completing `--run` or `--from`, this is the timer or job ID. */
   readonly firstArgument: string;
   readonly dataDir: string | undefined;
 }

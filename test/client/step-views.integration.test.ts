@@ -1,4 +1,4 @@
-import { equal, is } from "uvu/assert";
+import { equal, is, match } from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../src/client.ts";
 import { untilWaiting } from "../support/refund-task.ts";
@@ -28,6 +28,47 @@ test("a waiting one-time timer has its timeline, its wait, and its own payload",
   is(typeof timeline?.[0]?.atMs, "number");
   const timer = await client.timers.get("a");
   equal([timer?.payload, timer?.followUp, timer?.options.payload], ["first", { payload: "second" }, "second"]);
+});
+
+test("a refused retry or edit names the fields to send, but the client's hint keeps its own options", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
+  await using client = new Client(rig.address, { token: adminToken });
+  await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
+  let isUp = false;
+  worker.task("order", async ({ step }) => {
+    await step("charge", () => 1);
+    return step("ship", () => (isUp ? "shipped" : Promise.reject(new Error("No courier")))).catch(async (error) => {
+      await step("report", () => null);
+      throw error;
+    });
+  });
+  void worker.run();
+  await client.enqueueMany([{ task: "order", id: "a", payload: "first", retry: false }]);
+  await client.jobs.finished("a");
+  isUp = true;
+
+  const send = async (method: string, path: string, body?: object) => {
+    const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+    const response = await fetch(`http://${rig.address}/v1/jobs/a${path}`, {
+      method,
+      headers,
+      ...(body && { body: JSON.stringify(body) }),
+    });
+    return { status: response.status, ...JSON.parse(await response.text()) };
+  };
+  const job = await send("GET", "");
+  equal([job.error.step, job.restart_points.slice(0, 2)], ["ship", ["charge", "ship"]]);
+
+  match((await send("PATCH", "", { payload: "second" })).hint, /"from".*"start_over".*"keep_progress"/);
+  match(await client.jobs.update("a", { payload: "second" }).catch(({ hint }) => hint), /startOver/);
+
+  const { status, details, hint } = await send("POST", "/retry", {});
+  equal([status, details], [409, { needs: "restart", from: "ship" }]);
+  match(hint, '{"start_over": true}');
+  is((await send("POST", "/retry", JSON.parse(/\{.*?\}/.exec(hint)?.[0] ?? ""))).status, 200);
+  is((await client.jobs.finished("a")).result, "shipped");
 });
 
 test.run();

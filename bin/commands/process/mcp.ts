@@ -11,7 +11,9 @@ import { serveStdio } from "@modelcontextprotocol/server/stdio";
 import { filterFields } from "../../../src/contract/operations/fields.ts";
 import type { Operation } from "../../../src/contract/operations/operation.ts";
 import { type InputOf, isList, type MethodName, methodNames, operations } from "../../../src/contract/operations.ts";
+import type { BulkResult } from "../../../src/contract/results/change-results.ts";
 import type { JsonSchema } from "../../../src/contract/schemas/schema.ts";
+import { neededRestartOf, retryHint } from "../../../src/contract/text/restart-hints.ts";
 import { tenantSeparator } from "../../../src/core/model/ids.ts";
 import { optionError, parseChoice, parseInteger, validateOptions } from "../../../src/core/options/option-parser.ts";
 import { builtInTargets } from "../../../src/core/options/target-options.ts";
@@ -78,6 +80,7 @@ const deadlineMs = 50_000;
 const instructions = `A task is a handler with limits, a job is one call of it, and a timer creates jobs on a schedule.
 Timestamps in fields that end in Ms are Unix epoch milliseconds. Durations in options are strings such as "90s" or "2h".
 To run a pending job early, promote it. Retrying a dead job keeps its idempotency key. Triggering a timer creates a new job.
+A retry skips the job's finished "steps". To run one again, pass "from" (one of its "restartPoints") or "startOver" to job_change. Neither undoes anything.
 A job with "waitingFor" is sleeping or waiting for a signal until dueAtMs. Send the signal with job_signal: promoting the job times out its wait.
 The ID of a tenant's timer is <tenant>${tenantSeparator}<name>.
 If a result has "next", pass it as "cursor" to get more. Lists omit stack traces and truncate large items; job_get and job_explain show more.
@@ -264,12 +267,26 @@ async function executeOperation(
     const { items, cursor } = await callOperation(client, name, input, options);
     return { items, next: cursor };
   }
+  if (name === "job.change") return withRetryHint(await client.call(name, input as InputOf<"job.change">, options));
   if (operations[name].kind !== "stream")
     return format(await callOperation(client, name as "timer.list", input, options));
 
   const query = returnsTimers ? { ...input, maxPayloadSize: maxResultChars } : input;
   const { items, next, gaps } = await fetchList(client, name as "timer.list", query, options);
   return { items: items.map(format), next, ...gaps };
+}
+
+/** Adds the arguments that would retry the first job that needs a restart. */
+function withRetryHint(result: BulkResult): object {
+  const item = result.items.find(({ details }) => neededRestartOf(details) !== undefined);
+  if (item === undefined) return result;
+
+  const retry = { action: "retry", ids: [item.id], allTenants: item.id.includes(tenantSeparator) || undefined };
+  const hint = retryHint(
+    neededRestartOf(item.details)?.from,
+    (restart) => `job_change ${JSON.stringify({ ...retry, ...restart })}`,
+  );
+  return { ...result, hint };
 }
 
 /** Removes the payload from the timer's options, since the timer already has it at the top level. */

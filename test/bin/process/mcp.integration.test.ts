@@ -8,6 +8,7 @@ import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { Operation } from "../../../src/contract/operations/operation.ts";
 import { operations } from "../../../src/contract/operations.ts";
 import { runIdOf } from "../../support/inspect.ts";
+import { defineOrder } from "../../support/order-task.ts";
 import { defineRefund, untilWaiting } from "../../support/refund-task.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -261,11 +262,34 @@ test("shows a job's steps and wait, and sends its signal", async () => {
   await using agent = await connectAgent(dataDir, "--allow-changes");
   const { timeline, waitingFor } = await agent.call("job_get", { id: "a" });
   equal([timeline[0].name, waitingFor], ["ask", { kind: "signal", name: "approval" }]);
+  is((await agent.call("job_signal", { id: "a", name: "aproval" })).waitingFor, "approval");
   equal(await agent.call("job_signal", { id: "a", name: "approval", value: { by: "ada" } }), {
     id: "a",
     changed: true,
   });
   equal((await kron.jobs.finished("a")).result, { by: "ada" });
+});
+
+test("a refused retry has arguments that work, and an edit can restart a job", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir });
+  const { fail, calls } = defineOrder(kron);
+  await kron.start();
+  await using agent = await connectAgent(dataDir, "--allow-changes");
+
+  await fail("a", { zip: "10001", reports: true });
+  is((await agent.call("job_get", { id: "a" })).error.step, "ship");
+  const { changedCount, hint } = await agent.call("job_change", { action: "retry", ids: ["a"] });
+  is(changedCount, 0);
+  await agent.call("job_change", JSON.parse(/\{.*?\}/.exec(hint)?.[0] ?? ""));
+  equal([(await kron.jobs.finished("a")).result, calls], ["10001", ["ship"]]);
+
+  await fail("b", { zip: "00000" });
+  const options = { payload: { zip: "10001" } };
+  match((await agent.call("job_update", { id: "b", options })).error.hint, /startOver/);
+  await agent.call("job_update", { id: "b", options, from: "label" });
+  await agent.call("job_change", { action: "retry", ids: ["b"] });
+  equal([(await kron.jobs.finished("b")).result, calls], ["10001", ["label", "ship"]]);
 });
 
 test.run();

@@ -1,10 +1,11 @@
 import { equal, is, match, not } from "uvu/assert";
+import { defineOrder } from "../../support/order-task.ts";
 import { defineRefund, untilWaiting } from "../../support/refund-task.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { KronProcess, kronAsync } from "../kron-process.ts";
 
-const test = suite("kron job signal and watch");
+const test = suite("kron job, with steps");
 
 test("a tenant's waiting job is shown, signaled while Kron is stopped, and watched through the restart", async () => {
   const dataDir = freshDirectory();
@@ -23,6 +24,7 @@ test("a tenant's waiting job is shown, signaled while Kron is stopped, and watch
     match(stdout, /ask +Completed\n.*approval +Waiting/);
     not.match(stdout, "private");
     match((await job("list")).stdout, "signal approval");
+    match((await job("signal", "a", "aproval")).stdout, /different signal, ".?approval/);
     await first.shutdown();
 
     for (const [by, changed] of [
@@ -44,6 +46,60 @@ test("a tenant's waiting job is shown, signaled while Kron is stopped, and watch
   } finally {
     watcher.child.kill();
   }
+});
+
+async function startShop() {
+  const dataDir = freshDirectory();
+  const kron = createKron({ dataDir });
+  const order = defineOrder(kron);
+  await kron.start();
+  const cli = (...args: string[]) => kronAsync([...args, "--data-dir", dataDir]);
+  return { ...order, kron, cli, dataDir, [Symbol.asyncDispose]: () => kron.shutdown() };
+}
+
+test("a retry says what it skips, and the job shows its failed step and its restart", async () => {
+  await using shop = await startShop();
+  const { kron, cli, calls } = shop;
+  await shop.fail("a", { zip: "10001" });
+
+  const preview = await cli("job", "retry", "a", "--dry-run");
+  match(preview.stdout, /Skips "charge" and "label"/);
+  match(preview.stderr, /--from <step> or --start-over/);
+  is((await cli("job", "retry", "a", "--from", "label", "--start-over")).exitCode, 2);
+  const words = ["kron", "job", "retry", "a", "--data-dir", shop.dataDir, "--from", "l"];
+  match((await kronAsync(["__complete", "fish", "--", ...words])).stdout, /^label\t/m);
+
+  shop.courier.isUp = false;
+  match((await cli("job", "retry", "a", "--from", "label")).stdout, /Skips "charge"\. Runs "label" again/);
+  await kron.jobs.finished("a");
+  equal(calls, ["label", "ship"]);
+  match((await cli("job", "show", "a")).stdout, /label +Restarted.*\n.*label +Completed\n.*ship +Failed/);
+  is(JSON.parse((await cli("job", "show", "a", "--json")).stdout).job.error.step, "ship");
+  match((await cli("job", "history", "a")).stdout, 'step "ship"');
+  match((await cli("events", "--type", "RUN_DEAD", "--since", "1h")).stdout, 'step "ship"');
+});
+
+test("a refused retry prints a command that works", async () => {
+  await using shop = await startShop();
+  await shop.fail("a", { zip: "10001", reports: true });
+
+  const { exitCode, stdout, stderr } = await shop.cli("job", "retry", "a");
+  is(exitCode, 1);
+  not.match(stdout + stderr, /startOver|keepProgress/);
+  const [, command = ""] = /`kron (.*?)`/.exec(stderr) ?? [];
+  is((await shop.cli(...command.split(" "))).exitCode, 0, stderr);
+  equal([(await shop.kron.jobs.finished("a")).result, shop.calls], ["10001", ["ship"]]);
+});
+
+test("a refused edit names the flags, and one of them repairs the job", async () => {
+  await using shop = await startShop();
+  await shop.fail("a", { zip: "00000" });
+  const update = ["job", "update", "a", "--payload", '{"zip":"10001"}'];
+
+  match((await shop.cli(...update)).stderr, /--from <step>.*--start-over.*--keep-progress/);
+  is((await shop.cli(...update, "--from", "label")).exitCode, 0);
+  is((await shop.cli("job", "retry", "a")).exitCode, 0);
+  equal([(await shop.kron.jobs.finished("a")).result, shop.calls], ["10001", ["label", "ship"]]);
 });
 
 test.run();
