@@ -88,7 +88,8 @@ export class Poller {
     try {
       if (this.#source === undefined) throw new Error("Not connected to Kron");
       const result = await this.#source.execute(action);
-      dispatch(typeof result === "string" ? { kind: "done", text: result } : { kind: "confirm", ...result });
+      if (typeof result === "string") dispatch({ kind: "done", text: result });
+      else dispatch("choices" in result ? { kind: "choose", ...result } : { kind: "confirm", ...result });
     } catch (error) {
       dispatch({ kind: "failed", text: messageOf(error) });
     }

@@ -9,9 +9,10 @@ import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../contract/text/job-text.ts";
 import type { Health } from "../core/health/health.ts";
 import type { RunOutcome } from "../core/model/runs/outcome.ts";
+import type { RestartOptions } from "../core/model/runs/restart.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
 
-/** A user action. `kind` is the name of the API operation, except for `job.change` and `jobs.change`. */
+/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.retry`, and `jobs.change`. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "timer.change"; readonly input: InputOf<"timer.change"> }
@@ -20,6 +21,14 @@ export type Action =
   | { readonly kind: "queue.update"; readonly input: InputOf<"queue.update"> }
   | { readonly kind: "queue.resume"; readonly queue: string }
   | { readonly kind: "job.change"; readonly action: JobAction; readonly state: JobState; readonly id: string }
+  /** Without `restart`, this only finds out how the job can be retried. `json` is a new payload. */
+  | {
+      readonly kind: "job.retry";
+      readonly id: string;
+      readonly state: JobState;
+      readonly json?: string;
+      readonly restart?: RestartOptions;
+    }
   | { readonly kind: "job.copy"; readonly id: string; readonly task: string }
   | { readonly kind: "job.signal"; readonly id: string; readonly name: string; readonly json: string }
   /** Without `confirmedCount`, this only counts the jobs. */
@@ -39,6 +48,22 @@ export interface Confirmation {
   readonly details?: readonly string[];
   /** If set, the user confirms by typing this instead of pressing `y`. */
   readonly textToType?: string;
+  readonly action: Action;
+}
+
+/** Several ways to do something. The user picks one, and confirms it. */
+export interface Question {
+  readonly prompt: string;
+  readonly details: readonly string[];
+  readonly choices: readonly Choice[];
+  /** An index into `choices`, or -1 if none is safe to suggest. */
+  readonly selected: number;
+}
+
+export interface Choice {
+  readonly label: string;
+  /** Shown while it's selected. */
+  readonly description: string;
   readonly action: Action;
 }
 
@@ -90,7 +115,7 @@ export interface Source {
    * Runs an action. Resolves to a one-line result, or to a confirmation prompt after a dry run. Rejects if the action
    * fails.
    */
-  execute(action: Action): Promise<string | Confirmation>;
+  execute(action: Action): Promise<string | Confirmation | Question>;
   /** Registers a listener that's called once when the connection closes. */
   onClose(listener: (reason: string) => void): void;
   close(): Promise<void>;
@@ -138,6 +163,8 @@ export interface JobInfo extends JobDetails {
   readonly fields: readonly (readonly [name: string, value: string])[];
   /** Its latest error with the stack trace, or empty if there is none. */
   readonly errorLines: readonly string[];
+  /** Its payload, in the JSON that `job.retry` takes. */
+  readonly payloadJson?: string | undefined;
   readonly scanMs: number;
 }
 

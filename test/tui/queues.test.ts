@@ -167,8 +167,12 @@ test("offers the dashboard's actions in each state, for one job or for the whole
     ] as const) {
       const model = listOf(state);
       const jobs = { queue: "media", query: "", asOfMs: nowMs };
-      equal(actionsOf(model, key), [], "a live list always asks first");
-      equal(actionsOf(model, key, "y"), action ? [{ kind: "job.change", action, state, id: jobAt(0, state).id }] : []);
+      const { id } = jobAt(0, state);
+      // Without `restart`, a retry only fetches its question.
+      const asked = action === "retry" ? [{ kind: "job.retry", id, state }] : [];
+      const confirmed = action && action !== "retry" ? [{ kind: "job.change", action, state, id }] : [];
+      equal(actionsOf(model, key), asked, "a live list always asks first");
+      equal(actionsOf(model, key, "y"), [...asked, ...confirmed]);
       equal(actionsOf(model, key.toUpperCase()), action ? [{ kind: "jobs.change", action, state, jobs }] : []);
       equal(actionsOf(after(model, { kind: "lost", reason: "gone" }), key, "y", key.toUpperCase()), []);
     }
@@ -250,6 +254,20 @@ test("a waiting job shows its steps, takes a signal, and asks before it's timed 
 
   const sleeping = after(opened, jobResponse({ ...job, waitingFor: { kind: "sleep", name: "nap" } }));
   equal(actionsOf(sleeping, ..."s:signal 1", "enter", "y"), []);
+});
+
+test("a long list of choices scrolls, and only a selected one can be confirmed", () => {
+  const choices = Array.from({ length: 40 }, (_, at) => ({
+    label: `Retry from page-${at}`,
+    description: `Skips ${at} steps.`,
+    action: { kind: "job.retry", id: "a", state: "dead", restart: { from: `page-${at}` } } as const,
+  }));
+  const model = after(listOf("dead"), { kind: "choose", prompt: "Retry a?", details: [], choices, selected: -1 });
+
+  equal(actionsOf(model, "y"), []);
+  equal(actionsOf(model, "down", "n", "y"), []);
+  equal(actionsOf(model, "y", "down", "down", "y"), [choices[1]?.action]);
+  match(text(after(model, ...keys("end"))), /Retry a\?[\s\S]*› Retry from page-39[\s\S]*Skips 39 steps/);
 });
 
 test.run();

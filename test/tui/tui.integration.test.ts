@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { is, match, ok } from "uvu/assert";
+import { equal, is, match, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { kron, scratchDirectory } from "../bin/command-line.ts";
@@ -8,6 +8,8 @@ import { superviseRelease, writeRelease } from "../supervisor/releases.ts";
 import { killAllSupervisors, Supervised } from "../supervisor/supervised.ts";
 import { startWithLeftoverTimer } from "../support/leftover-timer.ts";
 import { failNightlyReports } from "../support/nightly-reports.ts";
+import { defineOrder } from "../support/order-task.ts";
+import { createKron } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "./tmux.ts";
@@ -79,6 +81,42 @@ terminalTest("cancels an undeclared timer from its warning", async () => {
   } finally {
     await app.shutdown();
   }
+});
+
+terminalTest("retries a job from a step, and with a new payload", async () => {
+  const directory = join(scratchDirectory(), "orders");
+  await using app = createKron({ dataDir: directory });
+  const { fail, calls, courier } = defineOrder(app);
+  await app.start();
+  await fail("order:1", { zip: "00000", reports: true });
+  courier.isUp = false;
+
+  terminal = new Terminal(["tui", "--data-dir", directory]);
+  await terminal.shows(/● live[\s\S]*dead/);
+  terminal.press("Enter");
+  await terminal.shows(/order:1/);
+  terminal.press("r");
+  await terminal.shows(/only\s[\s\S]*replay[\s\S]*› Retry from "ship"[\s\S]*Skips "charge" and "label"/);
+  terminal.press("y");
+  await until(async () => calls.length > 0 && (await app.jobs.get("order:1"))?.state === "dead", "it fails again");
+  equal(calls.splice(0), ["ship"]);
+
+  courier.isUp = true;
+  terminal.type("/order:1");
+  terminal.press("Enter");
+  await terminal.shows(/› order:1/);
+  terminal.press("Enter");
+  await terminal.shows(/e edit payload/);
+  terminal.press("e");
+  await terminal.shows(/payload \{"zip":"00000"/);
+  terminal.press("C-u");
+  terminal.type('payload {"zip":"10001"}');
+  terminal.press("Enter");
+  await terminal.shows(/New payload[\s\S]*Choose with/);
+  // Nothing is selected yet, so the first `y` does nothing.
+  terminal.press("y", "Down", "Down", "y");
+  await until(async () => (await app.jobs.get("order:1"))?.result === "10001", "it ships to the new address");
+  equal(calls, ["label", "ship"]);
 });
 
 terminalTest("shows data from disk while Kron is stopped, and connects when it starts", async () => {

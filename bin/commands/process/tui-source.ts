@@ -14,6 +14,7 @@ import { lookupId } from "../../../src/core/model/ids.ts";
 import { traceOf } from "../../../src/core/model/runs/logged-error.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import { describeCalendar } from "../../../src/core/time/calendar.ts";
+import { stringifyJson } from "../../../src/core/values/json.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
 import { callOperation, fetchTimerOrJob } from "../../../src/ipc/call-operation.ts";
@@ -34,6 +35,7 @@ import type {
   Query,
   QueryName,
   QueryResult,
+  Question,
   SearchResult,
   Source,
   TimerInfo,
@@ -41,7 +43,7 @@ import type {
 import type { CommandContext } from "../../context.ts";
 import { describeClockChanges } from "../../format/clock-change-text.ts";
 import { formatJson } from "../../format/output.ts";
-import { printable, truncateText } from "../../format/printable.ts";
+import { printable, printableJson, truncateText } from "../../format/printable.ts";
 import {
   errorSummary,
   formatEventDetail,
@@ -58,6 +60,7 @@ import {
 import { type DisplayZone, formatLocalTime } from "../../format/times.ts";
 import { parsePayloadOption } from "../timers/payload-json.ts";
 import { changeJob, changeJobs, fetchJobs, jobDetailRows } from "./tui-queues.ts";
+import { retryJob } from "./tui-retry.ts";
 
 const nextRunCount = 10;
 const historyLimit = 50;
@@ -97,7 +100,7 @@ export class LiveSource implements Source {
     return this.#fetchers[name](query, signal);
   }
 
-  async execute(action: Action): Promise<string | Confirmation> {
+  async execute(action: Action): Promise<string | Confirmation | Question> {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
@@ -119,12 +122,15 @@ export class LiveSource implements Source {
         return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: longCallTimeoutMs }));
       case "job.change":
         return changeJob(client, action);
+      case "job.retry":
+        return retryJob(client, action);
       case "jobs.change":
         return changeJobs(client, action, this.#zone);
       case "job.signal": {
         const { id, name, json } = action;
-        const { changed } = await client.call(action.kind, { id, name, value: parsePayloadOption(json, "the value") });
-        return describeSignalResult(name, changed);
+        const value = parsePayloadOption(json, "the value");
+        const { changed, waitingFor } = await client.call(action.kind, { id, name, value });
+        return describeSignalResult(name, changed, waitingFor);
       }
       case "job.copy": {
         const copyId = `${action.task.slice(0, 100)}:copy:${randomId(systemRandom(), 6)}`;
@@ -188,7 +194,9 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         const details = await client.call("job.explain", { id }, { signal });
         const error =
           details.job.error && ((details.run ?? details.history[0])?.failures.at(-1)?.error ?? details.job.error);
-        return { ...details, fields: jobDetailRows(details, zone), errorLines: errorLines(error) };
+        const payloadJson =
+          details.payload === undefined ? undefined : printableJson(stringifyJson(details.payload, "tagged"));
+        return { ...details, fields: jobDetailRows(details, zone), errorLines: errorLines(error), payloadJson };
       }),
     async upcoming(limit, signal) {
       const query = { sort: "next", state: ["scheduled", "running"], omitJobs: true, limit } as const;

@@ -10,8 +10,7 @@ import {
   isStalled,
   pipelineLines,
 } from "../../contract/text/job-text.ts";
-import { describeTimeline, timelineLines } from "../../contract/text/step-text.ts";
-import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
+import { describeTimeline, summarizeError, timelineLines } from "../../contract/text/step-text.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
 import { wrapText } from "../../text/width.ts";
@@ -104,8 +103,7 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
       [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
       [cell(outcome.toLowerCase().replace("_", " "), 10), toneOf(outcome)],
       [cell(formatDurationLabel(durationMs), 7, "right"), "dim"],
-      error.step === undefined ? "" : `  step "${error.step}":`,
-      `  ${summarizeMessage(error.message) || error.name}`,
+      `  ${summarizeError(error)}`,
     ),
   );
 }

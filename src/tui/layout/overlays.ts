@@ -5,8 +5,9 @@ import { displayWidth, wrapText } from "../../text/width.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
-import { awaitedSignal, canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
+import { awaitedSignal, canCopyJob, canEditPayload, selectedJobActions } from "../model/queue-commands.ts";
 import { selectedItem, selectedLeftoverTimerId, selectedQueue } from "../model/queues.ts";
+import type { Question } from "../source.ts";
 import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
 
 type KeyHint = readonly [key: string, label: string];
@@ -23,6 +24,8 @@ export function keyHints(model: Model): KeyHints {
     case "confirm":
       if (overlay.textToType !== undefined) return { "↵": "confirm", Esc: "close" };
       return { y: "yes", n: "no" };
+    case "choose":
+      return { "↑↓": "choose", ...(overlay.selected >= 0 && { y: "yes" }), n: "no" };
     case "filter":
     case "jobFilter":
       return { "↵": "apply", Esc: "cancel" };
@@ -83,7 +86,12 @@ function viewKeys(model: Model): KeyHints {
       };
     }
     case "job":
-      return { Esc: "back", ...(awaitedSignal(model) !== undefined && { s: "send signal" }), ...jobHints(model) };
+      return {
+        Esc: "back",
+        ...(awaitedSignal(model) !== undefined && { s: "send signal" }),
+        ...jobHints(model),
+        ...(canEditPayload(model) && { e: "edit payload" }),
+      };
     case "timers":
       return { "↵": "open", "/": "filter", s: "sort", f: "state", a: "jobs", ...timerHints(2) };
     case "detail":
@@ -156,6 +164,8 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
       return drawBox(body, paletteRows(model, body.length), columns, "Commands");
     case "confirm":
       return drawBox(body, confirmRows(model.overlay, Math.min(72, columns - 4)), columns, "Confirm");
+    case "choose":
+      return drawBox(body, questionRows(model.overlay, body.length - 2, Math.min(72, columns - 4)), columns, "Confirm");
     default:
       return [...body];
   }
@@ -171,6 +181,29 @@ function confirmRows(overlay: Extract<Overlay, { readonly kind: "confirm" }>, wi
       ? row(["y", "accent"], " yes   ", ["n", "accent"], " no")
       : row("Type ", [textToType, "accent"], " to confirm: ", [`${text}▏`, "strong"]),
   ];
+}
+
+/** The list scrolls, so that there's always room to say what the selected choice does. */
+function questionRows({ prompt, details, choices, selected }: Question, maxRows: number, width: number): Row[] {
+  const wrap = (text: string) => wrapText(text, width, { breaksWords: true });
+  const above = [
+    ...wrap(prompt).map((line) => row([line, "strong"])),
+    ...details.flatMap(wrap).map((line) => row(line)),
+  ];
+  const descriptions = choices.map(({ description }) => wrap(description));
+  // The box keeps its height as the selection moves.
+  const descriptionHeight = Math.max(...descriptions.map(({ length }) => length));
+  const description = descriptions[selected] ?? ["Choose with ↑ and ↓."];
+
+  const height = Math.max(1, maxRows - above.length - descriptionHeight - 2);
+  const top = Math.max(0, Math.min(selected - Math.floor(height / 2), choices.length - height));
+  const list = choices.slice(top, top + height).map(({ label }, at) => {
+    const isSelected = top + at === selected;
+    return row([isSelected ? "› " : "  ", "accent"], [cell(label, width - 2), isSelected ? "strong" : "plain"]);
+  });
+
+  const below = Array.from({ length: descriptionHeight }, (_, at) => row(description[at] ?? ""));
+  return [...above, row(), ...list, row(), ...below];
 }
 
 /** Returns the lines of an error that fit, starting at the scroll position. */
@@ -209,7 +242,8 @@ function paletteRows(model: Model, height: number): Row[] {
   });
 
   if (matches.length === 0) lines.push(row([cell("  No matching commands", 62), "dim"]));
-  return [row([":", "accent"], [cell(`${overlay.text}▏`, 61), "strong"]), ...lines];
+  const input = wrapText(`${overlay.text}▏`, 61, { breaksWords: true }).slice(-maxRows);
+  return [...input.map((line, at) => row([at === 0 ? ":" : " ", "accent"], [cell(line, 61), "strong"])), ...lines];
 }
 
 /** Draws `content` in a box centered over `body`. */

@@ -3,6 +3,8 @@
 import type { Action, Confirmation } from "../source.ts";
 import type { Model, UpdateResult } from "./model.ts";
 
+/** The most characters that a text input takes. */
+export const maxInputLength = 1_000;
 const noticeMs = 6_000;
 
 /** Returns a result that only changes the model. */

@@ -7,8 +7,16 @@ import { defaultJobState } from "../../contract/text/queue-text.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { capitalize } from "../../text/prose.ts";
-import type { Action, TimerAction, TimerInfo, TimerSort } from "../source.ts";
-import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
+import type { Action, Question, TimerAction, TimerInfo, TimerSort } from "../source.ts";
+import {
+  askToConfirm,
+  maxInputLength,
+  openPalette,
+  runAction,
+  showNotice,
+  withoutEffects,
+  zoomStep,
+} from "./actions.ts";
 import { handleInstancesKey } from "./instances.ts";
 import {
   bodyRows,
@@ -33,14 +41,13 @@ import {
   handleJobKey,
   handleQueueKey,
   handleQueueOverrideKey,
+  retryWithPayload,
   signalJob,
   togglePause,
   withQueue,
 } from "./queue-commands.ts";
 import { filterJobs, openQueue, openSearchResult, openTab, selectedLeftoverTimerId } from "./queues.ts";
 import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
-
-const maxInputLength = 200;
 
 /** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
 type SingleAction = Extract<Action, { readonly kind: TimerAction | "journal.compact" | "supervisor.reload" }>;
@@ -55,6 +62,8 @@ export function handleKey(model: Model, key: string): UpdateResult {
       return withoutEffects(handleErrorKey(model, key));
     case "confirm":
       return handleConfirmKey(model, key);
+    case "choose":
+      return handleChoiceKey(model, model.overlay, key);
     case "filter":
       return withoutEffects(handleFilterKey(model, key));
     case "search":
@@ -92,6 +101,20 @@ function handleConfirmKey(model: Model, key: string): UpdateResult {
     return withoutEffects({ ...model, overlay: { ...overlay, text: editText(text, key) } });
   // Any other key means no.
   return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", { isError: false });
+}
+
+function handleChoiceKey(model: Model, question: Question, key: string): UpdateResult {
+  const { choices, selected } = question;
+  const delta = scrollDelta(model, key);
+  if (delta !== 0) {
+    const moved = Math.max(0, Math.min(choices.length - 1, selected + delta));
+    return withoutEffects({ ...model, overlay: { ...question, kind: "choose", selected: moved } });
+  }
+
+  if (key !== "y" && key !== "Y")
+    return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", { isError: false });
+  const choice = choices[selected];
+  return choice === undefined ? withoutEffects(model) : runAction(model, choice.action);
 }
 
 function handleFilterKey(model: Model, key: string): Model {
@@ -557,6 +580,14 @@ function signalEntry(text: string): PaletteEntry | undefined {
   return { name: "signal", description: "a JSON value (default: true)", run: (model) => signalJob(model, json) };
 }
 
+/** Parses a command such as `payload {"order":43}`. Returns undefined for any other text. */
+function payloadEntry(text: string): PaletteEntry | undefined {
+  if (!text.startsWith("payload ")) return undefined;
+
+  const json = text.slice("payload ".length).trim();
+  return { name: "payload", description: "retry with this JSON", run: (model) => retryWithPayload(model, json) };
+}
+
 /**
  * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `run` receives their values.
  * A key without a value gets an empty string.
@@ -594,7 +625,8 @@ function entryWithArgs(
  * timers each.
  */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
-  const selection = selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text) ?? signalEntry(text);
+  const selection =
+    selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text) ?? signalEntry(text) ?? payloadEntry(text);
   if (selection !== undefined) return [selection];
 
   const word = text.trim().toLowerCase();

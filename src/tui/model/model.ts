@@ -16,6 +16,7 @@ import type {
   Query,
   QueryName,
   QueryResult,
+  Question,
   SearchResults,
   TimerDetail,
   TimerInfo,
@@ -144,6 +145,7 @@ export type Overlay =
   | { readonly kind: "filter"; readonly before: string }
   | { readonly kind: "search" | "jobFilter"; readonly text: string }
   | { readonly kind: "palette"; readonly text: string; readonly selected: number }
+  | ({ readonly kind: "choose" } & Question)
   | ({ readonly kind: "confirm"; readonly text: string } & Confirmation);
 
 /** The complete UI state. */
@@ -284,6 +286,7 @@ export type TuiEvent =
   | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventInfo[] }
   | { readonly kind: "done"; readonly text: string }
   | ({ readonly kind: "confirm" } & Confirmation)
+  | ({ readonly kind: "choose" } & Question)
   | { readonly kind: "failed"; readonly text: string };
 
 export type ResponseEvent = {

@@ -8,6 +8,7 @@ import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
 import {
   appliesTo,
   canCopy,
+  canEditAndRun,
   confirmCopy,
   confirmJobAction,
   type JobAction,
@@ -18,7 +19,15 @@ import { describePausing, describeResuming, formatLimits } from "../../contract/
 import { awaitedSignalOf, confirmSignal } from "../../contract/text/step-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
-import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
+import {
+  askToConfirm,
+  maxInputLength,
+  openPalette,
+  runAction,
+  showNotice,
+  withoutEffects,
+  zoomStep,
+} from "./actions.ts";
 import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts";
 import {
   filterJobs,
@@ -93,6 +102,7 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
     return withoutEffects(switchView(model, job?.from ?? "queues"));
   if (key === "r" || key === "x") return actOnJob(model, key);
   if (key === "c") return copyJob(model);
+  if (key === "e" && canEditPayload(model)) return editPayload(model);
   if (key === "s" && awaitedSignal(model) !== undefined) return openPalette(model, "signal ");
 
   const maxScroll = jobLines(model, model.columns).length - bodyRows(model);
@@ -116,6 +126,8 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
   const action = selectedJobActions(model)[key];
   if (job === undefined || action === undefined) return withoutEffects(model);
 
+  if (action === "retry") return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state });
+
   const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job) };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !needsConfirmation(job, action)) return runAction(model, change);
@@ -137,6 +149,25 @@ function copyJob(model: Model): UpdateResult {
   const action = { kind: "job.copy", id: jobId(job), task: job.task } as const;
   const { title, description } = confirmCopy(action.id);
   return askToConfirm(model, { prompt: title, details: [description], action });
+}
+
+/** Whether `e` applies to the open job. A timer's job gets its payload from its timer. */
+export function canEditPayload(model: Model): boolean {
+  const job = model.view === "job" ? selectedJob(model) : undefined;
+  return job !== undefined && job.timerId === undefined && canEditAndRun(job);
+}
+
+function editPayload(model: Model): UpdateResult {
+  const text = `payload ${model.job?.data?.payloadJson ?? ""}`;
+  if (text.length < maxInputLength) return openPalette(model, text);
+  return showNotice(model, "This payload is too long to edit here. Use `kron job update`", { isError: true });
+}
+
+/** Asks how to retry the open job with a new payload. */
+export function retryWithPayload(model: Model, json: string): UpdateResult {
+  const job = selectedJob(model);
+  if (job === undefined || !canEditPayload(model)) return showNotice(model, "Open a dead job first", { isError: true });
+  return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state, json });
 }
 
 /** Returns the signal that the open job is waiting for. In a list, the selection could move while the user types. */

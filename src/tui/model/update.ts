@@ -6,7 +6,7 @@
 import type { RuntimeStats } from "../../contract/results/results.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import type { EventInfo, EventsQuery, Query, QueryName, TimersQuery, TimersWindow } from "../source.ts";
-import { askToConfirm, showNotice } from "./actions.ts";
+import { askToConfirm, showNotice, withoutEffects } from "./actions.ts";
 import { handleKey } from "./commands.ts";
 import {
   type ClickTarget,
@@ -45,9 +45,12 @@ export function update(model: Model, event: TuiEvent): UpdateResult {
     case "done":
       return showNotice(model, event.text, { isError: false });
     case "confirm":
+    case "choose":
       // Don't let a key press meant for another overlay confirm the action.
       if (model.overlay.kind !== "none") return showNotice(model, "No changes made", { isError: false });
-      return askToConfirm(model, event);
+      return event.kind === "confirm"
+        ? askToConfirm(model, event)
+        : withoutEffects({ ...model, overlay: event, notice: undefined });
     case "failed":
       return showNotice(model, event.text, { isError: true });
     default:
@@ -55,7 +58,7 @@ export function update(model: Model, event: TuiEvent): UpdateResult {
   }
 }
 
-type DataEvent = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "confirm" | "failed" }>;
+type DataEvent = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "confirm" | "choose" | "failed" }>;
 
 function applyDataEvent(model: Model, event: DataEvent): Model {
   switch (event.kind) {
