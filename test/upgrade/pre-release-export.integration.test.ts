@@ -1,9 +1,10 @@
 /** Imports what the last pre-release build printed for `kron export --history`. Never regenerate those files. */
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { kronAsync } from "../bin/kron-process.ts";
+import { type Deployment, deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -45,6 +46,136 @@ test("imports the rest once those are cancelled, and runs its jobs", async () =>
   await mail.resume();
   const receipt = { to: "美咲@example.org", paidAt: new Date(0), cents: 2n ** 60n };
   assert.deepEqual((await kron.jobs.finished("summary")).result, [receipt]);
+});
+
+type Line = Record<string, unknown>;
+
+const parseLines = (text: string): Line[] =>
+  text
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line));
+const exported = parseLines(readFileSync(`${source}/export.jsonl`, "utf8"));
+
+function writeExport(lines: readonly Line[]): string {
+  const path = `${freshDirectory()}.jsonl`;
+  writeFileSync(path, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
+  return path;
+}
+
+/** Returns the runs among an export's lines, without what an import doesn't keep or a later build adds. */
+function runsOf(lines: readonly Line[]): Line[] {
+  return lines
+    .filter(({ kind }) => kind === "history")
+    .map(({ steps, timeline, jobStatus, canRetry, timer, ...run }) => run);
+}
+
+/** The fixture's history, as if these jobs had been evicted, which leaves them without a line of their own. */
+function withEvicted(...ids: readonly unknown[]): Line[] {
+  return exported.filter(({ id }) => !ids.includes(id)).map(({ timers, ...line }) => line);
+}
+
+async function importFile(path: string, ...flags: readonly string[]) {
+  return JSON.parse(await runCli("import", path, "--json", "--on-conflict", "skip", ...flags));
+}
+
+async function checkFinishedJobs(kron: Deployment["kron"]): Promise<void> {
+  kron.queue("mail", { concurrency: 4 });
+  const calls: unknown[] = [];
+  const receipt = kron.task("receipt", { queue: "mail" }, ({ payload }) => calls.push(payload));
+  kron.task("bounce", ({ idempotencyKey }) => idempotencyKey);
+
+  const { state, result, payload } = (await kron.jobs.get("receipt-1")) ?? {};
+  assert.deepEqual([state, result, payload], ["completed", { sentTo: "ada@example.org" }, { to: "ada@example.org" }]);
+  assert.strictEqual((await receipt.enqueue({}, { id: "receipt-1" })).isDuplicate, true);
+  assert.deepEqual(
+    (await kron.timers.history("leap-report")).map((run) => run.result),
+    [{ rows: 12 }],
+  );
+
+  await assert.rejects(kron.jobs.retry("refund-dead"), { code: "KRON_JOB_STATE", message: /"refund-dead".*imported/ });
+  await assert.rejects(kron.jobs.retry("refund-dead", { startOver: true }), { message: /imported/ });
+  await kron.jobs.retry("bounce-1");
+  assert.strictEqual((await kron.jobs.finished("bounce-1")).result, "bounce-1:2027-01-04T15:11:56.719Z");
+  assert.deepEqual(calls, []);
+}
+
+for (const mode of modes.filter((each) => /^(embedded|server|cluster follower|postgres leader)$/.test(each))) {
+  if (skipReasonOf(mode) !== undefined) continue;
+
+  test(`imports the history once, with its finished jobs (${mode})`, async () => {
+    const { kron, cliFlags, close } = await deploy(mode, { history: frozenOptions.history });
+    try {
+      for (const _ of ["first", "again"])
+        assert.strictEqual((await importFile(`${source}/export.jsonl`, ...cliFlags)).historyImported, 9);
+
+      assert.deepEqual(runsOf(parseLines(await runCli("export", "--history", ...cliFlags))), runsOf(exported));
+      assert.match(await runCli("search", "Mailbox", ...cliFlags), /bounce-1/);
+      await checkFinishedJobs(kron);
+      await runCli("doctor", ...cliFlags);
+    } finally {
+      await close();
+    }
+  });
+}
+
+test("this build's export describes evicted jobs, so they survive a second move", async () => {
+  const [first, dataDir] = [freshDirectory(), freshDirectory()];
+  await importFile(`${source}/export.jsonl`, "--data-dir", first);
+  const lines = parseLines(await runCli("export", "--history", "--data-dir", first));
+  await importFile(writeExport(lines), "--data-dir", dataDir);
+
+  await using kron = new Kron({ ...frozenOptions, dataDir });
+  await kron.start();
+  await checkFinishedJobs(kron);
+});
+
+test("a job that has only history lines keeps its ID for any task, and can't be retried", async () => {
+  const dataDir = freshDirectory();
+  await importFile(writeExport(withEvicted("receipt-1", "bounce-1", "onboard-1")), "--data-dir", dataDir);
+
+  await using kron = new Kron({ ...frozenOptions, dataDir });
+  const receipt = kron.task("receipt", () => "sent again");
+  await kron.start();
+
+  const duplicate = await receipt.enqueue({}, { id: "receipt-1" });
+  assert.deepEqual([duplicate.isDuplicate, await duplicate.result()], [true, { sentTo: "ada@example.org" }]);
+  await assert.rejects(kron.jobs.retry("bounce-1"), { code: "KRON_JOB_STATE", message: /imported/ });
+  assert.strictEqual((await receipt.enqueue({}, { id: "bounce-1" })).isDuplicate, true);
+  assert.strictEqual(await (await receipt.enqueue({}, { id: "onboard-1" })).result(), "sent again");
+});
+
+test("resumes an interrupted import, and skips a history that would follow another", async () => {
+  const dataDir = freshDirectory();
+  await importFile(writeExport(exported.toSpliced(-9, 4)), "--data-dir", dataDir);
+  assert.strictEqual((await importFile(`${source}/export.jsonl`, "--data-dir", dataDir)).historyImported, 9);
+
+  const other = writeExport(exported.slice(0, -1));
+  const { stderr } = await kronAsync(["import", other, "--on-conflict", "skip", "--data-dir", dataDir]);
+  assert.match(stderr, /skipped 8 lines of history/);
+  assert.deepEqual(runsOf(parseLines(await runCli("export", "--history", "--data-dir", dataDir))), runsOf(exported));
+});
+
+test("an earlier run doesn't make a waiting job count as finished", async () => {
+  const dataDir = freshDirectory();
+  const earlier = { ...exported.at(-1), timerId: "receipt-2", jobId: "receipt-2" };
+  const { created, historyImported } = await importFile(writeExport([...exported, earlier]), "--data-dir", dataDir);
+  assert.deepEqual([created, historyImported], [6, 9]);
+});
+
+test("an invalid history line fails the whole import", async () => {
+  const dataDir = freshDirectory();
+  const changes = [
+    { outcome: "OK" },
+    { finishedAtMs: "now" },
+    { failures: [{ error: {} }] },
+    { runId: "x" },
+    { timer: 1 },
+  ];
+  const path = writeExport([...exported, ...changes.map((change) => ({ ...exported.at(-1), ...change }))]);
+
+  const { exitCode, stdout } = await kronAsync(["import", path, "--json", "--data-dir", dataDir]);
+  assert.deepEqual([exitCode, JSON.parse(stdout).problemCount, existsSync(dataDir)], [2, changes.length, false]);
 });
 
 test.run();

@@ -6,6 +6,7 @@ import { setMarks } from "./sync-marks.ts";
 import { testNotifications } from "./test-notifications.ts";
 
 const loadHealth = lazily(() => import("../health/health-monitor.ts"));
+const loadImport = lazily(() => import("./import-history.ts"));
 const loadMetricsModule = lazily(() => import("../telemetry/metrics.ts"));
 
 export const adminHandlers: Handlers<typeof adminOperations> = {
@@ -16,6 +17,7 @@ export const adminHandlers: Handlers<typeof adminOperations> = {
   },
   "sync.marks": ({ engine }) => engine.state.syncMarks.all,
   "sync.mark": setMarks,
+  "history.import": async (context, input) => (await loadImport()).importHistory(context, input),
   health: async (context, input) => (await loadHealth()).checkHealth(context, input),
   "outbox.report": saveOutboxReport,
   "runtime.metrics": async (context, input) => (await loadMetricsModule()).collectMetrics(context, input),

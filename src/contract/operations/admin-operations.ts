@@ -1,5 +1,6 @@
 /** The operations that check on Kron and keep it in order. */
 
+import type { ImportedRow } from "../../core/model/runs/imported-row.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
 import type { Metric, TestNotification } from "../results/results.ts";
 import { health } from "../schemas/health-schemas.ts";
@@ -17,6 +18,8 @@ export const defaultMaxMetricTimers = 1_000;
 
 /** The maximum number of marks in one `sync.mark` call. */
 export const maxMarksPerCall = 500;
+/** The maximum number of rows in one `history.import` call. */
+export const maxRowsPerCall = 500;
 const loggedMark = typed<LoggedMark>("`[id, source, settled, pending]`");
 
 export const adminOperations = {
@@ -85,5 +88,15 @@ export const adminOperations = {
     summary: "Set sync marks, or remove those that have no fingerprints",
     input: changeInput({ marks: array(loggedMark, "As in `sync.marks`", maxMarksPerCall) }),
     output: typed<null>("null"),
+  },
+  "history.import": {
+    ...change,
+    ...serverAdmin,
+    summary: "Add an export's finished runs to a history that has no others, for `kron import`",
+    input: changeInput({
+      after: integer("How many of the export's rows come before these", 0),
+      rows: array(typed<ImportedRow>("A history row"), "Oldest first", maxRowsPerCall),
+    }),
+    output: typed<{ readonly added: number }>("`{ added }`, which leaves out the rows that were already there"),
   },
 } as const satisfies Operations;

@@ -139,8 +139,8 @@ test("export --history appends history rows after the timers", () => {
 test("import restores every pending timer and passes doctor", () => {
   const dataDir = fresh();
   const { exitCode, stdout, stderr } = importText(dataDir, exportOf(example, "--history"));
-  assert.equal([exitCode, stdout], [0, "imported: 4 created, 0 replaced, 0 skipped\n"]);
-  assert.match(stderr, /^note: ignored 2 timers that had already finished .*\nnote: ignored [\d,]+ lines of history; /);
+  assert.equal([exitCode, stderr], [0, ""]);
+  assert.match(stdout, /^imported: 4 created, 0 replaced, 0 skipped\nimported: [\d,]+ lines of history\n$/);
   const pendingTimers = (text: string): object[] =>
     timersOf(text)
       .filter(({ status }) => status === "active" || status === "paused")

@@ -10,6 +10,7 @@ import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { maxInstantMs } from "../../../src/core/time/instant.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
+import { importedRowOf } from "../../support/imported-rows.ts";
 import { boom, boomWith, definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -78,6 +79,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TOKEN_REVOKED, "ci"],
   [Kind.TOKENS_IMPORTED, []],
   [Kind.RETENTION_SET, [0, 0, 0, 0, 50, 0]],
+  [Kind.HISTORY_IMPORTED, 0, [importedRowOf()]],
   [Kind.SYNC_MARKED, [["a", "main", "", "f00d"]]],
   [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],
   [Kind.ISSUE_ESCALATED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],

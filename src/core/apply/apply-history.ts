@@ -1,0 +1,54 @@
+/**
+ * The part of `apply` that imports history. An imported job goes straight to where an evicted one ends up, as rows and a
+ * tombstone. It never finishes here, so no tally, alert, or `onDead` job hears of it.
+ */
+
+import { taskHashOf } from "../../primitives/hash.ts";
+import { fieldsOf, type RecordOf } from "../model/record.ts";
+import type { ImportedRow } from "../model/runs/imported-row.ts";
+import { outcomeCode, Status, statusAfter } from "../model/runs/outcome.ts";
+import { keyRunOf } from "../model/runs/run.ts";
+import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
+import { decodeDefinition } from "../model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
+import { isOneShot } from "../plan/recurrence.ts";
+import type { State } from "../state/state.ts";
+import type { NamedTombstone } from "../state/timers/tombstones.ts";
+import { type Rejection, rejected } from "./applied.ts";
+
+/** Applies `HISTORY_IMPORTED`. Returns a rejection if it doesn't apply. */
+export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">): Rejection | undefined {
+  const { after, rows } = fieldsOf(record);
+  if (after !== state.historyCount) return rejected("KRON_CONFLICT", "the history has other rows");
+
+  for (const row of rows) {
+    const definition = decodeDefinition(row.definition);
+    state.historyCount += 1;
+    state.historySink?.addImported(row, definition);
+    // Run IDs are record numbers, and a new run mustn't get an imported one's.
+    state.recordCount = Math.max(state.recordCount, row.run);
+
+    const tombstone = tombstoneOf(row, definition, state.historyCount);
+    if (tombstone !== undefined) state.tombstones.add([tombstone], state.runtimeId);
+  }
+  return undefined;
+}
+
+function tombstoneOf(row: ImportedRow, definition: TimerDefinition, lastRow: number): NamedTombstone | undefined {
+  const { timerId, outcome, jobRowCount, scheduledAtMs } = row;
+  if (jobRowCount === 0) return undefined;
+
+  const isDismissed = row.isDismissed && (outcome === "DEAD" || outcome === "MISSED");
+  const status = isDismissed ? Status.DISMISSED : statusAfter(outcome);
+  const finished = { lastRow, status, lastOutcome: outcomeCode(outcome) };
+  if (isOneShot(definition)) {
+    const { target } = definition;
+    const taskHash = taskHashOf(target.kind === "task" ? target.task : undefined);
+    return { id: timerId, ...finished, rowCount: jobRowCount, taskHash };
+  }
+
+  // See `addDeadTimerJob`.
+  if (outcome !== "DEAD") return undefined;
+  const keyRun = keyRunOf({ id: row.run, isManual: row.isManual, metadata: row.detail });
+  return { id: timerJobIdOf({ timerId, keyRun, scheduledAtMs }), ...finished, rowCount: 0, taskHash: 0 };
+}
