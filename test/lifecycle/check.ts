@@ -102,6 +102,11 @@ class Checker {
         return update(({ timers }) => {
           for (const timer of Object.values(timers)) timer.takeStep();
         });
+      case "runWorkflows":
+        this.#ledger.runWorkflows(step.mishap);
+        return update(({ timers }) => {
+          for (const timer of Object.values(timers)) timer.runWorkflow(step.mishap);
+        });
       case "advance":
         this.#driver.now += 1;
         await this.#deployment.advance();

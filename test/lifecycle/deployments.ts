@@ -44,10 +44,10 @@ export interface Deployment {
   doctor(): Promise<string[]>;
 }
 
-/** Handlers wait for the test, so this clock doesn't wait for them. */
+/** Handlers wait for the test, so this clock doesn't wait for them, beyond the turns that it takes to replay their steps. */
 class ImpatientClock extends VirtualClock {
   constructor() {
-    super(undefined, { workTimeout: 0, idleTurns: 3 });
+    super(undefined, { workTimeout: 0, idleTurns: 10 });
   }
 
   override watch(start: () => void): () => boolean {

@@ -5,21 +5,18 @@
 
 import { once } from "node:events";
 import { NonRetriableError, type RunContext, SnoozeError } from "../../src/index.ts";
-import type { Ending } from "./sequence.ts";
+import type { Ending, Mishap } from "./sequence.ts";
 import type { Attempt, Observation } from "./timer-model.ts";
+import { Workflow } from "./workflow.ts";
 
 /** The length of a tick. It's less than an hour because Kron holds jobs for a minute after the clock jumps that far. */
 export const tickMs = 1_800_000;
 
-export const signalName = "approval";
-
 interface Entry {
-  readonly results: Attempt["results"];
-  /** The cursor that it started with, or last saved. */
-  cursor: unknown;
+  readonly workflow: Workflow;
   readonly context: RunContext;
   /** Undefined once the handler has ended. */
-  end: ((ending: Ending) => void) | undefined;
+  end: ((ending: Ending | (() => Promise<void>)) => void) | undefined;
 }
 
 /** Provides the handler, and records its calls. */
@@ -40,14 +37,17 @@ export class Ledger {
 
   readonly handler = (context: RunContext): Promise<void> =>
     new Promise((resolve, reject) => {
-      const entry: Entry = { context, results: {}, cursor: context.cursor, end: undefined };
+      const workflow = new Workflow(context, this.#entriesOf(context.timerId).length, tickMs);
+      const entry: Entry = { context, workflow, end: undefined };
       this.#checkInvariants(context);
       entry.end = (ending) => {
         entry.end = undefined;
-        if (ending === "succeed") resolve();
+        if (typeof ending === "function") ending().then(resolve, reject);
+        else if (ending === "succeed") resolve();
         else if (ending === "snooze") reject(new SnoozeError(tickMs));
-        else if (ending === "sleep" || ending === "waitFor") wait(entry, ending).then(resolve, reject);
-        else reject(ending === "die" ? new NonRetriableError("Died") : new Error("Failed"));
+        else if (ending === "die") reject(new NonRetriableError("Died"));
+        else if (ending === "fail" || context.signal.aborted) reject(new Error("Failed"));
+        else workflow[ending]().then(resolve, reject);
       };
       this.#entriesOf(context.timerId).push(entry);
       this.#starts.push(context.timerId);
@@ -83,27 +83,25 @@ export class Ledger {
 
   /** Saves the cursor of every running attempt that hasn't been aborted, which may abort it. */
   async saveCursors(cursor: number): Promise<void> {
-    for (const entry of this.#unaborted) {
-      const { context } = entry;
-      entry.cursor = cursor;
+    for (const { context } of this.#unaborted) {
       await context.saveCursor(cursor).catch((error: unknown) => {
         if (error !== context.signal.reason) throw error;
       });
     }
   }
 
-  /** Takes a step in each of those attempts. If its function is called, the result is the attempt's index. */
+  /** Takes the first step in each of those attempts. */
   async takeSteps(): Promise<void> {
-    for (const { context, cursor, results, end } of this.#unaborted) {
-      const name = `at ${cursor}`;
-      if (name in results) continue;
-
-      const step = context.step(name, () => this.latestAttempt(context.timerId));
-      const result = await Promise.race([step, once(context.signal, "abort")]);
+    for (const { context, workflow, end } of this.#unaborted) {
+      await Promise.race([workflow.reserve(), once(context.signal, "abort")]);
       // An attempt that stops at a step never returns to its handler.
       if (context.signal.aborted) end?.("fail");
-      else results[name] = result;
     }
+  }
+
+  /** Has each of those attempts run the rest of its workflow. */
+  runWorkflows(mishap: Mishap | undefined): void {
+    for (const { workflow, end } of this.#unaborted) end?.(() => workflow.run(mishap));
   }
 
   get #unaborted(): Entry[] {
@@ -128,8 +126,9 @@ export class Ledger {
     const handler = running === undefined ? "idle" : running.context.signal.aborted ? "aborted" : "running";
     const keys = entries.map(({ context }) => context.idempotencyKey);
     const distinctKeys = [...new Set(keys)];
+    const stepKeys = [...new Set(entries.flatMap(({ workflow }) => Object.values(workflow.keys)))];
     const attempts = entries.map(
-      ({ context: { payload, scheduledAt: date, attempt, snoozeCount, cursor }, results }, index): Attempt => {
+      ({ context: { payload, scheduledAt: date, attempt, snoozeCount, cursor }, workflow }, index): Attempt => {
         const scheduledAt = Math.floor((date.getTime() - this.#zeroMs) / tickMs);
         return {
           payload,
@@ -138,7 +137,10 @@ export class Ledger {
           attempt,
           snoozeCount,
           cursor,
-          results: { ...results },
+          results: { ...workflow.results },
+          stepKeys: Object.fromEntries(
+            Object.entries(workflow.keys).map(([name, key]) => [name, stepKeys.indexOf(key)]),
+          ),
         };
       },
     );
@@ -162,12 +164,4 @@ export class Ledger {
     this.#entries.set(id, entries);
     return entries;
   }
-}
-
-/** Stays pending if the wait ends the attempt. */
-async function wait({ context, results }: Entry, kind: "sleep" | "waitFor"): Promise<void> {
-  if (context.signal.aborted) throw new Error("Failed");
-
-  if (kind === "sleep") await context.sleep(`nap ${context.fencingToken}`, tickMs);
-  else results.waitFor = (await context.waitFor(signalName, { timeout: tickMs })) ?? "timeout";
 }

@@ -9,7 +9,7 @@ import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
 import type { Deployment } from "./deployments.ts";
 import { Attached, Replicas, Servers } from "./distributed.ts";
-import { generateSequence } from "./sequence.ts";
+import { generateRepairs, generateSequence } from "./sequence.ts";
 
 const test = suite("lifecycle model");
 const stores = new Stores(test);
@@ -18,6 +18,7 @@ function testMode(name: string, create: () => Deployment): void {
   for (let round = 0; round < roundsOf(5); round++) {
     const seed = seedFromEnvironment() + round;
     test(`${name} follows the lifecycle (seed ${seed})`, () => checkSequence(generateSequence(seed, 100), create()));
+    test(`${name} restarts jobs (seed ${seed})`, () => checkSequence(generateRepairs(seed, 60), create()));
     test(`${name} starts jobs in order, within limits (seed ${seed})`, () => checkQueue(seed, 50, create()));
     test(`${name} releases dependents once (seed ${seed})`, () => checkDependencies(seed, 60, create()));
   }

@@ -6,12 +6,12 @@ import { checkSequence, shrink } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
 import { Embedded } from "./deployments.ts";
-import { type Call, type Ending, generateSequence, type Step } from "./sequence.ts";
+import { type Call, type Ending, generateRepairs, generateSequence, type Step } from "./sequence.ts";
 
 const test = suite("lifecycle model");
 
-async function checkSeed(seed: number, stepCount: number): Promise<void> {
-  const sequence = generateSequence(seed, stepCount);
+async function checkSeed(seed: number, stepCount: number, generate = generateSequence): Promise<void> {
+  const sequence = generate(seed, stepCount);
   await checkSequence(sequence, new Embedded()).catch(async (error: unknown) => {
     throw await shrink(sequence, error, (shorter) => checkSequence(shorter, new Embedded()));
   });
@@ -33,6 +33,8 @@ function testSeeds(title: string, count: number, run: (seed: number) => Promise<
 }
 
 testSeeds("an embedded Kron agrees with the model", 30, (seed) => checkSeed(seed, 100));
+
+testSeeds("embedded jobs restart as the model does", 20, (seed) => checkSeed(seed, 60, generateRepairs));
 
 testSeeds("an embedded queue starts jobs in order, within its limits", 25, (seed) =>
   checkQueue(seed, 100, new Embedded()),
@@ -166,10 +168,10 @@ test.slow("promoting a running job cuts its snooze short, but not a wait or a ba
     await check(calls(scheduleNow), promote, promote, end(ending), end("snooze"));
 });
 
-test.slow("a pause doesn't cut short the snooze or wait that follows a cursor and a step", async () => {
-  const progress = [{ op: "saveCursors", cursor: 1 }, takeSteps] as const;
+test.slow("a pause doesn't cut short the snooze or wait that follows a cursor or a step", async () => {
+  for (const progress of [{ op: "saveCursors", cursor: 1 }, takeSteps] as const)
   for (const ending of ["snooze", "sleep", "waitFor"] as const)
-    await check(calls(scheduleNow), ...progress, { op: "pauseAll" }, end(ending), { op: "resumeAll" });
+    await check(calls(scheduleNow), progress, { op: "pauseAll" }, end(ending), { op: "resumeAll" });
 });
 
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });

@@ -141,17 +141,20 @@ export class Model {
         return timer.schedule(absolute(call.when), call.settings, call.declare);
       case "update":
         if (timer.settings === undefined) return "KRON_TIMER_NOT_FOUND";
-        return timer.update(call.when && absolute(call.when), call.settings ?? {});
+        return timer.update(call.when && absolute(call.when), call.settings ?? {}, call.restart);
       case "changeJob":
-        return (timer as RecurringModel).changeJob(call.action, call.latestAttempt - call.back);
+        return (timer as RecurringModel).changeJob(call.action, call.latestAttempt - call.back, call.restart);
       case "signal":
         return timer.signal(call.value, call.latestAttempt);
       case "end":
         if (timer.attempts.length - 1 === call.latestAttempt) timer.end(call.ending, settingsAtEnd);
         return "accepted";
       default: {
-        const act = (): Result =>
-          call.op === "cancel" ? timer.cancel(call.abort === true) : (timer as JobModel)[call.op](call.payload);
+        const act = (): Result => {
+          if (call.op === "cancel") return timer.cancel(call.abort === true);
+          if (call.op === "retry") return (timer as JobModel).retry(call.restart);
+          return (timer as JobModel)[call.op](call.payload);
+        };
         if (call.bulk !== "filter") {
           if (timer.settings === undefined) return "KRON_TIMER_NOT_FOUND";
           // A trigger's handle says whether it created a job, but not whether it promoted one.

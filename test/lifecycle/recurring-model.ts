@@ -1,7 +1,8 @@
 /** The "Recurring timers" table in docs/reference/lifecycle.md, as code. */
 
 import type { JobState, RunOutcome, TimerState } from "../../src/index.ts";
-import type { jobActions, Settings, When } from "./sequence.ts";
+import { applyRestart, canRestart, hasStoredFailure } from "./progress-model.ts";
+import type { jobActions, Restart, Settings, When } from "./sequence.ts";
 import { isSame, type Result, type Run, TimerModel, type Work, wrongState } from "./timer-model.ts";
 
 const finishedStates: Partial<Record<RunOutcome, JobState>> = { SUCCEEDED: "completed", DEAD: "dead" };
@@ -96,9 +97,13 @@ export class RecurringModel extends TimerModel {
   }
 
   /** Changes the job that the attempt with this index belongs to. */
-  changeJob(action: (typeof jobActions)[number], attempt: number): Result {
+  changeJob(action: (typeof jobActions)[number], attempt: number, restart: Restart | undefined): Result {
     const key = this.attempts[attempt]?.key ?? -1;
     const run = this.#runs.find(({ work }) => work.key === key);
+    // The job's ID is made from its key, so it can't get a new one.
+    const isStartOver = restart !== undefined && "startOver" in restart;
+    if (run !== undefined && action === "retry")
+      return run === this.active?.run || isStartOver ? wrongState : this.retryNow(run, restart);
     if (run !== undefined) return this.#changeLiveJob(action, run);
 
     const job = this.finishedJobs.find(({ work }) => work?.key === key);
@@ -107,6 +112,11 @@ export class RecurringModel extends TimerModel {
     const hasDied = job.state === "dead" || job.state === "dismissed";
     if (action === "promote" || (action !== "remove" && !hasDied)) return wrongState;
     if (action === "retry" && (this.isCancelled || this.settings === undefined)) return wrongState;
+
+    const work = job.work as Work;
+    if (action === "retry" && restart === undefined && hasStoredFailure(work)) return wrongState;
+    if (isStartOver || !canRestart(work, restart)) return wrongState;
+    applyRestart(work, restart);
 
     if (action === "dismiss") job.state = "dismissed";
     else this.finishedJobs.splice(this.finishedJobs.indexOf(job), 1);
@@ -146,7 +156,6 @@ export class RecurringModel extends TimerModel {
     }
 
     if (action === "dismiss" || action === "remove") return wrongState;
-    if (action === "retry" && (isActive || !this.isRetrying(run))) return wrongState;
     if (run === this.active?.run) this.active.isPromoted = true;
     else run.dueAt = Math.min(run.dueAt, this.world.now);
     return "accepted";
@@ -184,6 +193,10 @@ export class RecurringModel extends TimerModel {
     for (const run of [...this.queue]) this.cancelQueued(run);
     this.cancelActive(abort);
     return !wasCancelled ? "changed" : abort && this.active !== undefined ? "accepted" : "unchanged";
+  }
+
+  protected override keepPayload({ work }: Run): void {
+    work.payload ??= this.attempts.at(-1)?.payload as string;
   }
 
   protected isSuperseded(): boolean {
