@@ -106,9 +106,12 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     `${ledger.acknowledgedCount} jobs, ${ledger.startCount} attempts, ${faultCounts.SIGTERM} graceful restarts, ${faultCounts.SIGKILL} kills. ` +
       `The ledger and kron doctor found ${problems.length} problems`,
   );
-  const { replayedSteps, signals, timedOutWaits } = fleet.workflows.counts;
-  console.log(`${replayedSteps} replayed steps, ${signals} signals, ${timedOutWaits} waits that timed out`);
-  if ([replayedSteps, signals, timedOutWaits].includes(0)) problems.push("Steps and waits weren't exercised");
+  const { counts } = fleet.workflows;
+  console.log(
+    `${counts.replayedSteps} replayed steps, ${counts.signals} signals, ${counts.restartedJobs} restarted jobs, ` +
+      `and timeouts of ${counts.timedOutWaits} waits and ${counts.timedOutSteps} steps`,
+  );
+  if (Object.values(counts).includes(0)) problems.push("Steps, waits, and restarts weren't exercised");
   const { payloadFilesWritten, payloadFilesDeleted } = fleet.payloadFiles.counts;
   console.log(`${payloadFilesWritten} payload files written, ${payloadFilesDeleted} deleted`);
   if (!fleet.payloadFiles.hasSeenBoth) problems.push("No payload file was replaced");

@@ -6,7 +6,7 @@ import type { DirectoryPlan } from "./runtime-options.ts";
 
 /** Kills the process `afterMs` after it's spawned, or after it reports the given step. */
 export interface KillPlan {
-  readonly when: "spawned" | "loaded" | "open" | "churned" | "checkpointing" | "closing" | "closed";
+  readonly when: "spawned" | "loaded" | "open" | "churned" | "checkpointing" | "restarting" | "closing" | "closed";
   readonly afterMs: number;
 }
 
@@ -54,7 +54,8 @@ export function randomProcessPlan(random: Seeded, directory: string, plan: Direc
   if (chance < 0.3) return { ...kill("closing", 0, 12), closesAfterMs: random.int(5, 150) };
   if (chance < 0.34) return { ...base, kill: { when: "closed", afterMs: 0 }, closesAfterMs: random.int(5, 150) };
   if (chance < 0.5) return { ...kill("checkpointing", 0, 12), checkpointsAfterMs: random.int(0, 60) };
-  return chance < 0.75 ? kill("open", 0, 120) : kill("open", 120, 400);
+  if (chance < 0.6) return kill("restarting", 0, 4);
+  return chance < 0.8 ? kill("open", 0, 120) : kill("open", 120, 400);
 }
 
 /** The plan for a directory's final process, which finishes every run. */

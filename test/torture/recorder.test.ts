@@ -317,6 +317,8 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     "no replayedSteps",
     "no signals",
     "no timedOutWaits",
+    "no timedOutSteps",
+    "no restartedJobs",
   ]);
 });
 

@@ -36,6 +36,7 @@ import { emptyStats } from "./stats.ts";
 import { WorkflowChecker, type WorkflowFact } from "./workflow-checker.ts";
 
 const program = fileURLToPath(new URL("./replica.js", import.meta.url));
+const maxRestartWaitMs = 3_000;
 const replicaCount = 3;
 const maxPauseMs = 1_500;
 const stallMs = 500;
@@ -99,6 +100,7 @@ class Fleet {
   /** The processes that have started an attempt since the last rollback. */
   readonly #working = new Set<string>();
   #count = 0;
+  #onRestartRequested: (() => void) | undefined;
 
   constructor(seed: number, directory: string, server: PostgresServer | undefined) {
     this.#random = new Seeded(seed);
@@ -161,6 +163,7 @@ class Fleet {
     const fault = random.pick([
       "kill",
       "kill",
+      "kill-in-restart",
       "suspend",
       "suspend",
       ...storageFaults,
@@ -194,6 +197,9 @@ class Fleet {
         }
         await this.#stop(victim, "SIGKILL");
         await this.#start();
+        break;
+      case "kill-in-restart":
+        await this.#killLeaderInRestart(victim);
         break;
       case "stop":
         await this.#stop(victim, "SIGTERM");
@@ -254,6 +260,22 @@ class Fleet {
     await new Promise((resolve) => setTimeout(resolve, random.int(0, maxPauseMs)));
     if (random.chance(0.5)) this.#heal();
     await this.#countPayloadFiles();
+  }
+
+  /** Kills the leader just after a workflow's restart is requested. Under an earlier fault, none may be. */
+  async #killLeaderInRestart(fallback: string): Promise<void> {
+    const leader = (await this.#findLeader()) ?? fallback;
+    const delayMs = this.#random.int(0, 5);
+    await new Promise<void>((resolve) => {
+      this.#onRestartRequested = resolve;
+      setTimeout(resolve, maxRestartWaitMs).unref();
+    });
+    await new Promise((resolve) => setTimeout(resolve, delayMs));
+
+    this.stats.kills += 1;
+    this.#allowRepeats(leader);
+    await this.#stop(leader, "SIGKILL");
+    await this.#start();
   }
 
   async #countPayloadFiles(): Promise<void> {
@@ -519,6 +541,7 @@ class Fleet {
       hasReported = true;
       this.#starting.delete(name);
       if (fact.kind === "started") this.#working.add(name);
+      if (fact.kind === "workflow" && fact.type === "restarting") this.#onRestartRequested?.();
       if (fact.kind === "workflow") this.#workflows.record(fact, this.#checker.mayLoseWrites);
       else this.#checker.record(fact);
     });

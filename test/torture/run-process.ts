@@ -54,7 +54,7 @@ export async function runProcess(plan: ProcessPlan): Promise<ProcessResult> {
     for (const line of lines) {
       const fact = JSON.parse(Buffer.from(line, "latin1").toString("utf8")) as Fact;
       facts.push(fact);
-      reach(fact.kind);
+      reach(fact.kind === "workflow" ? fact.type : fact.kind);
     }
   }
   const [code, signal] = (await exited) as [number | null, string | null];

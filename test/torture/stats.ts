@@ -40,6 +40,8 @@ export interface TortureStats {
   /** Signals that were acknowledged during the faults. */
   signals: number;
   timedOutWaits: number;
+  timedOutSteps: number;
+  restartedJobs: number;
   runs: number;
   lost: number;
   /** Schedule periods in which every occurrence was checked. */
@@ -73,6 +75,8 @@ export function emptyStats(): TortureStats {
     replayedSteps: 0,
     signals: 0,
     timedOutWaits: 0,
+    timedOutSteps: 0,
+    restartedJobs: 0,
     runs: 0,
     lost: 0,
     periods: 0,
@@ -111,7 +115,8 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
     payloadFilesWritten: stats.payloadFilesWritten,
     payloadFilesDeleted: stats.payloadFilesDeleted,
   };
-  const workflows = { replayedSteps: stats.replayedSteps, signals: stats.signals, timedOutWaits: stats.timedOutWaits };
+  const { replayedSteps, signals, timedOutWaits, timedOutSteps, restartedJobs } = stats;
+  const workflows = { replayedSteps, signals, timedOutWaits, ...(isLong && { timedOutSteps, restartedJobs }) };
   const replicaCounts = {
     ...workflows,
     ...payloadFiles,
@@ -172,6 +177,8 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   replayedSteps: "replayed steps",
   signals: "signals",
   timedOutWaits: "waits that timed out",
+  timedOutSteps: "steps that timed out",
+  restartedJobs: "restarted jobs",
   runs: "runs seen",
   lost: "attempts lost",
   periods: "schedule periods checked",

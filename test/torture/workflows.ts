@@ -1,5 +1,6 @@
-/** Jobs with steps, sleeps, and signals, for the torture and soak apps. `workflow-checker.ts` checks what they report. */
+/** Jobs with steps, sleeps, signals, and restarts, for the torture and soak apps. `workflow-checker.ts` checks what they report. */
 
+import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { until } from "../../scripts/harness/deadline.ts";
 import type { Kron, RunContext, TenantKron } from "../../src/index.ts";
@@ -7,10 +8,11 @@ import { codeOf } from "../../src/primitives/errors.ts";
 import { faultCodes } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { reportFact } from "./report-fact.ts";
-import type { WorkflowEvent } from "./workflow-checker.ts";
+import { forgottenPoints, type RestartPoint, type WorkflowEvent } from "./workflow-checker.ts";
 
 const task = "workflow";
 const maxUnfinished = 6;
+const restartPoints = Object.keys(forgottenPoints) as RestartPoint[];
 /** A job may finish before its signal arrives, or be lost in a rollback. */
 const expectedCodes = [...faultCodes, "KRON_JOB_STATE", "KRON_JOB_NOT_FOUND"];
 
@@ -24,6 +26,8 @@ export class Workflows {
   readonly #tenant: TenantKron;
   readonly #random: Seeded;
   readonly #seed: number;
+  /** Only the process that enqueued a job restarts it, so that none is restarted twice. */
+  readonly #restartable = new Set<string>();
 
   /** Registers the task. No two processes may have the same seed. */
   constructor(kron: Kron, seed: number) {
@@ -32,7 +36,7 @@ export class Workflows {
     this.#seed = seed;
 
     const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 };
-    kron.task(task, { retry }, (context) => this.#handle(context));
+    kron.task<RestartPoint | null>(task, { retry }, (context) => this.#handle(context));
   }
 
   /** Keeps starting jobs, and signaling those of any process, wherever they've got to. */
@@ -61,7 +65,11 @@ export class Workflows {
       });
       report(id, { type: "enqueued" });
       ids.push(id);
+      if (this.#random.chance(0.5)) this.#restartable.add(id);
     }
+
+    const own = ids.filter((id) => this.#restartable.has(id));
+    if (own.length > 0) await this.#restart(this.#random.pick(own), this.#random.pick(restartPoints));
     if (this.#random.chance(0.5)) await this.#signal(this.#random.pick(ids), mark);
   }
 
@@ -74,15 +82,42 @@ export class Workflows {
     if ((await this.#tenant.jobs.signal(id, "approval", value)).changed) report(id, { type: "signaled", value });
   }
 
-  async #handle({ jobId, fencingToken: token, step, sleep, waitFor }: RunContext): Promise<void> {
-    const pass = (point: string, value: unknown) => report(jobId, { type: "passed", point, token, value: `${value}` });
-    const work = async (point: string): Promise<string> => {
-      const result = await step(point, async () => {
-        report(jobId, { type: "ran", point, token });
-        await delay(this.#random.int(0, 10));
-        if (this.#random.chance(0.1)) throw new Error("boom");
-        return token;
-      });
+  async #restart(id: string, point: RestartPoint): Promise<void> {
+    // A restart before the first step would have nothing to forget.
+    const job = await this.#tenant.jobs.get(id);
+    if (job?.runId === undefined || job.state === "running") return;
+
+    this.#restartable.delete(id);
+    report(id, { type: "restarting" });
+    try {
+      await this.#tenant.jobs.update(id, { payload: point }, point === "start" ? { startOver: true } : { from: point });
+      report(id, { type: "restarted" });
+    } catch (error) {
+      if (codeOf(error) !== "KRON_JOB_STATE") throw error;
+      report(id, { type: "refused" });
+      this.#restartable.add(id);
+    }
+  }
+
+  async #handle(context: RunContext<RestartPoint | null>): Promise<void> {
+    const { jobId, payload, fencingToken: token, step, sleep, waitFor } = context;
+    const attempt = { token, restart: payload ?? undefined };
+    const pass = (point: string, value: unknown) =>
+      report(jobId, { type: "passed", point, ...attempt, value: `${value}` });
+    const work = async (point: string, options: { readonly timeout?: number } = {}): Promise<string> => {
+      const result = await step(
+        point,
+        async ({ idempotencyKey: key, signal }) => {
+          report(jobId, { type: "ran", point, ...attempt, key });
+          const hangs = options.timeout !== undefined && this.#random.chance(0.25);
+          await (hangs ? once(signal, "abort") : delay(this.#random.int(0, 10)));
+
+          if (codeOf(signal.reason) === "KRON_STEP_TIMEOUT") report(jobId, { type: "timedOut", point, ...attempt });
+          if (this.#random.chance(0.1)) throw new Error("boom");
+          return token;
+        },
+        options,
+      );
       pass(point, result);
       return point;
     };
@@ -96,7 +131,7 @@ export class Workflows {
     pass("approval", prompt ?? (await waitFor("approval", { timeout: "30d" })));
 
     await sleep("cool-off", 10);
-    await work("pay");
+    await work("pay", { timeout: 20 });
     if (this.#random.chance(0.2)) throw new Error("boom");
     pass("end", true);
   }
