@@ -301,6 +301,77 @@ export const scripts: Readonly<Record<string, Script>> = {
     assert.deepEqual([(await finished).state, starts], ["cancelled", [1, 2]]);
   },
 
+  async "a dead job restarts from a step, but doesn't replay a failure"({ writer, kron, note }) {
+    const job = await writer.enqueue("deliver", createOrder(1, true));
+    await reach(job, "scheduled");
+    await kron.jobs.signal(job.id, "approval", "ada");
+    await job.finished();
+    await note("dead", job.get());
+    assert.strictEqual((await job.get())?.error?.step, "ship");
+
+    const payload = createOrder(2);
+    for (const refused of [
+      () => kron.jobs.retry(job.id),
+      () => kron.jobs.retry(job.id, { from: "missing" }),
+      () => kron.jobs.update(job.id, { payload }),
+    ])
+      assert.strictEqual(await codeOf(refused), "KRON_JOB_STATE");
+    await note("two choices", kron.jobs.retry(job.id, { from: "ship", startOver: true }));
+    await note("among the changes", kron.jobs.update(job.id, { payload, startOver: true } as object));
+
+    await note("update", kron.jobs.update(job.id, { payload }, { keepProgress: true }));
+    await note("retry", kron.jobs.retry(job.id, { from: "charge" }));
+    const steps = { reserved: "order 1, key 0", charged: "order 2, key 4", shipped: "order 2, key 5" };
+    assert.deepEqual(await job.result(), { ...steps, approval: "ada" });
+    await note("completed", job.get());
+  },
+
+  async "a waiting job starts over with its new payload"({ writer, kron, note }) {
+    const job = await writer.enqueue("deliver", createOrder(1));
+    await reach(job, "scheduled");
+    assert.strictEqual(await codeOf(() => kron.jobs.update(job.id, { at })), "KRON_JOB_STATE");
+    await note("move", kron.jobs.update(job.id, { at }, { keepProgress: true }));
+
+    await kron.jobs.pause(job.id);
+    await kron.jobs.signal(job.id, "approval", "forgotten");
+    await note("start over", kron.jobs.update(job.id, { payload: createOrder(2) }, { startOver: true }));
+    await note("signal again", kron.jobs.signal(job.id, "approval", "ada"));
+    await kron.jobs.resume(job.id);
+
+    const steps = { reserved: "order 2, key 1", charged: "order 2, key 2", shipped: "order 2, key 3" };
+    assert.deepEqual(await job.result(), { ...steps, approval: "ada" });
+  },
+
+  async "a bulk retry goes back to a wait, whose signal has to be sent again"({ writer, kron, note, tick }) {
+    const job = await writer.enqueue("deliver", createOrder(1), { id: "order" });
+    await reach(job, "scheduled");
+    await kron.jobs.signal(job.id, "approval", "flaky");
+    await note("failed", reach(job, "retrying"));
+
+    tick?.();
+    await note("no such step", kron.jobs.retryMany({ ids: [job.id] }, { from: "ship" }));
+    assert.strictEqual((await kron.jobs.retryMany({ task: "deliver" }, { from: "approval" })).changedCount, 1);
+    await note("waiting again", reach(job, "scheduled"));
+    await kron.jobs.signal(job.id, "approval", "ada");
+
+    const steps = { reserved: "order 1, key 0", charged: "order 1, key 2", shipped: "order 1, key 3" };
+    assert.deepEqual(await job.result(), { ...steps, approval: "ada" });
+  },
+
+  async "a step's timeout reaches its catch, or else names the step"({ writer, kron, note, tick }) {
+    const caught = await writer.enqueue("stuck", "catch");
+    const job = await writer.enqueue("stuck");
+    await until(async () => {
+      tick?.();
+      return (await kron.jobs.count({ state: ["completed", "dead"] })) === 2;
+    }, "both steps have timed out");
+
+    assert.strictEqual(await caught.result(), "KRON_STEP_TIMEOUT");
+    const { state, error } = await job.finished();
+    assert.deepEqual([state, error?.code, error?.step], ["dead", "KRON_STEP_TIMEOUT", "quote"]);
+    await note("dead", job.get());
+  },
+
   async "fixing a dead job repairs its dependent"({ writer, kron, note }) {
     const order = await writer.enqueue("serial", createOrder(1, true), { at });
     const receipt = await writer.enqueue("gather", null, { dependsOn: [order] });

@@ -71,6 +71,8 @@ const calls: Operations = {
   pause: ({ kron, id }) => kron.jobs.pause(id),
   resume: ({ kron, id }) => kron.jobs.resume(id),
   retry: ({ kron, id }) => kron.jobs.retry(id),
+  startOver: ({ kron, id }) => kron.jobs.retry(id, { startOver: true }),
+  editAndStartOver: ({ kron, id, payload }) => kron.jobs.update(id, { payload }, { startOver: true }),
   cancel: ({ kron, id }) => kron.jobs.cancel(id),
   remove: ({ kron, id }) => kron.jobs.remove(id),
 

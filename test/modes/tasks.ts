@@ -1,5 +1,6 @@
-/** The tasks that scripts use. None of them waits for time to pass, so they work on a virtual clock too. */
+/** The tasks that scripts use. Only `stuck` waits for time to pass, so on a virtual clock, its script has to `tick`. */
 
+import { once } from "node:events";
 import { batch, NonRetriableError } from "../../src/index.ts";
 import type { Kron, RunContext } from "../support/shipped.ts";
 
@@ -10,6 +11,8 @@ export interface Order {
 
 /** The numbers of the orders that each tenant's jobs have started on, oldest first. */
 export const startsByTenant = new Map<string | null, number[]>();
+
+const keysByTenant = new Map<string | null, string[]>();
 
 /** Returns a payload of about 2 KB. */
 export function createOrder(number: number, isDeclined = false) {
@@ -73,6 +76,36 @@ export function defineTasks(kron: Kron): void {
       throw Object.assign(new NonRetriableError("Declined"), { code: "E_CARD" });
     }).catch(({ name, message, code }) => ({ name, message, code }));
     return [failure, await waitFor("approval", { timeout: "3d" })];
+  });
+
+  kron.task<Order>("deliver", { retry: { backoff: "fixed", base: "1h" } }, async (context) => {
+    const { tenant, payload, step, waitFor } = context;
+    const keys = keysByTenant.get(tenant) ?? [];
+    keysByTenant.set(tenant, keys);
+
+    // Each step notes its payload, and numbers its key in order of appearance.
+    const work = (name: string, error?: Error) =>
+      step(name, ({ idempotencyKey }) => {
+        if (!keys.includes(idempotencyKey)) keys.push(idempotencyKey);
+        if (error !== undefined) throw error;
+        return `order ${payload.number}, key ${keys.indexOf(idempotencyKey)}`;
+      });
+
+    const reserved = await work("reserve");
+    const approval = await waitFor("approval", { timeout: "3d" });
+    const charged = await work("charge", approval === "flaky" ? new Error("Bad gateway") : undefined);
+    const shipped = await work("ship", payload.isDeclined ? new NonRetriableError("No such address") : undefined).catch(
+      async (error: unknown) => {
+        await work("refund");
+        throw error;
+      },
+    );
+    return { reserved, approval, charged, shipped };
+  });
+
+  kron.task("stuck", { retry: false }, async ({ payload, step }) => {
+    const call = step("quote", ({ signal }) => once(signal, "abort").then(() => "too late"), { timeout: 10 });
+    return payload === "catch" ? call.catch(({ code }) => code) : call;
   });
 
   kron.task("resume", { retry: { backoff: "fixed", base: "1h" } }, async ({ cursor, saveCursor }) => {
