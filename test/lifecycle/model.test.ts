@@ -170,9 +170,12 @@ test.slow("promoting a running job cuts its snooze short, but not a wait or a ba
 
 test.slow("a pause doesn't cut short the snooze or wait that follows a cursor or a step", async () => {
   for (const progress of [{ op: "saveCursors", cursor: 1 }, takeSteps] as const)
-  for (const ending of ["snooze", "sleep", "waitFor"] as const)
-    await check(calls(scheduleNow), progress, { op: "pauseAll" }, end(ending), { op: "resumeAll" });
+    for (const ending of ["snooze", "sleep", "waitFor"] as const)
+      await check(calls(scheduleNow), progress, { op: "pauseAll" }, end(ending), { op: "resumeAll" });
 });
+
+test("starting over doesn't change the key of an earlier attempt", () =>
+  check(calls(scheduleNow), end("fail"), calls({ id, op: "retry", restart: { startOver: true } })));
 
 const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
 
