@@ -16,6 +16,7 @@ const icons: Readonly<Record<TimelineLine["kind"], IconName>> = {
   signal: "succeeded",
   timeout: "waiting",
   restart: "retrying",
+  children: "succeeded",
   wait: "scheduled",
 };
 

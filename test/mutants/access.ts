@@ -518,9 +518,9 @@ export const access: readonly Mutant[] = [
   },
   {
     bug: "a worker reads another tenant's dependency results",
-    file: "src/api/jobs/dependency-results.ts",
-    from: "!isInScope(state.timers.tenantOf(run.timerIndex), decodeTenantScope(tenant))",
-    to: "false",
+    file: "src/api/shared/require-attempt.ts",
+    from: "isInScope(state.timers.tenantOf(run.timerIndex), decodeTenantScope(tenant))",
+    to: "true",
     killedBy: ["api/tenant-isolation", "a tenant can't depend on another's job, or read its dependencies"],
   },
   {

@@ -32,7 +32,7 @@ export const payloadReads: readonly Mutant[] = [
   {
     bug: "an unreadable dependent fails",
     file: "src/engine/scheduling/dependency-failures.ts",
-    from: "state.timers.payloads.large.isReadable(dependent.timerIndex)",
+    from: "timers.payloads.large.isReadable(timerIndex)",
     to: "true",
     killedBy: ["engine/payload-faults", "a dependent that fails"],
   },

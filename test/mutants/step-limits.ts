@@ -5,7 +5,7 @@ export const stepLimits: readonly Mutant[] = [
   {
     bug: "small saves add up to too many steps",
     file: "src/core/apply/apply-run.ts",
-    from: "!isWithinLimits(after.entries)",
+    from: "!isWithinLimits(after.entries, children && bytesToEnd(children[2].length))",
     to: "false",
     killedBy: ["core/apply/apply-steps", "over its number of steps"],
   },

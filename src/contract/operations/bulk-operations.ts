@@ -23,7 +23,11 @@ const bulkItem = object({
   runId: optional(runId),
   reason: optional(string("Why it wasn't changed")),
   details: optional(
-    object({ needs: oneOf(["restart"]), from: optional(string("The step to suggest restarting from")) }),
+    object({
+      needs: oneOf(["restart", "keepProgress"]),
+      from: optional(string("The step to suggest restarting from")),
+      parentId: optional(string("The job to retry instead of its child")),
+    }),
   ),
   code: optional(string("The error code, if the change was rejected rather than unnecessary")),
 });

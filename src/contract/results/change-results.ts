@@ -1,5 +1,7 @@
 /** What a change reports to its caller. */
 
+import type { NeededChoice } from "../../core/model/runs/restart.ts";
+
 /**
  * The result of `schedule`. `queued` means that the call is held in memory until `start()`, or goes through the
  * outbox. `replaced` means that a later call for the same timer superseded it.
@@ -68,5 +70,5 @@ export interface BulkItem {
   /** The error code, if the change was rejected rather than unnecessary. */
   readonly code?: string | undefined;
   /** Set if it takes `from`, `startOver`, or `keepProgress`. `from` is the step to suggest. */
-  readonly details?: { readonly needs: "restart"; readonly from?: string | undefined } | undefined;
+  readonly details?: NeededChoice | undefined;
 }

@@ -1,6 +1,7 @@
 import type { KronErrorCode } from "../../primitives/errors.ts";
 import { type LogRecord, previousTimer } from "../model/record.ts";
 import type { JobSubject } from "../model/runs/attempt-info.ts";
+import type { NeededChoice } from "../model/runs/restart.ts";
 import type { Run } from "../model/runs/run.ts";
 import type { State } from "../state/state.ts";
 
@@ -9,8 +10,8 @@ export interface Rejection {
   readonly kind: "rejected";
   readonly code: KronErrorCode;
   readonly reason: string;
-  /** Set by a plan that needs its caller to choose a restart. `from` is the step to suggest. */
-  readonly details?: { readonly needs: "restart"; readonly from?: string | undefined };
+  /** Set by a plan that needs its caller to choose. */
+  readonly details?: NeededChoice;
   /** For a duplicate request, the runs that the original affected. See `AppliedRequest`. */
   readonly originalRuns?: readonly number[];
 }

@@ -42,7 +42,11 @@ export function withRestart(state: State, request: Registration, change: Change)
   const canMakeProgress = isHandlerTarget(definition.target) || hasProgress(progress);
   const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, timerIndex, request));
   const chosen: Restart | undefined = request.restart ?? (isNewWork ? [RestartMode.NO_PROGRESS] : undefined);
-  const restart = chosen && planRestart(id, progress, chosen);
+  // A new payload may change the lists that its calls pass, and the caller has chosen to keep their outcomes.
+  const keepsCalls = isNewWork && chosen?.[0] === RestartMode.KEEP;
+  const restart: Restart | undefined = keepsCalls
+    ? [RestartMode.KEEP_ANY_LIST]
+    : chosen && planRestart(id, progress, chosen);
 
   const rejection = checkRestart(state, timerIndex, restart, isMove);
   if (rejection !== undefined) throw needsRestartError(id, progress, rejection);

@@ -90,6 +90,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     last.group ?? "",
     current.detail?.dependencies ?? null,
     current.detail?.ledger ?? null,
+    current.detail?.parentId ?? "",
   ];
   return { tombstone, record };
 }

@@ -1,0 +1,90 @@
+/** A waiting parent keeps its turn in an ordered group, so nothing that it waits for can be in line behind it. */
+
+import { childIndexOf } from "../../core/apply/end-children.ts";
+import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import { isUnfinished } from "../../core/model/runs/children.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import { optionError } from "../../core/options/option-parser.ts";
+import { type Registration, taskOf } from "../../engine/commands/registration.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { quote } from "../../primitives/describe.ts";
+import { lineOf } from "./ancestors.ts";
+
+/** The latest call that could close a cycle of ordered groups. */
+const latestCalls = new WeakMap<Engine, Promise<unknown>>();
+
+/** If a run or an ancestor holds an ordered group, its call waits for the others like it, so that it can see their children. */
+export function inTurn<Result>(engine: Engine, run: Run, call: () => Promise<Result>): Promise<Result> {
+  if (byHeldGroup(engine, lineOf(engine.state, run)).size === 0) return call();
+
+  const result = (latestCalls.get(engine) ?? Promise.resolve()).then(call, call);
+  latestCalls.set(engine, result);
+  return result;
+}
+
+/** Throws `KRON_OPTION_INVALID` if a job would wait behind a run in `line`, directly or through other waiting parents. */
+export function rejectDeadlock(engine: Engine, line: readonly Run[], jobs: readonly Registration[]): void {
+  const { state } = engine;
+  const ancestors = byHeldGroup(engine, line);
+  if (ancestors.size === 0) return;
+
+  const visited = new Set<Run>();
+  const groups = new Set(jobs.map((job) => orderedGroupOf(engine, job)));
+  let holders: ReadonlyMap<string, Run> | undefined;
+
+  // The set grows as we go.
+  for (const group of groups) {
+    if (group === undefined) continue;
+
+    const blocker = ancestors.get(group);
+    if (blocker !== undefined) {
+      const id = quote(splitScopedId(state.jobIdOf(blocker)).name);
+      const message = `A child would never start, because it depends on the ordered group of ${id}, which waits for it`;
+      throw optionError("group", message, "Give the child another queue or group, or do its work in a step");
+    }
+
+    holders ??= byHeldGroup(engine, state.runs.parents());
+    for (const child of descendantsOf(engine, holders.get(group), visited)) groups.add(heldGroupOf(engine, child));
+  }
+}
+
+/** Yields the timer index of each unfinished job that a run is waiting for, unless the run has been `visited`. */
+function* descendantsOf(engine: Engine, parent: Run | undefined, visited: Set<Run>): Generator<number> {
+  if (parent?.metadata?.children === undefined || visited.has(parent)) return;
+  visited.add(parent);
+
+  const [, prefix, outcomes] = parent.metadata.children;
+  for (const [index, outcome] of outcomes.entries()) {
+    const child = isUnfinished(outcome) ? childIndexOf(engine.state, prefix + index) : undefined;
+    if (child === undefined) continue;
+
+    yield child;
+    yield* descendantsOf(engine, engine.state.runs.ofTimer(child)[0], visited);
+  }
+}
+
+function byHeldGroup(engine: Engine, runs: Iterable<Run>): Map<string, Run> {
+  const holders = new Map<string, Run>();
+  if (!engine.scheduler.router.hasOrderedQueues) return holders;
+
+  for (const run of runs) {
+    const group = heldGroupOf(engine, run.timerIndex);
+    if (group !== undefined) holders.set(group, run);
+  }
+  return holders;
+}
+
+function heldGroupOf(engine: Engine, timerIndex: number): string | undefined {
+  const { ids, groups } = engine.state.timers;
+  const definition = engine.state.definitionOf(timerIndex);
+  return orderedGroupOf(engine, { id: ids.read(timerIndex), definition, group: groups.get(timerIndex) });
+}
+
+function orderedGroupOf(
+  { queues }: Engine,
+  { id, definition, group = "" }: Pick<Registration, "id" | "definition" | "group">,
+): string | undefined {
+  const task = taskOf(definition);
+  const queue = task === undefined ? undefined : queues.of(task, tenantOf(id));
+  return queue?.isOrdered ? `${queue.key}\0${group}` : undefined;
+}

@@ -1,0 +1,22 @@
+import { decodeTenantScope, isInScope } from "../../core/model/ids.ts";
+import { parseRunId, type Run } from "../../core/model/runs/run.ts";
+import type { State } from "../../core/state/state.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+
+interface AttemptInput {
+  readonly runId: string;
+  readonly fencingToken: number;
+  readonly tenant?: string | undefined;
+}
+
+/** Returns the run that a handler is calling from. Throws `KRON_RUN_NOT_FOUND` unless its attempt is still running. */
+export function requireAttempt(state: State, { runId, fencingToken, tenant }: AttemptInput): Run {
+  const run = state.runs.get(parseRunId(runId) ?? 0);
+  const isCurrent = run?.state === "running" && run.token === fencingToken;
+  if (isCurrent && isInScope(state.timers.tenantOf(run.timerIndex), decodeTenantScope(tenant))) return run;
+
+  throw new KronError("KRON_RUN_NOT_FOUND", `Run ${quote(runId)} has no running attempt with that fencing token`, {
+    hint: "Make the call before the job's handler returns",
+  });
+}
