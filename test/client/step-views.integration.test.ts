@@ -61,7 +61,11 @@ test("a refused retry or edit names the fields to send, but the client's hint ke
   const job = await send("GET", "");
   equal([job.error.step, job.restart_points.slice(0, 2)], ["ship", ["charge", "ship"]]);
 
-  match((await send("PATCH", "", { payload: "second" })).hint, /"from".*"start_over".*"keep_progress"/);
+  match((await send("PATCH", "", { payload: "second" })).hint, /\?from=.*\?start_over=true.*\?keep_progress=true/);
+  for (const restart of [{ from: "charge" }, { start_over: true }, { keep_progress: true }])
+    is((await send("PATCH", "", { payload: "second", ...restart })).status, 400);
+  const forwarded = { payload: "second", startOver: true };
+  is(await client.jobs.update("a", forwarded).catch(({ code }) => code), "KRON_OPTION_INVALID");
   match(await client.jobs.update("a", { payload: "second" }).catch(({ hint }) => hint), /startOver/);
 
   const { status, details, hint } = await send("POST", "/retry", {});
@@ -69,6 +73,10 @@ test("a refused retry or edit names the fields to send, but the client's hint ke
   match(hint, '{"start_over": true}');
   is((await send("POST", "/retry", JSON.parse(/\{.*?\}/.exec(hint)?.[0] ?? ""))).status, 200);
   is((await client.jobs.finished("a")).result, "shipped");
+
+  await client.enqueue("order", "first", { id: "b", after: "1h" });
+  await client.jobs.signal("b", "approval", true);
+  is((await client.jobs.update("b", { payload: "second" }, { keepProgress: true })).payload, "second");
 });
 
 test.run();
