@@ -86,5 +86,5 @@ async function importTokens(
 
 function validateToken(token: LoggedToken): void {
   if (!isLoggedToken(token))
-    throw optionError("token", "Expected a token to be [name, digest, role, tenant, notBeforeMs, expiresAtMs]");
+    throw optionError("token", "Expected a token to be [name, digest, role, tenant, notBeforeMs, expiresAtMs, invoke?]");
 }

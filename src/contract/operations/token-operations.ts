@@ -7,7 +7,7 @@ import { change, type Operations, read, serverAdmin } from "./operation.ts";
 
 /** A century, which keeps the resulting expiry within the range of a timestamp. */
 const maxKeepOldMs = 36_500 * 86_400_000;
-const loggedToken = typed<LoggedToken>("`[name, digest, role, tenant, notBeforeMs, expiresAtMs]`");
+const loggedToken = typed<LoggedToken>("`[name, digest, role, tenant, notBeforeMs, expiresAtMs, invoke?]`");
 
 export const tokenOperations = {
   "token.list": {
@@ -15,7 +15,7 @@ export const tokenOperations = {
     ...serverAdmin,
     summary: "List access tokens",
     input: object({}),
-    output: typed<readonly Omit<Token, "digest">[]>("`[{ name, role, tenant, notBeforeMs, expiresAtMs }]`"),
+    output: typed<readonly Omit<Token, "digest">[]>("`[{ name, role, tenant, notBeforeMs, expiresAtMs, invoke? }]`"),
   },
   "token.create": {
     ...change,

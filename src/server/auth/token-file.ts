@@ -8,6 +8,7 @@
 
 import { join } from "node:path";
 import { parseName } from "../../core/model/ids.ts";
+import { parseTaskName } from "../../core/options/target-options.ts";
 import { maxTokens, type Role, roles, type Token, toLoggedToken } from "../../core/state/tokens.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import type { Caller } from "../../ipc/caller.ts";
@@ -65,6 +66,15 @@ export function checkName(name: unknown): string | undefined {
   }
 }
 
+/** Returns why a token with this role can't have `tasks` as its `invoke` list, or undefined if it can. */
+export function checkInvokeList(tasks: unknown, role: Role): string | undefined {
+  if (role !== "worker") return "only a worker token can have one";
+  if (!Array.isArray(tasks)) return `expected an array of task names, got ${describe(tasks)}`;
+
+  const invalid = tasks.findIndex((task) => ignoreErrors(() => parseTaskName(task, "task")) === undefined);
+  return invalid === -1 ? undefined : `expected a task's name, got ${describe(tasks[invalid])}`;
+}
+
 function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
@@ -94,7 +104,7 @@ const restrictionFields = [
 
 function parseEntry(entry: unknown, index: number): TokenEntry {
   if (!isPlainObject(entry)) throw new TokenFileError(`invalid token file: entry ${index + 1} is ${describe(entry)}`);
-  const { name, role, tenant_id: tenant = null } = entry;
+  const { name, role, tenant_id: tenant = null, invoke } = entry;
   const nameError = checkName(name);
   if (nameError !== undefined) throw new TokenFileError(`invalid token file: name of entry ${index + 1}: ${nameError}`);
 
@@ -109,6 +119,9 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
   const tenantError = tenant === null ? undefined : checkName(tenant);
   if (tenantError !== undefined) throw new TokenFileError(`${label} has an invalid tenant_id; ${tenantError}`);
 
+  const invokeError = isSet(invoke) ? checkInvokeList(invoke, role) : undefined;
+  if (invokeError !== undefined) throw new TokenFileError(`${label} has an invalid invoke list; ${invokeError}`);
+
   return {
     name: name as string,
     digest: parseDigest(entry, label),
@@ -116,6 +129,7 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
     tenant: tenant === "*" ? null : (tenant as string | null),
     notBeforeMs: parseTime(entry, "not_before", label),
     expiresAtMs: parseTime(entry, "expires_at", label),
+    ...(Array.isArray(invoke) && { invoke }),
     isPlaintext: isSet(entry.token),
   };
 }

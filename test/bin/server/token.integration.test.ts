@@ -22,23 +22,24 @@ test("creates, lists, and revokes tokens, showing each secret once and never sto
   assert.match(created.stderr, /not the cluster token/);
   assert.not.ok(readFileSync(join(directory, "kron.aof")).includes(created.stdout.trim()));
   const second = ["token", "create", "shop", "--role", "worker", "--tenant", "shop", "--expires", "90d"];
+  second.push("--invoke", "resize, upload");
   const now = ["--now", "2026-01-01T00:00Z", "--data-dir", directory];
   assert.not.match((await batch.run([...second, ...now])).stderr, /cluster token/);
   assert.is(
     (await batch.run(["token", "list", "--tz", "UTC", ...now])).stdout,
     [
-      "NAME  ROLE      TENANT  STATE  VALID FROM  EXPIRES",
-      "ci    operator  -       valid  -           -",
-      "shop  worker    shop    valid  -           2026-04-01 00:00:00 UTC",
+      "NAME  ROLE      TENANT  INVOKE         STATE  VALID FROM  EXPIRES",
+      "ci    operator  -       -              valid  -           -",
+      "shop  worker    shop    resize,upload  valid  -           2026-04-01 00:00:00 UTC",
       "",
     ].join("\n"),
   );
   const later = ["--now", "2026-04-01T00:00Z", "--data-dir", directory];
   const listed = await batch.run(["--json", "token", "list", ...later]);
-  const { tokens } = JSON.parse(listed.stdout) as { tokens: { state: string }[] };
+  const { tokens } = JSON.parse(listed.stdout) as { tokens: { state: string; invoke: string[] }[] };
   assert.equal(
-    tokens.map(({ state }) => state),
-    ["valid", "expired"],
+    tokens.map(({ state, invoke }) => [state, ...invoke]),
+    [["valid"], ["expired", "resize", "upload"]],
   );
   assert.is((await batch.run(["token", "revoke", "ci", "--data-dir", directory])).stdout, "revoked 1 token\n");
   const again = await batch.run(["token", "revoke", "shpo", "--data-dir", directory]);
@@ -71,6 +72,8 @@ test("rejects invalid token options", () => {
   assert.is(errorFor("ci", { role, expires: "2h", notBefore: "1h", tenant: "shop" }), "none");
   assert.match(errorFor("ci", {}), /^--role is required/);
   assert.match(errorFor("", { role }), /^Invalid token name/);
+  assert.match(errorFor("ci", { role, invoke: "resize" }), /^Invalid --invoke/);
+  assert.match(errorFor("ci", { role: "worker", invoke: "resize," }), /^Invalid --invoke/);
   assert.match(errorFor("ci", { role, tenant: " " }), /^Invalid --tenant/);
   assert.match(errorFor("ci", { role, expires: "2026-01-01T00:00Z" }), /must be in the future/);
   assert.match(errorFor("ci", { role, expires: "1h", notBefore: "1h" }), /later than --not-before/);

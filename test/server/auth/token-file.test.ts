@@ -57,6 +57,14 @@ test("parses digests in either case, plaintext tokens, validity periods and tena
   assert.is(hashToken("test"), digest);
 });
 
+test("parses the tasks that a worker may invoke", () => {
+  const worker = { name: "media", token: "x", role: "worker" };
+  assert.equal(entriesOf({ ...worker, invoke: ["resize"] })[0]?.invoke, ["resize"]);
+
+  for (const change of [{ invoke: "resize" }, { invoke: [7] }, { invoke: ["resize"], role: "reader" }])
+    assert.match(reasonOf(JSON.stringify({ tokens: [{ ...worker, ...change }] })), /invalid invoke list/);
+});
+
 test("rejects the whole file for one invalid entry, and names the entry", () => {
   const good = { name: "good", token: "x", role: "reader" };
   const bad = (entry: unknown): string => reasonOf(JSON.stringify({ tokens: [good, entry] }));
