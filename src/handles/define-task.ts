@@ -9,7 +9,7 @@ import {
 import { type CostOf, type GroupOf, parseCostOption, parseGroupOption } from "../core/options/derived-options.ts";
 import type { JobOptions } from "../core/options/job-options.ts";
 import { validateOptions } from "../core/options/option-parser.ts";
-import type { Storable } from "../core/options/storable.ts";
+import type { Checked } from "../core/options/storable.ts";
 import { parseTaskName } from "../core/options/target-options.ts";
 import type { ScheduleOptions } from "../core/options/timer-options.ts";
 import type { Callback } from "../runners/callback-context.ts";
@@ -124,6 +124,3 @@ export type PayloadOf<Task> = Task extends TaskDefinition<infer Payload> ? Paylo
 export type ResultOf<Task> = Task extends TaskDefinition<unknown, infer Result> ? Result : unknown;
 
 type WithoutTask<Options> = Options extends unknown ? Omit<Options, "task"> : never;
-
-/** Resolves to just `Payload` if it can be stored, which keeps editor tooltips readable. */
-type Checked<Payload> = [Payload] extends [Storable<Payload>] ? Payload : Payload & Storable<Payload>;

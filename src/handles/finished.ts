@@ -22,7 +22,8 @@ export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
   /** Cancels the job, like `jobs.cancel(id)`. A running attempt may finish, unless you `abort`. */
   cancel(options?: { readonly abort?: boolean | undefined }): Promise<ChangeResult>;
   /**
-   * Waits for the job to complete, and returns its handler's result.
+   * Waits for the job to complete, and returns its handler's result. Inside a handler, use `invoke` instead: waiting here
+   * holds a slot in the queue, which can deadlock, and another attempt would enqueue the job again.
    *
    * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as
    *   `finished`, including `KRON_STOPPED` at shutdown.

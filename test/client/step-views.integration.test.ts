@@ -63,7 +63,7 @@ test("a refused retry or edit names the fields to send, but the client's hint ke
 
   match((await send("PATCH", "", { payload: "second" })).hint, /\?from=.*\?start_over=true.*\?keep_progress=true/);
   for (const restart of [{ from: "charge" }, { start_over: true }, { keep_progress: true }])
-    is((await send("PATCH", "", { payload: "second", ...restart })).status, 400);
+    is((await send("PATCH", "", { payload: "second", ...restart })).status, 422);
   const forwarded = { payload: "second", startOver: true };
   is(await client.jobs.update("a", forwarded).catch(({ code }) => code), "KRON_OPTION_INVALID");
   match(await client.jobs.update("a", { payload: "second" }).catch(({ hint }) => hint), /startOver/);

@@ -2,6 +2,7 @@ import { access } from "./access.ts";
 import { authentication } from "./authentication.ts";
 import { calendar } from "./calendar.ts";
 import { calls } from "./calls.ts";
+import { childCalls } from "./child-calls.ts";
 import { declaredTimers } from "./declared-timers.ts";
 import { health } from "./health.ts";
 import { historyReads } from "./history-reads.ts";
@@ -29,6 +30,7 @@ export const mutants: readonly Mutant[] = [
   ...authentication,
   ...calendar,
   ...calls,
+  ...childCalls,
   ...declaredTimers,
   ...payloadCopies,
   ...payloadFiles,

@@ -86,5 +86,8 @@ async function importTokens(
 
 function validateToken(token: LoggedToken): void {
   if (!isLoggedToken(token))
-    throw optionError("token", "Expected a token to be [name, digest, role, tenant, notBeforeMs, expiresAtMs, invoke?]");
+    throw optionError(
+      "token",
+      "Expected a token to be [name, digest, role, tenant, notBeforeMs, expiresAtMs, invoke?]",
+    );
 }

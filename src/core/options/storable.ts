@@ -48,3 +48,6 @@ export type IsMethod<Property> = [NonNullable<Property>] extends [never]
 
 type AnyFunction = (...args: never) => unknown;
 type Collection = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>;
+
+/** Resolves to just `Payload` if it can be stored, which keeps editor tooltips readable. */
+export type Checked<Payload> = [Payload] extends [Storable<Payload>] ? Payload : Payload & Storable<Payload>;

@@ -13,7 +13,7 @@ import { Kron } from "../../../src/index.ts";
 import type { PgPool } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { module, order } from "../../runners/steps/order-handler.ts";
+import { book, module, order } from "../../runners/steps/order-handler.ts";
 import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -69,7 +69,37 @@ for (const place of ["inline", "in a module"]) {
       const parent = attempts().find((span) => span.spanContext().spanId === parentSpanContext?.spanId);
       return `${parent?.attributes["kron.attempt"]} ${attributes["kron.step"]} ${attributes["kron.outcome"]}`;
     });
-    equal(lines.slice(0, 4), ["1 call FAILED", "2 call SUCCEEDED", "2 call FAILED", "3 call SUCCEEDED"]);
+    equal(lines.slice(0, 4), [
+      "1 call-2-503 FAILED",
+      "2 call-2-503 SUCCEEDED",
+      "2 call-3-503 FAILED",
+      "3 call-3-503 SUCCEEDED",
+    ]);
+  });
+}
+
+for (const place of ["inline", "in a module", "on a Worker"]) {
+  test(`a child's span links to the attempt that invoked it ${place}`, async () => {
+    const rig = new ServerRig();
+    await rig.start();
+    await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
+    await using kron = createKron({ dataDir: join(rig.directory, "data") });
+    await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
+    kron.task("page", noop);
+    if (place === "inline") kron.task("book", book);
+    else if (place === "in a module") kron.task("book", { module, export: "book" });
+    else void worker.task("book", book).run();
+    await kron.start({ attach: true });
+    await (await kron.enqueue("book")).finished();
+
+    const parents = attempts()
+      .filter(({ name }) => name === "kron.run book")
+      .map((span) => span.spanContext().spanId);
+    const children = attempts().filter(({ name }) => name === "kron.run page");
+    equal(
+      children.map(({ links }) => parents.indexOf(links[0]?.context.spanId ?? "")),
+      [0, 0, 1, 2],
+    );
   });
 }
 

@@ -1,5 +1,5 @@
-import { throws } from "node:assert/strict";
-import { EntryKind, maxStepCount } from "../../../src/core/model/runs/ledger.ts";
+import { deepEqual, throws } from "node:assert/strict";
+import { EntryKind, maxStepBytes, maxStepCount } from "../../../src/core/model/runs/ledger.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { CallMatcher } from "../../../src/runners/steps/call-matcher.ts";
 import { suite } from "../../support/suite.ts";
@@ -17,6 +17,24 @@ test("a handler stops at the number of steps that the engine accepts", () => {
   const matcher = new CallMatcher(entries);
   matcher.claimStep("last");
   throws(() => matcher.claimWait(EntryKind.SLEEP, "another"), { code: "KRON_LIMIT_REACHED" });
+});
+
+test("a call needs room for its children, and room to carry on after them", () => {
+  const seen = (count: number) => Array.from({ length: count }, (_, at) => [EntryKind.SEEN, `c${at}`, null] as const);
+  new CallMatcher(seen(maxStepCount - 2)).claimChildren("last", 1);
+  throws(() => new CallMatcher(seen(maxStepCount - 1)).claimChildren("last", 1), { code: "KRON_LIMIT_REACHED" });
+
+  const nearlyFull = new CallMatcher([[EntryKind.STEP, "a", encodeTrusted("x".repeat(maxStepBytes - 10_000))]]);
+  nearlyFull.claimChildren("few", 10);
+  throws(() => nearlyFull.claimChildren("many", 10_000), { code: "KRON_LIMIT_REACHED" });
+});
+
+test("outcomes are only copied if they're small, and the ledger has plenty of room", () => {
+  const isCopied = (storedBytes: number, resultBytes: number): boolean => {
+    const matcher = new CallMatcher([[EntryKind.STEP, "a", encodeTrusted("x".repeat(storedBytes))]]);
+    return matcher.createSeenEntry("b", [{ result: "x".repeat(resultBytes) }])[2] !== null;
+  };
+  deepEqual([isCopied(10, 10), isCopied(10, 5_000), isCopied(maxStepBytes / 2, 10)], [true, false, false]);
 });
 
 test.run();

@@ -1,0 +1,68 @@
+/** What a task's handler asks of the engine while it runs: to start its children, and how other jobs have ended. */
+
+import { unwritableCodes } from "../core/model/runs/cursor.ts";
+import type { DependencyPage, DependencyResult } from "../core/model/runs/dependency-result.ts";
+import type { ContextSpec } from "../ports.ts";
+import { codeOf, type KronErrorCode } from "../primitives/errors.ts";
+import type { RawOptions } from "../primitives/guards.ts";
+import { systemClock } from "../system/system.ts";
+import { sleep } from "../system/waiting.ts";
+
+/** An operation and its input, without the fields that identify the attempt. Each is safe to send again. */
+export type EngineCall =
+  | { readonly operation: "run.dependencies"; readonly offset: number; readonly name?: string }
+  | {
+      readonly operation: "run.invoke";
+      readonly name: string;
+      /** Each `task` may still be a definition. See `applyTasks`. */
+      readonly jobs: readonly RawOptions[];
+      readonly digest: number;
+    };
+
+/** Makes a call for an attempt, wherever the engine is. Resolves to undefined if the attempt isn't a task's. */
+export type EngineCaller = (spec: ContextSpec, call: EngineCall) => Promise<unknown>;
+
+const retryDelayMs = 250;
+const outageCodes: readonly KronErrorCode[] = [
+  "KRON_UNREACHABLE",
+  "KRON_DISCONNECTED",
+  "KRON_REQUEST_TIMEOUT",
+  "KRON_NOT_LEADER",
+  "KRON_OUTCOME_UNKNOWN",
+  ...unwritableCodes,
+];
+
+/** A failover or a full disk shouldn't cost the job an attempt, so this keeps trying until `abortReason` returns an error. */
+export async function outlastOutages<Result>(
+  call: () => Promise<Result>,
+  abortReason: () => Error | undefined,
+): Promise<Result> {
+  for (;;) {
+    try {
+      return await call();
+    } catch (error) {
+      if (!outageCodes.some((code) => code === codeOf(error))) throw error;
+      if (abortReason() !== undefined) throw abortReason();
+      await sleep(systemClock(), retryDelayMs);
+    }
+  }
+}
+
+/**
+ * Reads the outcomes of a job's dependencies or, with `name`, of that call's children. They can add up to far more than
+ * one message holds, so they arrive in pages.
+ */
+export async function readOutcomes(
+  callEngine: (call: EngineCall) => Promise<unknown>,
+  name?: string,
+): Promise<DependencyResult[]> {
+  const outcomes: DependencyResult[] = [];
+
+  for (let offset: number | undefined = 0; offset !== undefined; ) {
+    const call: EngineCall = { operation: "run.dependencies", offset, ...(name !== undefined && { name }) };
+    const page = (await callEngine(call)) as DependencyPage | undefined;
+    for (const { index, ...outcome } of page?.items ?? []) outcomes[index] = outcome;
+    offset = page?.next;
+  }
+  return outcomes;
+}

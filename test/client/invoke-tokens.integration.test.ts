@@ -1,0 +1,99 @@
+/** What a worker's token may do with `run.invoke`. */
+
+import { deepEqual, strictEqual } from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import { Client, Worker } from "../../src/client.ts";
+import type { Callback } from "../../src/index.ts";
+import { createKron } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { ServerRig } from "./server-rig.ts";
+
+const test = suite("invoking with a worker's token");
+
+/** Runs `handler` on a worker whose token has this list, beside an app with two tasks of its own. */
+async function runOnWorker(invoke: readonly string[] | undefined, handler: (address: string) => Callback) {
+  const rig = new ServerRig();
+  const dataDir = join(rig.directory, "data");
+  const tokens = [
+    { name: "media", token: "worker", role: "worker", tenant_id: "shop", invoke },
+    { name: "ops", token: "operator", role: "operator", tenant_id: "shop" },
+  ];
+  mkdirSync(dataDir, { mode: 0o700 });
+  writeFileSync(join(dataDir, "kron.tokens.json"), JSON.stringify({ tokens }), { mode: 0o600 });
+  await rig.start();
+  await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
+
+  await using app = createKron({ dataDir });
+  for (const task of ["resize", "reset-password"]) app.task(task, ({ tenant }) => `${task} for ${tenant}`);
+  await app.start({ attach: true });
+
+  await using client = new Client(rig.address, { token: "operator" });
+  await using worker = new Worker(rig.address, { token: "worker", logger: quiet });
+  void worker.task("thumbnail", handler(rig.address)).run();
+
+  const { state, result, error } = await (await client.enqueue("thumbnail")).finished();
+  return { state, outcome: result ?? error?.code, childCount: (await client.jobs.count({})) - 1 };
+}
+
+const forbidden = { state: "dead", outcome: "KRON_FORBIDDEN", childCount: 0 };
+
+test("a token without a list can invoke nothing", async () => {
+  deepEqual(
+    await runOnWorker(
+      undefined,
+      () =>
+        ({ invoke }) =>
+          invoke("a", "resize"),
+    ),
+    forbidden,
+  );
+});
+
+test("a token can invoke the tasks in its list, within its tenant", async () => {
+  for (const list of [["upload", "resize"], ["*"]]) {
+    const ended = await runOnWorker(
+      list,
+      () =>
+        ({ invoke }) =>
+          invoke("a", "resize"),
+    );
+    deepEqual(ended, { state: "completed", outcome: "resize for shop", childCount: 1 });
+  }
+});
+
+test("one task that isn't listed refuses the whole call", async () => {
+  const handler: Callback = ({ invokeMany }) => invokeMany("a", [{ task: "resize" }, { task: "reset-password" }]);
+  deepEqual(await runOnWorker(["resize"], () => handler), forbidden);
+});
+
+test("a child's onDead has to be listed too", async () => {
+  const handler: Callback = ({ invoke }) => invoke("a", "resize", null, { onDead: "reset-password" });
+  deepEqual(await runOnWorker(["resize"], () => handler), forbidden);
+});
+
+test("a child can't name a command, module, URL, or tenant", async () => {
+  const fields = [
+    { command: ["true"] },
+    { module: "./a.js" },
+    { http: { url: "http://localhost/" } },
+    { tenant: "other" },
+    { tenant_id: "other" },
+    { id: "other" },
+  ];
+  const { outcome, childCount } = await runOnWorker(["*"], (address) => async ({ runId, fencingToken }) => {
+    const headers = { authorization: "Bearer worker", "content-type": "application/json" };
+    const post = async (field: object, query = "") => {
+      const body = JSON.stringify({ fencing_token: fencingToken, name: "a", jobs: [{ task: "resize", ...field }] });
+      return (await fetch(`http://${address}/v1/runs/${runId}/children${query}`, { method: "POST", headers, body }))
+        .status;
+    };
+    return Promise.all([...fields.map((field) => post(field)), post({}, "?tenant_id=other")]);
+  });
+
+  deepEqual(outcome, [...fields.map(() => 422), 400]);
+  strictEqual(childCount, 0);
+});
+
+test.run();

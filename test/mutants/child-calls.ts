@@ -1,0 +1,191 @@
+import type { Killer, Mutant } from "./mutant.ts";
+
+const calls = "src/runners/steps/children/child-calls.ts";
+const list = "src/runners/steps/children/child-list.ts";
+const gate = "src/runners/steps/call-gate.ts";
+const routes = "src/server/http/timer-handlers.ts";
+const handler = (title: string): Killer => ["runners/steps/children", title];
+const token = (title: string): Killer => ["client/invoke-tokens.integration", title];
+
+/** Bugs in a handler's side of `invoke` and `invokeMany`, and in what a token may invoke. */
+export const childCalls: readonly Mutant[] = [
+  {
+    bug: "a replay may list its children in another order",
+    file: calls,
+    from: "isSameList(claim.stored.children, children.length, digest)",
+    to: "true",
+    killedBy: handler("in another order"),
+  },
+  {
+    bug: "a handler doesn't count the calls that it has carried on from",
+    file: "src/runners/steps/call-matcher.ts",
+    from: "[...path, ...this.#seenEntries.values()]",
+    to: "path",
+    killedBy: ["runners/steps/call-matcher", "room to carry on"],
+  },
+  {
+    bug: "children start without room to carry on after them",
+    file: "src/runners/steps/call-matcher.ts",
+    from: "this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]))",
+    killedBy: ["runners/steps/call-matcher", "room to carry on"],
+  },
+  {
+    bug: "copies of outcomes use up the room for steps",
+    file: "src/runners/steps/call-matcher.ts",
+    from: "this.#bytes < maxStepBytes / 4",
+    to: "true",
+    killedBy: ["runners/steps/call-matcher", "only copied"],
+  },
+  {
+    bug: "a list's digest leaves out its tasks",
+    file: list,
+    from: "nameOf(task)}\\0",
+    to: "0}\\0",
+    killedBy: handler("with another task"),
+  },
+  {
+    bug: "a cursor's loop gets an earlier round's child",
+    file: calls,
+    from: 'cursorState() === "moved"',
+    to: "false",
+    killedBy: handler("in each round"),
+  },
+  {
+    bug: "a retry reaches children that the handler has carried on from",
+    file: calls,
+    from: "seen === undefined && !this",
+    to: "!this",
+    killedBy: handler("has carried on to"),
+  },
+  {
+    bug: "a retry never reaches the children",
+    file: calls,
+    from: "!this.#isOver(stored.children)",
+    to: "false",
+    killedBy: handler("one retry repairs"),
+  },
+  {
+    bug: "a child's failure is retried by its parent",
+    file: calls,
+    from: "withoutRetry(failure)",
+    to: "failure",
+    killedBy: handler("kills the parent at once"),
+  },
+  {
+    bug: "a refused call is retried",
+    file: calls,
+    from: "refusalPattern.test(String(codeOf(error)))",
+    to: "false",
+    killedBy: handler("with an invalid option"),
+  },
+  {
+    bug: "a call in a job's past doesn't warn",
+    file: calls,
+    from: "waits.checkNew(name)",
+    killedBy: handler("adds in a job's past"),
+  },
+  {
+    bug: "a cursor moves past children without saying so",
+    file: "src/runners/steps/steps.ts",
+    from: "this.#writer.takeHeld()",
+    to: "[]",
+    killedBy: handler("has carried on to"),
+  },
+  {
+    bug: "a handler that throws has carried on",
+    file: "src/runners/steps/ending.ts",
+    from: "writer.discardSeen()",
+    killedBy: handler("throws its own error"),
+  },
+  {
+    bug: "a handler that snoozes hasn't carried on",
+    file: "src/runners/steps/ending.ts",
+    from: "if (!isSnooze(error)) writer",
+    to: "writer",
+    killedBy: handler("has carried on to"),
+  },
+  {
+    bug: "a call has a step's name",
+    file: "src/runners/steps/call-matcher.ts",
+    after: "claimChildren(name: string",
+    from: "this.#nextId(EntryKind.STEP, name) !== name",
+    to: "false",
+    killedBy: handler("with a step's name"),
+  },
+  {
+    bug: "a call runs beside another",
+    file: gate,
+    from: "if (other !== undefined)",
+    to: "if (false)",
+    killedBy: handler("beside another call"),
+  },
+  {
+    bug: "a child's own task is ignored",
+    file: list,
+    from: "child.task === undefined",
+    to: "true",
+    killedBy: handler("with two tasks"),
+  },
+  {
+    bug: "options for every child are ignored",
+    file: list,
+    from: "args.length > 2",
+    to: "false",
+    killedBy: handler("options for every child"),
+  },
+  {
+    bug: "a child's payload skips the schema of a task that's given by name",
+    file: list,
+    from: "findTask?.(job.task)?.schema ?? ",
+    to: "",
+    killedBy: handler("given by its"),
+  },
+  {
+    bug: "an async schema isn't awaited",
+    file: list,
+    from: "await parsed",
+    to: "void Promise.resolve(parsed).catch(() => undefined)",
+    killedBy: handler("given by its"),
+  },
+  {
+    bug: "middleware swallows a module's postponed call",
+    file: "src/runners/steps/step-errors.ts",
+    from: " || errorFields(error).details?.isPostponed === true",
+    to: "",
+    killedBy: ["runners/steps/executors.integration", "room in the backlog"],
+  },
+  {
+    bug: "a child's span has no link",
+    file: "src/handles/engine-request.ts",
+    from: "span?.traceparent",
+    killedBy: ["engine/execution/tracing.integration", "attempt that invoked it"],
+  },
+  {
+    bug: "a worker's token can invoke any task",
+    file: routes,
+    from: "requireInvocable(call);",
+    to: "",
+    killedBy: token("without a list"),
+  },
+  {
+    bug: "a worker's token can name any task as onDead",
+    file: routes,
+    from: "[task, onDead]",
+    to: "[task]",
+    killedBy: token("onDead has to be listed"),
+  },
+  {
+    bug: "a token's list allows every task",
+    file: "src/server/auth/identity.ts",
+    from: "invoke.includes(task)",
+    to: "invoke.length > 0",
+    killedBy: token("isn't listed"),
+  },
+  {
+    bug: "an edit's body chooses its restart",
+    file: "src/contract/schemas/job-schemas.ts",
+    from: "...jobChangeSchemas, tenantId",
+    to: "...jobChangeSchemas, ...restartFields, tenantId",
+    killedBy: ["client/step-views.integration", "a refused retry or edit"],
+  },
+];
