@@ -87,8 +87,8 @@ export const restarts: readonly Mutant[] = [
   {
     bug: "restart: a declaration changes the payload under its steps",
     file: "src/engine/commands/edited-progress.ts",
-    from: "isLostValue(stored) ?",
-    to: "true ?",
+    from: "if (isLostValue(stored))",
+    to: "if (true)",
     killedBy: [api, "declared"],
   },
   {

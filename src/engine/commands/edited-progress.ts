@@ -1,7 +1,14 @@
 /** Progress belongs to the payload and task that made it, so an edit of either has to say what happens to it. */
 
 import type { Rejection } from "../../core/apply/applied.ts";
-import { checkRestart, jobInWait, jobRunning, ownRunOf, progressOfJob } from "../../core/apply/apply-restart.ts";
+import {
+  checkRestart,
+  hasRunUnderWay,
+  jobInWait,
+  jobRunning,
+  ownRunOf,
+  progressOfJob,
+} from "../../core/apply/apply-restart.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { fieldsOf, Kind, keepDueTime, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";
@@ -11,7 +18,7 @@ import { isHandlerTarget } from "../../core/model/timers/definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { planRestart, restartHint } from "../../core/plan/restart-plans.ts";
 import { hasPayload } from "../../core/plan/schedule-plan.ts";
-import type { State } from "../../core/state/state.ts";
+import { isPrivilegeChange } from "../../core/policy/privileges.ts";
 import { isLostValue } from "../../core/values/encoded-value.ts";
 import { quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
@@ -24,20 +31,31 @@ type Change = TimerCreated | TimerUpdated;
  * Returns `change` with what the request does to the job's progress, which `apply` checks again. Throws `KRON_TIMER_STATE` if
  * the caller has to choose.
  */
-export function withRestart(state: State, request: Registration, change: Change): Change {
+export function withRestart(engine: Engine, request: Registration, change: Change): Change {
   if (change[0] === Kind.TIMER_CREATED) return change;
 
-  const { id, intent, definition, isDeclared } = request;
+  const { state } = engine;
+  const { intent, definition, isDeclared } = request;
   const { timer, nextAtMs } = fieldsOf(change);
   const timerIndex = state.timers.resolve(timer) as number;
   const isMove = intent === "move";
-  if (!state.isJob(timerIndex) || !isOneShot(definition) || (!isMove && nextAtMs !== keepDueTime)) return change;
+  if (!state.isJob(timerIndex) || !isOneShot(definition) || (!isMove && nextAtMs !== keepDueTime))
+    return withTaskChange(engine, timerIndex, request, change);
 
-  const isSameTask = taskOf(definition) === taskOf(state.definitionOf(timerIndex));
+  const before = state.definitionOf(timerIndex);
+  const isSameTask = taskOf(definition) === taskOf(before);
   const progress = progressOfJob(state, timerIndex);
-  // `schedule` has no way to say that an edit of a running job is safe.
-  if (intent === undefined && !hasProgress(progress)) return change;
-  if (isDeclared && isSameTask) return withStoredPayload(state, timerIndex, request, change);
+  const run = ownRunOf(state, timerIndex);
+  const isRunning = isHandlerTarget(before.target) && run?.state === "running" && !engine.dispatcher.prefetch.has(run);
+
+  // A declaration for another task displaces a task's job instead.
+  const keepsJob = isDeclared && (isSameTask || taskOf(before) === undefined);
+  if (
+    keepsJob &&
+    (isRunning || hasProgress(progress)) &&
+    !isPrivilegeChange(before.target.kind, definition.target.kind)
+  )
+    return withStoredPayload(engine, timerIndex, request, change);
 
   const canMakeProgress = isHandlerTarget(definition.target) || hasProgress(progress);
   const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, timerIndex, request));
@@ -46,11 +64,42 @@ export function withRestart(state: State, request: Registration, change: Change)
   const keepsCalls = isNewWork && chosen?.[0] === RestartMode.KEEP;
   const restart: Restart | undefined = keepsCalls
     ? [RestartMode.KEEP_ANY_LIST]
-    : chosen && planRestart(id, progress, chosen);
+    : chosen && planRestart(request.id, progress, chosen);
 
   const rejection = checkRestart(state, timerIndex, restart, isMove);
-  if (rejection !== undefined) throw needsRestartError(id, progress, rejection);
+  if (rejection !== undefined) throw needsRestartError(request, progress, rejection);
   return restart === undefined ? change : timerUpdatedWith(change, request, restart);
+}
+
+/**
+ * A timer's unfinished jobs resume in its current task, so a call can't change that under their steps. A declaration can,
+ * because it's a deploy, which may only have renamed the task.
+ */
+function withTaskChange(
+  { state, logger }: Engine,
+  timerIndex: number,
+  request: Registration,
+  change: TimerUpdated,
+): TimerUpdated {
+  const { id, definition, isDeclared } = request;
+  const before = state.definitionOf(timerIndex);
+  if (taskOf(definition) === taskOf(before) || !isHandlerTarget(before.target) || !isHandlerTarget(definition.target))
+    return change;
+
+  if (!hasRunUnderWay(state, timerIndex))
+    return isOneShot(definition) ? change : timerUpdatedWith(change, request, [RestartMode.NO_PROGRESS]);
+
+  const name = quote(splitScopedId(id).name);
+  if (isDeclared) {
+    logger.warn(
+      { timerId: id },
+      `Timer ${name} has a new task, which takes over its unfinished job and any stored steps`,
+    );
+    return change;
+  }
+  throw new KronError("KRON_TIMER_STATE", `Cannot change the task of ${name}: it has a job that's under way`, {
+    hint: "Wait for that job to finish or cancel it, then try again",
+  });
 }
 
 /** A prefetched job only looks like it's running, so the edit can go ahead once it has been recalled. */
@@ -64,7 +113,7 @@ export function isRefusedByPrefetch({ state, dispatcher }: Engine, timerIndex: n
  * progress, as a recurring timer's job does. Declaring a lost payload is how to recover it.
  */
 function withStoredPayload(
-  state: State,
+  { state, logger }: Engine,
   timerIndex: number,
   request: Registration,
   change: TimerUpdated,
@@ -72,12 +121,22 @@ function withStoredPayload(
   if (hasPayload(state, timerIndex, request)) return change;
 
   const stored = state.timers.payloads.get(timerIndex) ?? null;
+  if (isLostValue(stored)) return change;
+
+  const message = `Timer ${quote(splitScopedId(request.id).name)} keeps its old payload, because its job is under way`;
+  logger.warn(
+    { timerId: request.id },
+    `${message}. To change it, update the job with from, startOver, or keepProgress`,
+  );
+
   const [kind, timer, definition, anchorMs, nextAtMs, , ...rest] = change;
-  return isLostValue(stored) ? change : [kind, timer, definition, anchorMs, nextAtMs, stored, ...rest];
+  return [kind, timer, definition, anchorMs, nextAtMs, stored, ...rest];
 }
 
-function needsRestartError(id: string, { error }: Progress, rejection: Rejection): KronError {
+function needsRestartError({ id, intent }: Registration, { error }: Progress, rejection: Rejection): KronError {
   const message = `Cannot update ${quote(splitScopedId(id).name)}: ${rejection.reason}`;
+  if (intent === undefined)
+    return new KronError("KRON_TIMER_STATE", message, { hint: "Update the job instead, or use another ID" });
   if (rejection === jobRunning)
     return new KronError("KRON_TIMER_STATE", message, { hint: "Pause it and let it stop, or pass keepProgress" });
   if (rejection === jobInWait) {
