@@ -120,6 +120,32 @@ test("a job that's edited after it died isn't evicted, so retry() uses the edit"
   not(shop.isInState("forgotten"), "it expires once its row is pruned");
 });
 
+test("a dead job whose history is gone still shows its steps and error, and restarts from one", async () => {
+  const shop = new Shop();
+  shop.rig.task("order", async ({ step }) => {
+    await step("charge", () => "ch_1");
+    await step("ship", () => Promise.reject(new Error("no such address")));
+  });
+  await shop.enqueue("order", "a");
+  await shop.rig.clock.advance("1s");
+  shop.rig.runHistory.read = async function* () {
+    yield* [];
+  };
+
+  const job = await shop.call("job.get", { id: "a" });
+  equal(
+    [job?.state, job?.steps, job?.restartPoints, job?.error?.step],
+    ["dead", ["charge"], ["charge", "ship"], "ship"],
+  );
+  await shop.call("job.act", { id: "a", action: "retry", from: "charge" });
+  await shop.rig.clock.advance("1s");
+  const retried = await shop.call("job.get", { id: "a" });
+  equal(
+    retried?.timeline?.map(({ kind }) => kind),
+    ["restart", "step", "failure"],
+  );
+});
+
 test("an evicted job keeps its key and scheduled time on every retry", async () => {
   const shop = new Shop();
   const identities: string[] = [];
