@@ -22,7 +22,7 @@ import { randomId, systemRandom } from "../../system/system.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { requireAttempt } from "../shared/require-attempt.ts";
 import { isBeingCancelled, lineOf } from "./ancestors.ts";
-import { inTurn, rejectDeadlock } from "./ordered-groups.ts";
+import { inTurn, orderedGroupOf, rejectDeadlock } from "./ordered-groups.ts";
 import { retryChildren } from "./retry-children.ts";
 
 type Input = InputOf<"run.invoke">;
@@ -61,7 +61,7 @@ async function invoke(context: QueryContext, input: Input): Promise<Response> {
 
   const outcome = await (earlier === undefined
     ? createChildren(engine, line, input, record)
-    : retryChildren(context, earlier, record));
+    : retryChildren(context, line, earlier, record));
   if (outcome === undefined) return afterCancellation;
   if (outcome.kind !== "rejected") return {};
 
@@ -95,7 +95,8 @@ function createChildren(engine: Engine, line: readonly Run[], input: Input, reco
   });
 
   validateBatch(jobs);
-  rejectDeadlock(engine, line, jobs);
+  const groups = jobs.map((job) => orderedGroupOf(engine, job));
+  rejectDeadlock(engine, line, groups);
   return commitBatch(engine, planBatch(engine, jobs, () => false).changes, undefined, record);
 }
 

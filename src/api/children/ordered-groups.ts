@@ -15,21 +15,30 @@ const latestCalls = new WeakMap<Engine, Promise<unknown>>();
 
 /** If a run or an ancestor holds an ordered group, its call waits for the others like it, so that it can see their children. */
 export function inTurn<Result>(engine: Engine, run: Run, call: () => Promise<Result>): Promise<Result> {
-  if (byHeldGroup(engine, lineOf(engine.state, run)).size === 0) return call();
+  const holdsGroup =
+    engine.scheduler.router.hasOrderedQueues && byHeldGroup(engine, lineOf(engine.state, run)).size > 0;
+  if (!holdsGroup) return call();
 
   const result = (latestCalls.get(engine) ?? Promise.resolve()).then(call, call);
   latestCalls.set(engine, result);
   return result;
 }
 
-/** Throws `KRON_OPTION_INVALID` if a job would wait behind a run in `line`, directly or through other waiting parents. */
-export function rejectDeadlock(engine: Engine, line: readonly Run[], jobs: readonly Registration[]): void {
+/**
+ * Throws `KRON_OPTION_INVALID` if a child in one of these groups would wait behind a run in `line`, directly or through other
+ * waiting parents.
+ */
+export function rejectDeadlock(
+  engine: Engine,
+  line: readonly Run[],
+  childGroups: readonly (string | undefined)[],
+): void {
   const { state } = engine;
   const ancestors = byHeldGroup(engine, line);
   if (ancestors.size === 0) return;
 
   const visited = new Set<Run>();
-  const groups = new Set(jobs.map((job) => orderedGroupOf(engine, job)));
+  const groups = new Set(childGroups);
   let holders: ReadonlyMap<string, Run> | undefined;
 
   // The set grows as we go.
@@ -65,8 +74,6 @@ function* descendantsOf(engine: Engine, parent: Run | undefined, visited: Set<Ru
 
 function byHeldGroup(engine: Engine, runs: Iterable<Run>): Map<string, Run> {
   const holders = new Map<string, Run>();
-  if (!engine.scheduler.router.hasOrderedQueues) return holders;
-
   for (const run of runs) {
     const group = heldGroupOf(engine, run.timerIndex);
     if (group !== undefined) holders.set(group, run);
@@ -74,13 +81,17 @@ function byHeldGroup(engine: Engine, runs: Iterable<Run>): Map<string, Run> {
   return holders;
 }
 
-function heldGroupOf(engine: Engine, timerIndex: number): string | undefined {
+/** Like `orderedGroupOf`, for a job that exists. */
+export function heldGroupOf(engine: Engine, timerIndex: number): string | undefined {
+  if (!engine.scheduler.router.hasOrderedQueues) return undefined;
+
   const { ids, groups } = engine.state.timers;
   const definition = engine.state.definitionOf(timerIndex);
   return orderedGroupOf(engine, { id: ids.read(timerIndex), definition, group: groups.get(timerIndex) });
 }
 
-function orderedGroupOf(
+/** Returns a key for a job's queue and group, if the queue is ordered. */
+export function orderedGroupOf(
   { queues }: Engine,
   { id, definition, group = "" }: Pick<Registration, "id" | "definition" | "group">,
 ): string | undefined {

@@ -3,53 +3,78 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { isCancelled } from "../../core/apply/apply-steps.ts";
 import { childIndexOf } from "../../core/apply/end-children.ts";
-import type { RecordOf } from "../../core/model/record.ts";
+import { atomicBatch, type LogRecord, type RecordOf } from "../../core/model/record.ts";
 import { type Children, isCompleted } from "../../core/model/runs/children.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import { jobPlanOf } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
-import { isKronError } from "../../primitives/errors.ts";
+import { ignoreOutcome } from "../../engine/commands/timer-locks.ts";
+import type { Engine } from "../../engine/engine.ts";
 import type { QueryContext } from "../shared/query-context.ts";
+import { heldGroupOf, rejectDeadlock } from "./ordered-groups.ts";
 
 /** Someone who dismissed a child has dealt with it, perhaps by doing its work by hand. */
 const retriedStatuses: readonly number[] = [Status.DEAD, Status.CANCELLED, Status.MISSED];
 
 /**
- * Retries the children that didn't complete, and then writes `record`. Resolves to undefined, and changes nothing, while
- * one of them has yet to stop.
+ * Retries the children that didn't complete, in one batch with `invoked`, so that none runs without its parent following it.
+ * Resolves to undefined, and changes nothing, while one of them has yet to stop.
  */
-export async function retryChildren(
+export function retryChildren(
   context: QueryContext,
+  line: readonly Run[],
   [prefix, , outcomes]: Children,
-  record: RecordOf<"RUN_INVOKED">,
+  invoked: RecordOf<"RUN_INVOKED">,
 ): Promise<Outcome | undefined> {
-  const { state, finishedTimers, logWriter } = context.engine;
+  const { engine } = context;
+  const { state, finishedTimers, evictedDependents, admission } = engine;
   const ids = outcomes.flatMap((outcome, index) => (isCompleted(outcome) ? [] : [prefix + index]));
-  if (ids.some((id) => isStopping(state, id))) return undefined;
 
-  // `apply` can only tell that a job is a child while it's in memory.
-  return finishedTimers.withPinned(new Set(ids), async () => {
-    await Promise.all(ids.map((id) => retryIfFailed(context, id)));
-    return logWriter.submit(record);
-  });
+  const retry = async (): Promise<Outcome | undefined> => {
+    // `apply` can only tell that a job is a child while it's in memory.
+    await Promise.all(ids.map((id) => finishedTimers.restore(id)));
+    await evictedDependents.restore(ids);
+
+    const children = ids.flatMap((id) => childIndexOf(state, id) ?? []);
+    if (children.some((child) => isStopping(state, child))) return undefined;
+
+    const retries = new Map(children.map((child) => [child, planRetry(context, child)]));
+    const awaited = children.filter((child) => retries.get(child)?.length !== 0 || !state.evictable.has(child));
+    rejectDeadlock(
+      engine,
+      line,
+      awaited.map((child) => heldGroupOf(engine, child)),
+    );
+    return commit(engine, [...retries.values()].flat(), invoked);
+  };
+  return finishedTimers.withPinned(new Set(ids), () => admission.run({ keys: ids }, retry));
 }
 
-function isStopping(state: State, id: string): boolean {
-  const timerIndex = childIndexOf(state, id);
-  if (timerIndex === undefined) return false;
-
+function isStopping(state: State, timerIndex: number): boolean {
   const { timers, runs } = state;
   return timers.children.abandoned.has(timerIndex) || runs.ofTimer(timerIndex).some((run) => isCancelled(state, run));
 }
 
-async function retryIfFailed({ engine, commands }: QueryContext, id: string): Promise<void> {
-  const { state, finishedTimers } = engine;
-  await finishedTimers.restore(id);
+/** A child that refuses a plain retry, because it would only die the same way, keeps its outcome. */
+function planRetry({ engine, commands }: QueryContext, timerIndex: number): readonly LogRecord[] {
+  if (!retriedStatuses.includes(engine.state.timers.status.get(timerIndex))) return [];
 
-  const timerIndex = childIndexOf(state, id);
-  if (timerIndex === undefined || !retriedStatuses.includes(state.timers.status.get(timerIndex))) return;
+  const records = commands.tryPlan((context) => jobPlanOf("retry", false, undefined)(context, timerIndex));
+  return "kind" in records ? [] : records;
+}
 
-  await commands.changeJob(id, { action: "retry" }).catch((error: unknown) => {
-    // Someone else has retried or removed it in the meantime, or it would only replay a stored failure.
-    if (!isKronError(error, "KRON_JOB_NOT_FOUND") && !isKronError(error, "KRON_JOB_STATE")) throw error;
-  });
+async function commit(engine: Engine, retries: readonly LogRecord[], invoked: LogRecord): Promise<Outcome> {
+  const { logWriter, backPressure } = engine;
+  engine.requireWritable();
+  const growth = backPressure.reserve([...retries, invoked]);
+
+  try {
+    return await logWriter.inSameEntry(atomicBatch, () => {
+      for (const record of retries) logWriter.propose(record, ignoreOutcome);
+      return logWriter.submit(invoked);
+    });
+  } finally {
+    backPressure.release(growth);
+  }
 }
