@@ -24,6 +24,7 @@ import { stepReplay } from "./step-replay.ts";
 import { supervisor } from "./supervisor.ts";
 import { syncs } from "./syncs.ts";
 import { tenants } from "./tenants.ts";
+import { trees } from "./trees.ts";
 
 export const mutants: readonly Mutant[] = [
   ...access,
@@ -51,4 +52,5 @@ export const mutants: readonly Mutant[] = [
   ...supervisor,
   ...syncs,
   ...tenants,
+  ...trees,
 ];
