@@ -86,6 +86,37 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
     return `refunded order ${payload.number}`;
   });
 
+  // Children: each payout is a job of its own, and the parent waits for them without holding a slot. One bank is down
+  // at first, so the parent dies. Retrying it runs only the payouts that failed.
+  const triedAccounts = new Set<number>();
+  kron.queue("bank", { concurrency: 2 });
+  const payout = kron.task(
+    "payout",
+    { queue: "bank" },
+    async ({ payload, signal }: RunContext<{ account: number }>) => {
+      await work(3_000, signal);
+      const isDown = payload.account % 15 === 3 && !triedAccounts.has(payload.account);
+      triedAccounts.add(payload.account);
+      if (isDown) throw new NonRetriableError("The seller's bank is down for maintenance");
+      return { cents: 1_250 * payload.account };
+    },
+  );
+  const checkBalance = kron.task("check-balance", { queue: "bank" }, ({ signal }) => work(1_000, signal));
+  kron.task("pay-sellers", async ({ step, invoke, invokeMany, signal }) => {
+    await invoke("balance", checkBalance, undefined);
+    const accounts = await step("list-accounts", () => times(40, (account) => ({ account })));
+    const payouts = await invokeMany(
+      "pay",
+      payout,
+      accounts.map((payload) => ({ payload })),
+    );
+    const failed = payouts.filter(({ state }) => state !== "completed");
+    if (failed.length > 0) throw new NonRetriableError(`${failed.length} of ${payouts.length} payouts failed`);
+
+    await step("tell-finance", () => work(500, signal));
+    return `paid ${payouts.length} sellers`;
+  });
+
   await kron.schedule("price-sync", { cron: "*/20 * * * *" }, ({ signal }) => work(4_000, signal));
   await kron.schedule("search-index", { cron: "10 */2 * * *", timezone }, ({ signal }) => work(900_000, signal));
   await kron.schedule("backup", { cron: "30 1 * * *", timezone, expect: { within: "2h" } }, ({ signal }) =>
