@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { BulkResult } from "../../src/contract/results/change-results.ts";
+import type { BulkItem, BulkResult } from "../../src/contract/results/change-results.ts";
 import type { JobRow, JobState } from "../../src/contract/results/job-views.ts";
 import {
   confirmJobAction,
@@ -11,7 +11,7 @@ import {
   jobActions,
   minCountForTypedConfirmation,
 } from "../../src/contract/text/job-text.ts";
-import { describeSkippedReplays } from "../../src/contract/text/step-text.ts";
+import { describeSkippedRetries } from "../../src/contract/text/step-text.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { sentence, sentences, shortId } from "../../src/text/prose.ts";
@@ -40,9 +40,9 @@ export interface JobSelection {
 
 /** The jobs that a plain retry would skip. */
 interface RetryPreview {
-  /** How many would only replay a step's failure, and the IDs of some. */
-  readonly replayCount: number;
-  readonly replayIds: readonly string[];
+  /** How many need a restart option, and some of those. */
+  readonly choiceCount: number;
+  readonly choiceItems: readonly BulkItem[];
   /** How many can't be retried at all, and why one of them can't. */
   readonly refusedCount: number;
   readonly reason: string | undefined;
@@ -80,15 +80,15 @@ export function useRetryPreview(selection: JobSelection | undefined): RetryPrevi
 /** Sorts out what a plain retry skipped. */
 async function previewRetry(selection: JobSelection, plain: BulkResult, timezone: string): Promise<RetryPreview> {
   const skipped = plain.items.filter(({ changed }) => !changed);
-  const replayIds = skipped.filter(({ details }) => details?.needs === "restart").map(({ id }) => id);
+  const choiceItems = skipped.filter(({ details }) => details !== undefined);
   const reason = skipped.find(({ details }) => details === undefined)?.reason;
 
   // A response only lists some of the matches. The rest are counted by what `keepProgress` still skips.
   const refusedCount =
     skipped.length === plain.skippedCount
-      ? skipped.length - replayIds.length
+      ? skipped.length - choiceItems.length
       : (await changeJobs("retry", selection, { timezone, dryRun: true, keepProgress: true })).skippedCount;
-  return { replayCount: Math.max(0, plain.skippedCount - refusedCount), replayIds, refusedCount, reason };
+  return { choiceCount: Math.max(0, plain.skippedCount - refusedCount), choiceItems, refusedCount, reason };
 }
 
 /** Confirms an action with the exact number of jobs that it will change, then reports the result to `onResult`. */
@@ -128,16 +128,16 @@ export function JobActionDialog(
 
   const jobs = id ?? count;
   const text = confirmJobAction(action, state, jobs ?? 0, ids && rows.filter((row) => ids.includes(row.id)));
-  const replayCount = preview?.replayCount ?? 0;
+  const choiceCount = preview?.choiceCount ?? 0;
   const scope = queue ?? "all queues";
   const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
   const confirm = async (): Promise<void> => {
     const { changedCount, items } = await changeJobs(action, selection, { timezone, requestId });
     // One job can be confirmed before the dry run has answered.
-    if (id !== undefined && items[0]?.details?.needs === "restart") return onResult(describeSkippedReplays(1));
+    if (id !== undefined && items[0]?.details !== undefined) return onResult(describeSkippedRetries(1, items));
 
     const done = describeJobResult(action, state, jobs ?? 0, changedCount);
-    onResult(sentences(done, replayCount > 0 && describeSkippedReplays(replayCount)));
+    onResult(sentences(done, choiceCount > 0 && describeSkippedRetries(choiceCount, items)));
   };
 
   return (
@@ -149,7 +149,7 @@ export function JobActionDialog(
       })}
       {...(countError && { description: countError })}
       {...(count === 0 && { title: "No jobs to change", description: "This action no longer applies to any of them." })}
-      {...(count === 0 && replayCount > 0 && { title: "Nothing to retry from here", description: "" })}
+      {...(count === 0 && choiceCount > 0 && { title: "Nothing to retry from here", description: "" })}
       isDisabled={!jobs || count === 0 || (needsTyping && typed !== scope)}
       close={close}
       onConfirm={confirm}
@@ -179,12 +179,12 @@ export function JobActionDialog(
 }
 
 /** Says which jobs a retry leaves out, with links to those that can be retried from their own page. */
-function SkippedJobs({ replayCount, replayIds, refusedCount, reason }: RetryPreview): VNode | null {
-  if (replayCount + refusedCount === 0) return null;
+function SkippedJobs({ choiceCount, choiceItems, refusedCount, reason }: RetryPreview): VNode | null {
+  if (choiceCount + refusedCount === 0) return null;
   return (
     <div class="box anywhere" role="status">
-      {replayCount > 0 && <p class="warn">{describeSkippedReplays(replayCount, "Skips")}</p>}
-      {replayIds.slice(0, maxLinkedJobs).map((id) => (
+      {choiceCount > 0 && <p class="warn">{describeSkippedRetries(choiceCount, choiceItems, "Skips")}</p>}
+      {choiceItems.slice(0, maxLinkedJobs).map(({ id }) => (
         <a key={id} class="link block" href={jobHref(id)}>
           {shortId(id)}
         </a>

@@ -6,7 +6,7 @@
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { FailureGroup, FailureList } from "../../src/contract/results/dashboard-views.ts";
-import { describeSkippedReplays } from "../../src/contract/text/step-text.ts";
+import { describeSkippedRetries } from "../../src/contract/text/step-text.ts";
 import { fingerprintTerm } from "../../src/core/model/runs/error-fingerprint.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { sentences } from "../../src/text/prose.ts";
@@ -93,11 +93,11 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
       requestId,
     });
 
-    const replayCount = items.filter(({ details }) => details?.needs === "restart").length;
-    const refusedCount = openIds.length - changedCount - replayCount;
+    const choiceCount = items.filter(({ details }) => details !== undefined).length;
+    const refusedCount = openIds.length - changedCount - choiceCount;
     const reason = items.find(({ changed, details }) => !changed && details === undefined)?.reason;
     const skippedText = sentences(
-      replayCount > 0 && describeSkippedReplays(replayCount),
+      choiceCount > 0 && describeSkippedRetries(choiceCount, items),
       refusedCount > 0 && `${formatCount(refusedCount)} couldn't be retried${reason ? `: ${reason}` : ""}.`,
     );
     setResult(sentences(`You retried ${pluralize(changedCount, "job")} ${times.at(times.nowMs)}.`, skippedText));

@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useId, useMemo, useState } from "preact/hooks";
 import type { JobRow } from "../../src/contract/results/job-views.ts";
+import { describeUnwantedChild, retryAnyway } from "../../src/contract/text/children-text.ts";
 import { describeJobResult } from "../../src/contract/text/job-text.ts";
 import { describeReplayedFailure, describeRestart } from "../../src/contract/text/step-text.ts";
 import type { RestartOptions } from "../../src/core/model/runs/restart.ts";
@@ -12,14 +13,15 @@ import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import type { WithChildren } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { StartNote, useRetryPreview } from "../queues/job-actions.tsx";
+import { jobHref } from "../route.ts";
 
 type Choice = "resume" | "from" | "startOver";
 
-/** Retries a job that has progress. */
+/** Retries a job that has progress or a parent. */
 export function RetryDialog(
   props: DialogProps & {
     readonly job: JobRow;
-    readonly progress: LedgerView;
+    readonly progress: LedgerView | undefined;
     readonly onResult: (message: string) => void;
   },
 ): VNode {
@@ -53,26 +55,34 @@ export function RetryDialog(
 
 /**
  * Returns the fields, and the options that they select, which are undefined until the user has chosen. Only a retry that
- * can resume has a default, since Kron can't know which steps used the old payload, or which ones were undone.
+ * can resume has a default, since Kron can't know which steps used the old payload, or which ones were undone. Nor does
+ * a child that its parent isn't waiting for.
  */
 export function useRestart(
   job: JobRow,
   progress: LedgerView | undefined,
   purpose: "retry" | "edit",
-): { readonly restart: RestartOptions | undefined; readonly fields: VNode | undefined } {
-  const { id, queue, state, timerId, error } = job;
+): {
+  readonly restart: RestartOptions | undefined;
+  readonly fields: VNode | undefined;
+  readonly isUnwantedChild?: boolean;
+} {
+  const { id, queue, state, timerId, parentId, error } = job;
   const { restartPoints = [] } = progress ?? {};
   const name = useId();
-  const preview = useRetryPreview(progress && { queue, state, ids: [id] });
+  const preview = useRetryPreview((progress ?? parentId) === undefined ? undefined : { queue, state, ids: [id] });
   const [picked, setPicked] = useState<Choice>();
   const [from, setFrom] = useState(restartPoints.find((step) => step === error?.step) ?? restartPoints.at(-1));
-  if (progress === undefined) return { restart: {}, fields: undefined };
+  const needs = preview?.choiceItems[0]?.details?.needs;
+  const isUnwantedChild = needs === "keepProgress";
+  if (progress === undefined && !isUnwantedChild) return { restart: {}, fields: undefined };
 
-  const canResume = !preview?.replayCount;
-  const wanted = picked ?? (purpose === "retry" ? "resume" : undefined);
+  const canResume = needs !== "restart";
+  const isPlain = purpose === "retry" && !isUnwantedChild;
+  const wanted = picked ?? (isPlain ? "resume" : undefined);
   const choice = wanted === "resume" && !canResume ? undefined : wanted;
   const options: Record<Choice, RestartOptions> = {
-    resume: purpose === "edit" ? { keepProgress: true } : {},
+    resume: isPlain ? {} : { keepProgress: true },
     from: { from },
     startOver: { startOver: true },
   };
@@ -80,7 +90,7 @@ export function useRestart(
   const radio = (value: Choice) => ({
     name,
     isChecked: choice === value,
-    description: describeRestart(progress, options[value]),
+    description: describeRestart(progress ?? {}, options[value]),
     onPick: () => setPicked(value),
   });
   const pickStep = (step: string): void => {
@@ -90,10 +100,15 @@ export function useRestart(
 
   const fields = (
     <fieldset class="restart-choices">
-      <legend>Where should it start?</legend>
-      {purpose === "edit" && <p class="soft">Anything that it skips was done with the old payload.</p>}
+      <legend>{progress ? "Where should it start?" : "Should it run without its parent?"}</legend>
+      {isUnwantedChild && parentId !== undefined && (
+        <p class="box anywhere" role="status">
+          <span class="warn">{describeUnwantedChild(parentId)}</span> <a href={jobHref(parentId)}>View the parent</a>
+        </p>
+      )}
+      {purpose === "edit" && progress && <p class="soft">Anything that it skips was done with the old payload.</p>}
       {canResume ? (
-        <Radio {...radio("resume")} label="Resume" />
+        <Radio {...radio("resume")} label="Resume" {...(isUnwantedChild && retryAnyway)} />
       ) : (
         <p class="box warn" role="status">
           {describeReplayedFailure(error?.step)}
@@ -112,10 +127,10 @@ export function useRestart(
         </Radio>
       )}
       {/* The ID of a timer's job is made from its key, so it can't get a new one. */}
-      {timerId === undefined && <Radio {...radio("startOver")} label="Start over" />}
+      {timerId === undefined && progress && <Radio {...radio("startOver")} label="Start over" />}
     </fieldset>
   );
-  return { restart: choice && options[choice], fields };
+  return { restart: choice && options[choice], fields, isUnwantedChild };
 }
 
 function Radio(

@@ -34,7 +34,7 @@ export function EditPayloadDialog(
   const [{ job, progress }] = useState(props);
   const { id, timerId } = job;
   const isJob = timerId === undefined;
-  const { restart, fields } = useRestart(job, isJob ? progress : undefined, "edit");
+  const { restart, fields, isUnwantedChild } = useRestart(job, isJob ? progress : undefined, "edit");
   const [text, setText] = useState(formatIndentedJson(props.payload ?? {}));
   const [group, setGroup] = useState(job.group ?? "");
   const hasGroup = isJob && job.group !== undefined;
@@ -48,7 +48,8 @@ export function EditPayloadDialog(
 
     const options = hasGroup ? { payload, group } : { payload };
     await callApi("job.update", { id, options, ...restart, requestId: updateRequestId });
-    const [item] = (await callApi("job.change", { action: "retry", ids: [id], requestId })).items;
+    const keepProgress = isUnwantedChild || undefined;
+    const [item] = (await callApi("job.change", { action: "retry", ids: [id], keepProgress, requestId })).items;
     if (item?.code !== undefined) throw new Error(`The payload was saved, but the job wasn't retried. ${item.reason}`);
     onRun(id);
   };

@@ -28,6 +28,7 @@ import {
   describeTimeline,
   followUpNote,
   hasProgress,
+  isWaitingForChildren,
   summarizeError,
   timelineLines,
 } from "../../src/contract/text/step-text.ts";
@@ -253,6 +254,7 @@ function suggestCommand(job: JobRow, rootId: string | undefined): string[] {
   const { id, state } = job;
   const signal = awaitedSignalOf(job);
   if (signal !== undefined) return ["kron", "job", "signal", id, signal];
+  if (isWaitingForChildren(job)) return ["kron", "job", "status", id];
   return ["kron", "job", commands[state] ?? "status", rootId ?? id, ...(state === "running" ? ["--abort"] : [])];
 }
 
@@ -274,13 +276,13 @@ function Actions(props: ActionProps & { readonly payload: unknown; readonly prog
   // open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
   const [isEditing, setEditing] = useState(false);
-  const [progressToRetry, setProgressToRetry] = useState<LedgerView>();
+  const [isRetrying, setRetrying] = useState(false);
   const [signalToSend, setSignalToSend] = useState<string>();
   const signal = awaitedSignalOf(job);
 
   const finish = (message: VNode | string): void => {
     setEditing(false);
-    setProgressToRetry(undefined);
+    setRetrying(false);
     setSignalToSend(undefined);
     setRequest(undefined);
     setBusy(false);
@@ -288,8 +290,8 @@ function Actions(props: ActionProps & { readonly payload: unknown; readonly prog
   };
 
   const start = (action: JobAction): void => {
-    if (action === "retry" && progress !== undefined) {
-      setProgressToRetry(progress);
+    if (action === "retry" && (progress ?? job.parentId) !== undefined) {
+      setRetrying(true);
       return;
     }
 
@@ -356,14 +358,7 @@ function Actions(props: ActionProps & { readonly payload: unknown; readonly prog
           close={() => setEditing(false)}
         />
       )}
-      {progressToRetry !== undefined && (
-        <RetryDialog
-          job={job}
-          progress={progressToRetry}
-          onResult={finish}
-          close={() => setProgressToRetry(undefined)}
-        />
-      )}
+      {isRetrying && <RetryDialog job={job} progress={progress} onResult={finish} close={() => setRetrying(false)} />}
       {request !== undefined && <JobActionDialog {...request} close={() => setRequest(undefined)} onResult={finish} />}
     </div>
   );
@@ -529,7 +524,7 @@ function Details(props: { readonly details: JobDetails; readonly view: HistoryEn
   const { job, tags, snoozeCount } = props.details;
   const { view } = props;
   const { times } = usePageState();
-  const { timerId, queue, state, task, group, priority, cost, createdAtMs } = job;
+  const { timerId, parentId, queue, state, task, group, priority, cost, createdAtMs } = job;
   const filterLink = (name: string, value: string | undefined): VNode | string | undefined =>
     value && queue ? <a href={queueHref(queue, { state, q: searchTerm(name, value) })}>{value}</a> : value;
 
@@ -538,6 +533,7 @@ function Details(props: { readonly details: JobDetails; readonly view: HistoryEn
       <DescriptionList
         items={[
           ["ID", shortId(job.id) !== job.id && job.id],
+          ["Parent", parentId && <a href={jobHref(parentId)}>{shortId(parentId)}</a>],
           ["Timer", timerId && <a href={timerHref(timerId)}>{shortId(timerId)}</a>],
           ["Trigger", timerId && view && describeTrigger(view)],
           ["Task", filterLink("task", task)],

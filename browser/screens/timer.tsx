@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { hasJobPage } from "../../src/contract/text/job-text.ts";
-import { describeEndingWait, describeWait, summarizeError } from "../../src/contract/text/step-text.ts";
+import { describeEndingWait, describeWaitUntil, summarizeError } from "../../src/contract/text/step-text.ts";
 import type { CronSpec, TargetSpec } from "../../src/core/model/timers/definition.ts";
 import { nextOccurrence } from "../../src/core/plan/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
@@ -240,7 +240,11 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
   if (run?.state === "running")
     return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
   if (run?.state === "scheduled" && run.waitingFor !== undefined)
-    return link("live", run.runId, `${describeWait(run.waitingFor)} until ${times.when(run.retryAtMs ?? 0)}.`);
+    return link(
+      "live",
+      run.runId,
+      `${describeWaitUntil(run.waitingFor, run.retryAtMs ?? 0, (atMs) => times.when(atMs))}.`,
+    );
   if (nextRetryAtMs !== undefined)
     return link("warn", run?.runId, `An attempt failed. Next attempt ${times.relative(nextRetryAtMs)}.`);
   if (state === "waiting" || delayedBy !== undefined)

@@ -28,6 +28,8 @@ export type Action =
       readonly state: JobState;
       readonly json?: string;
       readonly restart?: RestartOptions;
+      /** Whether the user was told that its parent isn't waiting for it. */
+      readonly isUnwantedChild?: boolean;
     }
   | { readonly kind: "job.copy"; readonly id: string; readonly task: string }
   | { readonly kind: "job.signal"; readonly id: string; readonly name: string; readonly json: string }

@@ -8,6 +8,7 @@ import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { NonRetriableError, type RunContext } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
+import { defineAlbum } from "../support/album-task.ts";
 import { defineRefund, untilWaiting } from "../support/refund-task.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -62,6 +63,30 @@ test("only an operator of a job's tenant can send its signal, and Run now warns 
   await rig.button("Run now…").click();
   await rig.confirm("Time out and run");
   is((await acme.jobs.finished("b")).result, "expired");
+  equal(rig.errors, []);
+});
+
+test("a parent links to its failed children, and a child to its parent, without which it needs Retry anyway", async () => {
+  await using shop = await openShop();
+  const { rig, kron } = shop;
+  const { page } = rig;
+  const { failedId, finish } = await defineAlbum(kron)("summer album");
+
+  await shop.open("job/summer album");
+  equal(await shop.timeline(), ["resize 2 of 3 children finished, 1 failed"]);
+  is(await page.getByText(/until|Run now/).count(), 0);
+  await rig.assertUsable();
+  await rig.link("1 failed").click();
+  await rig.link(failedId).click();
+  match(String(await rig.link("summer album").getAttribute("href")), /^#\/job\/summer%20album$/);
+
+  await finish();
+  await rig.button("Retry…").click();
+  await rig.link("View the parent").waitFor();
+  is(await rig.button("Retry job").isDisabled(), true);
+  await page.getByRole("radio", { name: "Retry anyway" }).check();
+  await rig.confirm("Retry job");
+  is((await kron.jobs.finished(failedId)).result, "resized");
   equal(rig.errors, []);
 });
 

@@ -79,4 +79,39 @@ test("a refused retry or edit names the fields to send, but the client's hint ke
   is((await client.jobs.update("b", { payload: "second" }, { keepProgress: true })).payload, "second");
 });
 
+test("a parent counts its children, and a child's refused retry names its parent and the field to send", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
+  await using client = new Client(rig.address, { token: adminToken });
+  await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
+  worker.task("album", async ({ step, invokeMany }) => {
+    await invokeMany("resize", "photo", [{ payload: "a.jpg" }, { payload: "b.jpg" }]);
+    await step("publish", () => null);
+  });
+  void worker.run();
+  await client.enqueueMany([{ task: "album", id: "a" }]);
+  await untilWaiting(client.jobs, "a");
+
+  const send = async (path: string, body?: object) => {
+    const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+    const post = body && { method: "POST", body: JSON.stringify(body) };
+    const response = await fetch(`http://${rig.address}/v1/jobs${path}`, { headers, ...post });
+    return { status: response.status, ...JSON.parse(await response.text()) };
+  };
+  const { prefix } = (await send("/a")).timeline[0].children;
+  await client.jobs.cancel(`${prefix}0`);
+  const parent = await send("/a");
+  equal(parent.timeline[0].children, { prefix, count: 2, finished_count: 1, failed_count: 1 });
+  equal([parent.waiting_for.kind, parent.due_at ?? null], ["children", null]);
+  const { items } = await send(`?prefix=${prefix}&state=cancelled`);
+  equal([items.length, items[0].parent_id], [1, "a"]);
+
+  await client.jobs.cancel(`${prefix}1`);
+  await client.jobs.finished("a");
+  const { status, details, hint } = await send(`/${prefix}0/retry`, {});
+  equal([status, details], [409, { needs: "keepProgress", parentId: "a" }]);
+  is((await send(`/${prefix}0/retry`, JSON.parse(/\{.*?\}/.exec(hint)?.[0] ?? ""))).status, 200);
+});
+
 test.run();

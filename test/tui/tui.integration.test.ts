@@ -6,6 +6,7 @@ import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { type LiveProcess, startRuntime } from "../bin/live-process.ts";
 import { superviseRelease, writeRelease } from "../supervisor/releases.ts";
 import { killAllSupervisors, Supervised } from "../supervisor/supervised.ts";
+import { defineAlbum } from "../support/album-task.ts";
 import { startWithLeftoverTimer } from "../support/leftover-timer.ts";
 import { failNightlyReports } from "../support/nightly-reports.ts";
 import { defineOrder } from "../support/order-task.ts";
@@ -117,6 +118,38 @@ terminalTest("retries a job from a step, and with a new payload", async () => {
   terminal.press("y", "Down", "Down", "y");
   await until(async () => (await app.jobs.get("order:1"))?.result === "10001", "it ships to the new address");
   equal(calls, ["label", "ship"]);
+});
+
+terminalTest("goes from a parent to its failed child and back, and retries the child only if told to", async () => {
+  const directory = join(scratchDirectory(), "albums");
+  await using app = createKron({ dataDir: directory });
+  const startAlbum = defineAlbum(app);
+  await app.start();
+  const { failedId, finish } = await startAlbum("album:1");
+
+  terminal = new Terminal(["tui", "--data-dir", directory]);
+  await terminal.shows(/● live/);
+  terminal.type("/task:album");
+  terminal.press("Enter");
+  await terminal.shows(/›.* album:1 /);
+  terminal.press("Enter");
+  await terminal.shows(/resize +2 of 3 children finished, 1 failed[\s\S]*↵ children/);
+  terminal.press("Enter");
+  await terminal.shows(/Not a JPEG/);
+  terminal.press("Enter");
+  await terminal.shows(/u parent/);
+  terminal.press("u");
+  await terminal.shows(/Waiting for the children/);
+  terminal.press("Enter");
+  await terminal.shows(/Not a JPEG/);
+
+  await finish();
+  terminal.press("r");
+  await terminal.shows(/Its parent, album:1,[\s\S]*Retry anyway/);
+  terminal.press("Down", "y");
+  await until(async () => (await app.jobs.get(failedId))?.result === "resized", "the child completes");
+  terminal.press("Escape");
+  await terminal.shows(/album:1 .*completed/);
 });
 
 terminalTest("shows data from disk while Kron is stopped, and connects when it starts", async () => {

@@ -8,7 +8,7 @@ import {
   jobActions,
   minCountForTypedConfirmation,
 } from "../../../src/contract/text/job-text.ts";
-import { followUpNote } from "../../../src/contract/text/step-text.ts";
+import { describeSkippedRetries, followUpNote } from "../../../src/contract/text/step-text.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import type { Action, Confirmation, JobsQuery, QueryResult } from "../../../src/tui/source.ts";
@@ -51,6 +51,7 @@ export function jobDetailRows(
   const current = run ?? (conditions.length === 0 ? history[0] : undefined);
 
   const facts = {
+    parent: job.parentId,
     timer: job.timerId,
     task: job.task && `${job.task} (${placement.filter(Boolean).join(", ")})`,
     cost: job.cost?.toString(),
@@ -99,16 +100,21 @@ export async function changeJobs(
   };
 
   const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
-  const { changedCount } = await client.call("job.change", input, { deadlineMs });
+  const { changedCount, skippedCount, items } = await client.call("job.change", input, { deadlineMs });
   if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, changedCount);
-  if (changedCount === 0) return `No ${state} jobs to change.`;
+
+  const needsChoices = items.some(({ details }) => details !== undefined);
+  const skipped = needsChoices
+    ? [describeSkippedRetries(skippedCount, items, changedCount === 0 ? "Skipped" : "Skips")]
+    : [];
+  if (changedCount === 0) return skipped[0] ?? `No ${state} jobs to change.`;
 
   const { title, description } = confirmJobAction(action, state, changedCount);
   const where = queue ?? "all queues";
   const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;
   return {
     prompt: title,
-    details: [scope, description],
+    details: [scope, description, ...skipped],
     ...(action === "cancel" && changedCount >= minCountForTypedConfirmation && { textToType: where }),
     action: { ...change, confirmedCount: changedCount },
   };

@@ -2,8 +2,8 @@
 
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
 import type { BulkItem } from "../../../src/contract/results/change-results.ts";
+import { describeUnwantedChild, retryAnyway } from "../../../src/contract/text/children-text.ts";
 import { confirmJobAction, describeJobResult } from "../../../src/contract/text/job-text.ts";
-import { neededRestartOf } from "../../../src/contract/text/restart-hints.ts";
 import { describeReplayedFailure, describeRestart, hasProgress } from "../../../src/contract/text/step-text.ts";
 import type { RestartOptions } from "../../../src/core/model/runs/restart.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
@@ -17,7 +17,7 @@ const maxPreviewLength = 120;
 
 /** Asks how to retry a job. Once the user has chosen, retries it, unless it has left the state that they saw it in. */
 export async function retryJob(client: OperationClient, retry: Retry): Promise<string | Confirmation | Question> {
-  const { id, state, json, restart } = retry;
+  const { id, state, json, restart, isUnwantedChild } = retry;
   const payload = parsePayloadOption(json, "the payload");
   if (restart === undefined) return askHowToRetry(client, retry);
 
@@ -27,7 +27,9 @@ export async function retryJob(client: OperationClient, retry: Retry): Promise<s
     await client.call("job.update", { id, options: { payload }, ...restart });
   }
 
-  const item = await sendRetry(client, retry, json === undefined ? restart : {});
+  // An update has already applied the restart.
+  const afterUpdate = isUnwantedChild ? { keepProgress: true } : {};
+  const item = await sendRetry(client, retry, json === undefined ? restart : afterUpdate);
   if (item?.code === undefined) return describeJobResult("retry", state, id, item?.changed ? 1 : 0);
   throw new Error(
     json === undefined ? item.reason : `The payload was saved, but the job wasn't retried. ${item.reason}`,
@@ -41,19 +43,26 @@ async function askHowToRetry(client: OperationClient, retry: Retry): Promise<str
 
   const { title: prompt, description } = confirmJobAction("retry", state, id);
   const details = json === undefined ? [] : [`New payload: ${truncateText(json, maxPreviewLength)}`];
-  if (!hasProgress(job)) return { prompt, details: [...details, description], action: { ...retry, restart: {} } };
+  const needed = (await sendRetry(client, retry, { dryRun: true }))?.details;
+  const isUnwantedChild = needed?.needs === "keepProgress";
+  if (!hasProgress(job) && !isUnwantedChild)
+    return { prompt, details: [...details, description], action: { ...retry, restart: {} } };
 
   const choice = (label: string, restart: RestartOptions): Choice => ({
     label,
     description: describeRestart(job, restart),
-    action: { ...retry, restart },
+    action: { ...retry, restart, isUnwantedChild },
   });
   const { restartPoints = [] } = job;
   const restarts = restartPoints.map((from) => choice(`Retry from "${from}"`, { from }));
   // A timer's job can't get a new idempotency key.
   if (job.timerId === undefined) restarts.push(choice("Start over", { startOver: true }));
 
-  const needed = neededRestartOf((await sendRetry(client, retry, { dryRun: true }))?.details);
+  if (isUnwantedChild && job.parentId !== undefined) {
+    const anyway = { ...choice("", { keepProgress: true }), ...retryAnyway };
+    const choices = hasProgress(job) ? [anyway, ...restarts] : [anyway];
+    return { prompt, details: [...details, describeUnwantedChild(job.parentId)], choices, selected: -1 };
+  }
   if (needed !== undefined) {
     const selected = json === undefined ? restartPoints.indexOf(needed.from ?? "") : -1;
     return { prompt, details: [...details, describeReplayedFailure(needed.from)], choices: restarts, selected };

@@ -2,7 +2,7 @@
 
 import { isGone } from "../../../src/admin/storage.ts";
 import type { JobView } from "../../../src/contract/results/job-views.ts";
-import { describeWait } from "../../../src/contract/text/step-text.ts";
+import { describeWaitUntil } from "../../../src/contract/text/step-text.ts";
 import { isFinishedState } from "../../../src/core/views/timer-status.ts";
 import type { FinishedOptions } from "../../../src/handles/finished.ts";
 import { watchJob } from "../../../src/handles/watch-job.ts";
@@ -79,7 +79,7 @@ function formatJob(context: CommandContext, job: JobView): string {
   const { state, waitingFor, dueAtMs = 0, steps, progress, error, result, delayedBy } = job;
   const time = (atMs: number): string => formatLocalTime(atMs, displayZone(context));
   const notes = [
-    waitingFor && `${describeWait(waitingFor)} until ${time(dueAtMs)}`,
+    waitingFor && describeWaitUntil(waitingFor, dueAtMs, time),
     !waitingFor && (state === "scheduled" || state === "retrying") && `due ${time(dueAtMs)}`,
     delayedBy,
     state === "running" && `attempt ${job.attempts} of ${job.maxAttempts}`,

@@ -246,6 +246,7 @@ async function describeSchedule({ id, definition, anchorMs }: TimerRow): Promise
 
 function formatRun(run: RunView, time: (ms: number) => string): string {
   const name = `${printable(run.jobId)} ${run.isManual ? "triggered" : "due"} ${time(run.dueAtMs)}`;
+  if (run.waitingFor?.kind === "children") return `${name}, waiting for children`;
   if (run.retryAtMs !== undefined) return `${name}, attempt ${run.attempt + 1} at ${time(run.retryAtMs ?? 0)}`;
   return run.state === "running" ? `${name}, attempt ${run.attempt} running` : `${name}, waiting`;
 }

@@ -6,7 +6,7 @@ import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
 import { awaitedSignal, canCopyJob, canEditPayload, selectedJobActions } from "../model/queue-commands.ts";
-import { selectedItem, selectedLeftoverTimerId, selectedQueue } from "../model/queues.ts";
+import { openJobsCall, selectedItem, selectedJob, selectedLeftoverTimerId, selectedQueue } from "../model/queues.ts";
 import type { Question } from "../source.ts";
 import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
 
@@ -88,6 +88,8 @@ function viewKeys(model: Model): KeyHints {
     case "job":
       return {
         Esc: "back",
+        ...(openJobsCall(model) !== undefined && { "↵": "children" }),
+        ...(selectedJob(model)?.parentId !== undefined && { u: "parent" }),
         ...(awaitedSignal(model) !== undefined && { s: "send signal" }),
         ...jobHints(model),
         ...(canEditPayload(model) && { e: "edit payload" }),

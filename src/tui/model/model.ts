@@ -115,6 +115,8 @@ export interface QueuePane {
   readonly details: QueueDetails | undefined;
   readonly showsDetails: boolean;
   readonly from: "overview" | "queues";
+  /** For a list of a job's children, the panes that Esc restores. */
+  readonly opener?: Pick<Model, "job" | "queue">;
 }
 
 export interface JobPane {

@@ -35,6 +35,8 @@ import {
   listedItems,
   moveJobCursor,
   moveSelection,
+  openChildren,
+  openParent,
   openSelectedItem,
   openSelectedJob,
   selectedItem,
@@ -72,7 +74,9 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
       return withoutEffects(openSelectedJob(model));
     case "escape":
     case "backspace":
-      return withoutEffects(switchView(model, queue.from));
+      return withoutEffects(
+        queue.opener ? switchView({ ...model, ...queue.opener }, "job") : switchView(model, queue.from),
+      );
     case "i":
       return withoutEffects({
         ...model,
@@ -103,6 +107,8 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
   if (key === "r" || key === "x") return actOnJob(model, key);
   if (key === "c") return copyJob(model);
   if (key === "e" && canEditPayload(model)) return editPayload(model);
+  if (key === "enter") return withoutEffects(openChildren(model));
+  if (key === "u") return withoutEffects(openParent(model));
   if (key === "s" && awaitedSignal(model) !== undefined) return openPalette(model, "signal ");
 
   const maxScroll = jobLines(model, model.columns).length - bodyRows(model);

@@ -7,6 +7,7 @@ import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { Operation } from "../../../src/contract/operations/operation.ts";
 import { operations } from "../../../src/contract/operations.ts";
+import { defineAlbum } from "../../support/album-task.ts";
 import { runIdOf } from "../../support/inspect.ts";
 import { defineOrder } from "../../support/order-task.ts";
 import { defineRefund, untilWaiting } from "../../support/refund-task.ts";
@@ -290,6 +291,28 @@ test("a refused retry has arguments that work, and an edit can restart a job", a
   await agent.call("job_update", { id: "b", options, from: "label" });
   await agent.call("job_change", { action: "retry", ids: ["b"] });
   equal([(await kron.jobs.finished("b")).result, calls], ["10001", ["label", "ship"]]);
+});
+
+test("shows a tree, and has the arguments that retry a child without its parent", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir });
+  const startAlbum = defineAlbum(kron);
+  await kron.start();
+  await using agent = await connectAgent(dataDir, "--allow-changes");
+  const { prefix, failedId, finish } = await startAlbum("a");
+
+  const { timeline, waitingFor, dueAtMs } = await agent.call("job_get", { id: "a" });
+  equal(timeline[0].children, { prefix, count: 3, finishedCount: 2, failedCount: 1 });
+  const { run } = await agent.call("job_explain", { id: "a" });
+  equal([waitingFor.kind, dueAtMs, run.retryAtMs], ["children", undefined, undefined]);
+  const { items } = await agent.call("job_list", { prefix, state: ["dead"] });
+  equal([items.length, items[0].id, items[0].parentId], [1, failedId, "a"]);
+
+  await finish();
+  const refused = await agent.call("job_change", { action: "retry", ids: [failedId] });
+  equal(refused.items[0].details, { needs: "keepProgress", parentId: "a" });
+  await agent.call("job_change", JSON.parse(/\{.*?\}/.exec(refused.hint)?.[0] ?? ""));
+  is((await kron.jobs.finished(failedId)).result, "resized");
 });
 
 test.run();

@@ -1,4 +1,5 @@
 import { equal, is, match, not } from "uvu/assert";
+import { defineAlbum } from "../../support/album-task.ts";
 import { defineOrder } from "../../support/order-task.ts";
 import { defineRefund, untilWaiting } from "../../support/refund-task.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
@@ -100,6 +101,26 @@ test("a refused edit names the flags, and one of them repairs the job", async ()
   is((await shop.cli(...update, "--from", "label")).exitCode, 0);
   is((await shop.cli("job", "retry", "a")).exitCode, 0);
   equal([(await shop.kron.jobs.finished("a")).result, shop.calls], ["10001", ["label", "ship"]]);
+});
+
+test("a parent leads to its failed children, and a child's refused retry leads to its parent", async () => {
+  await using shop = await startShop();
+  const { failedId, finish } = await defineAlbum(shop.kron)("album:1");
+
+  const parent = (await shop.cli("job", "show", "album:1")).stdout;
+  match(parent, /resize +2 of 3 children finished, 1 failed/);
+  not.match(parent, /due:/);
+  const [, list = ""] = /children: +kron (.*)/.exec(parent) ?? [];
+  const { jobs } = JSON.parse((await shop.cli(...list.split(" "), "--json")).stdout);
+  equal([jobs.length, jobs[0].id, jobs[0].parentId], [1, failedId, "album:1"]);
+  match((await shop.cli("job", "show", failedId)).stdout, /parent: +album:1\n/);
+
+  await finish();
+  const { exitCode, stderr } = await shop.cli("job", "retry", failedId);
+  is(exitCode, 1);
+  const [, retry = ""] = /parent, album:1,.*`kron (.*?)`/.exec(stderr) ?? [];
+  is((await shop.cli(...retry.split(" "))).exitCode, 0, stderr);
+  is((await shop.kron.jobs.finished(failedId)).result, "resized");
 });
 
 test.run();

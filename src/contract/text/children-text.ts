@@ -1,0 +1,51 @@
+/** The wording for parents and children, shared by the dashboard, the terminal UI, and the CLI. It's pure. */
+
+import type { ChildrenView, TimelineEntry } from "../../core/views/views.ts";
+import { formatCount, pluralize } from "../../text/format.ts";
+import type { Tone } from "../../text/palette.ts";
+import { shortId } from "../../text/prose.ts";
+
+/** Returns text like `12 of 40 children finished`, and `2 failed` if any did. They're apart so that each can be a link. */
+export function describeChildren({ count, finishedCount, failedCount }: ChildrenView): readonly [string, string?] {
+  if (count === 0) return ["No children"];
+  if (count === 1)
+    return [finishedCount === 0 ? "Child hasn't finished" : `Child ${failedCount ? "failed" : "completed"}`];
+  if (finishedCount === count && failedCount === 0) return [`${pluralize(count, "child", "children")} completed`];
+
+  const finished = `${formatCount(finishedCount)} of ${formatCount(count)} children finished`;
+  return failedCount === 0 ? [finished] : [finished, `${formatCount(failedCount)} failed`];
+}
+
+export function toneOfChildren({ count, finishedCount, failedCount }: ChildrenView): Tone {
+  if (failedCount > 0) return "bad";
+  return finishedCount === count ? "good" : "plain";
+}
+
+/** Returns the call to look at first: the latest one that's unfinished or has failures, or else the latest. */
+export function notableCallOf(timeline: readonly TimelineEntry[] = []): ChildrenView | undefined {
+  const calls = timeline.flatMap(({ children }) => (children?.count ? [children] : []));
+  return calls.findLast((call) => toneOfChildren(call) !== "good") ?? calls.at(-1);
+}
+
+/** Returns the ID of a call's child, if it has only one. */
+export function onlyChildOf({ prefix, count }: ChildrenView): string | undefined {
+  return count === 1 ? `${prefix}0` : undefined;
+}
+
+/** Returns the search term for a call's children and their descendants. */
+export function childrenTerm({ prefix }: ChildrenView): string {
+  // A term can't contain a quote. The random end of the prefix is just as unique, but takes a scan to find.
+  if (prefix.includes('"')) return prefix.slice(prefix.lastIndexOf("."));
+  return /\s/.test(prefix) ? `id:"${prefix}*"` : `id:${prefix}*`;
+}
+
+/** Says why a plain retry of a child is refused. */
+export function describeUnwantedChild(parentId: string): string {
+  return `Its parent, ${shortId(parentId)}, isn't waiting for it, and may have already acted on its failure. If the parent is dead, retry that instead.`;
+}
+
+/** The choice that retries such a child with `keepProgress`. */
+export const retryAnyway = {
+  label: "Retry anyway",
+  description: "Runs this job by itself. Nothing that its parent did is undone.",
+} as const;
