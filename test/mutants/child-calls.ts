@@ -55,7 +55,7 @@ export const childCalls: readonly Mutant[] = [
     file: calls,
     from: "seen === undefined && !this",
     to: "!this",
-    killedBy: handler("has carried on to"),
+    killedBy: handler("has since completed"),
   },
   {
     bug: "a retry never reaches the children",
@@ -113,10 +113,10 @@ export const childCalls: readonly Mutant[] = [
     killedBy: handler("with a step's name"),
   },
   {
-    bug: "a call runs beside another",
+    bug: "a call beside another doesn't point to invokeMany",
     file: gate,
-    from: "if (other !== undefined)",
-    to: "if (false)",
+    from: "hasChildren ? ",
+    to: "false ? ",
     killedBy: handler("beside another call"),
   },
   {
