@@ -26,6 +26,7 @@ const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   snoozeRun: "worker",
   runProgress: "worker",
   listRunDependencies: "worker",
+  invokeRunChildren: "worker",
   saveRunCursor: "worker",
   joinCluster: "server",
   leaveCluster: "server",
