@@ -3,7 +3,7 @@
 import type { ChangeResult, EnqueueResult } from "../contract/results/change-results.ts";
 import type { JobView } from "../contract/results/job-views.ts";
 import type { RunResult } from "../contract/results/run-result.ts";
-import { splitScopedId, unknownTask } from "../core/model/ids.ts";
+import { splitScopedId } from "../core/model/ids.ts";
 import { optionError, validateOptions } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
@@ -79,7 +79,7 @@ export function toEnqueuedJob({ id, isDuplicate }: EnqueueResult, jobs: JobCalls
 
 /** A queued job's ID may turn out to belong to another task, whose job its handle must not report or cancel. */
 export function requireOwnJob(task: string, job: JobView | undefined): JobView | undefined {
-  if (job === undefined || job.task === task || job.task === unknownTask) return job;
+  if (job === undefined || job.task === task) return job;
   throw new KronError("KRON_ID_TAKEN", `Task "${task}" has no job "${job.id}", because another task has that ID`, {
     hint: "Start each ID with the name of its task",
   });

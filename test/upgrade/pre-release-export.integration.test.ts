@@ -83,7 +83,6 @@ async function checkFinishedJobs(kron: Deployment["kron"]): Promise<void> {
   kron.queue("mail", { concurrency: 4 });
   const calls: unknown[] = [];
   const receipt = kron.task("receipt", { queue: "mail" }, ({ payload }) => calls.push(payload));
-  kron.task("bounce", ({ idempotencyKey }) => idempotencyKey);
 
   const { state, result, payload } = (await kron.jobs.get("receipt-1")) ?? {};
   assert.deepEqual([state, result, payload], ["completed", { sentTo: "ada@example.org" }, { to: "ada@example.org" }]);
@@ -95,8 +94,8 @@ async function checkFinishedJobs(kron: Deployment["kron"]): Promise<void> {
 
   await assert.rejects(kron.jobs.retry("refund-dead"), { code: "KRON_JOB_STATE", message: /"refund-dead".*imported/ });
   await assert.rejects(kron.jobs.retry("refund-dead", { startOver: true }), { message: /imported/ });
-  await kron.jobs.retry("bounce-1");
-  assert.strictEqual((await kron.jobs.finished("bounce-1")).result, "bounce-1:2027-01-04T15:11:56.719Z");
+  // Nothing in the export says that this one had no dependencies, or which key it ran with.
+  await assert.rejects(kron.jobs.retry("bounce-1"), { code: "KRON_JOB_STATE", message: /"bounce-1".*imported/ });
   assert.deepEqual(calls, []);
 }
 
@@ -130,7 +129,7 @@ test("this build's export describes evicted jobs, so they survive a second move"
   await checkFinishedJobs(kron);
 });
 
-test("a job that has only history lines keeps its ID for any task, and can't be retried", async () => {
+test("a job that has only history lines is no task's, and keeps its ID until it's removed", async () => {
   const dataDir = freshDirectory();
   await importFile(writeExport(withEvicted("receipt-1", "bounce-1", "onboard-1")), "--data-dir", dataDir);
 
@@ -138,11 +137,12 @@ test("a job that has only history lines keeps its ID for any task, and can't be 
   const receipt = kron.task("receipt", () => "sent again");
   await kron.start();
 
-  const duplicate = await receipt.enqueue({}, { id: "receipt-1" });
-  assert.deepEqual([duplicate.isDuplicate, await duplicate.result()], [true, { sentTo: "ada@example.org" }]);
+  for (const id of ["receipt-1", "bounce-1", "onboard-1"])
+    await assert.rejects(receipt.enqueue({}, { id }), { code: "KRON_ID_TAKEN" });
   await assert.rejects(kron.jobs.retry("bounce-1"), { code: "KRON_JOB_STATE", message: /imported/ });
-  assert.strictEqual((await receipt.enqueue({}, { id: "bounce-1" })).isDuplicate, true);
-  assert.strictEqual(await (await receipt.enqueue({}, { id: "onboard-1" })).result(), "sent again");
+
+  await kron.jobs.remove("receipt-1");
+  assert.strictEqual(await (await receipt.enqueue({}, { id: "receipt-1" })).result(), "sent again");
 });
 
 test("resumes an interrupted import, and skips a history that would follow another", async () => {

@@ -1,3 +1,4 @@
+import { rejects } from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -62,6 +63,38 @@ test("a timer's waiting job survives an import and an export", () => {
 
   const [imported] = timersOf(exportOf(dataDir));
   assert.equal([imported?.status, imported?.waitingAtMs], ["paused", waitingAtMs]);
+});
+
+test("a dead job can be retried after an import, unless that needs more than the export has", async () => {
+  const [source, dataDir] = [fresh(), fresh()];
+  const dead = { maxAttempts: 1 };
+  {
+    await using old = new Kron({ dataDir: source, logger: quiet });
+    old.task("sync", async ({ payload, idempotencyKey, step, saveCursor }) => {
+      if (payload === "steps") await step("load", noop);
+      await saveCursor(idempotencyKey);
+      throw new Error("Declined");
+    });
+    await old.start();
+    for (const id of ["plain", "steps"]) await (await old.enqueue("sync", id, { id, ...dead })).finished();
+    await old.enqueue("sync", null, { id: "dependent", dependsOn: { jobs: ["plain"], on: "finished" }, ...dead });
+    await old.jobs.finished("dependent");
+
+    await old.schedule("switched", { task: "sync", every: "30d", ...dead });
+    await old.timers.trigger("switched");
+    await until(async () => (await old.timers.history("switched")).length > 0, "the timer's job is dead");
+    await old.schedule("switched", { task: "purge", every: "30d" });
+  }
+  assert.is(importText(dataDir, exportOf(source, "--history")).exitCode, 0);
+
+  await using moved = new Kron({ dataDir, logger: quiet });
+  moved.task("sync", ({ payload, idempotencyKey, cursor }) => [payload, cursor === idempotencyKey]);
+  await moved.start();
+  const [switched] = await moved.timers.history("switched");
+  for (const id of ["steps", "dependent", String(switched?.jobId)])
+    await rejects(moved.jobs.retry(id), { message: /imported/ });
+  await moved.jobs.retry("plain");
+  assert.equal((await moved.jobs.finished("plain")).result, ["plain", true]);
 });
 
 test("export prints a header and the timers sorted by ID, without modifying the directory", () => {
