@@ -10,6 +10,7 @@ import { ExitCode } from "../../../bin/exit-codes.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { defineBook, finishedBook, startBook } from "../../support/book-tasks.ts";
 import { liveRuns } from "../../support/inspect.ts";
 import { allocatePeers, createNode, isLeader, stopAll } from "../../support/modes.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
@@ -208,9 +209,11 @@ for (const from of kinds) {
   for (const to of kinds) {
     test(`${from} to ${to}`, async () => {
       const source = await createPlace(from);
+      defineBook(source.kron);
       const before = await start(source);
       await populate(source);
       await addWaits(source);
+      const tree = await startBook(source.kron, "atlas");
       await source.kron.enqueue("charge", null, { id: "cancelled" });
       await until(() => before.some(({ id }) => id === "cancelled"), "the job is running");
       // Outside a directory, an attempt is leased to its process, and the destination would wait for this one to exit.
@@ -228,6 +231,7 @@ for (const from of kinds) {
       const warnings: string[] = [];
       kron.on("warning", ({ code }) => warnings.push(code));
       await run(target, "restore", file);
+      const rendered = defineBook(kron);
       const after = await start(target);
       // A node that started empty has to have everything too.
       await until(async () => {
@@ -248,6 +252,11 @@ for (const from of kinds) {
       ok(after.every(({ token }) => before.every((earlier) => token > earlier.token)));
       ok(!warnings.includes("KRON_CHANGES_LOST"));
       await checkWaits(target);
+
+      await run(target, "doctor");
+      strictEqual((await kron.jobs.get(tree.late))?.parentId, tree.chapter);
+      await kron.jobs.signal(tree.late, "go");
+      deepEqual([(await kron.jobs.finished("atlas")).result, rendered], [finishedBook, ["late"]]);
 
       await kron.checkpoint();
       await run(target, "doctor");
