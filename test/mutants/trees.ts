@@ -117,7 +117,7 @@ export const trees: readonly Mutant[] = [
     file: endFile,
     from: "timers.children.has(timerIndex)",
     to: "true",
-    killedBy: [unit, "what has become of its children"],
+    killedBy: [unit, "takes a child's ID"],
   },
   {
     bug: "tree: a new job inherits a child's parent",

@@ -215,7 +215,9 @@ test("a child's lost row is an error, rather than a different outcome", async ()
   await tree.invoke(parent);
   await tree.worker.succeed("w", await tree.claim("child"), "invoice");
 
-  tree.runtime.history.read = async function* () {};
+  const { history } = tree.runtime;
+  const read = history.read.bind(history);
+  history.read = (filter) => read({ ...filter, below: 1 });
   await assert.rejects(tree.statesSeenBy(parent), { code: "KRON_JOB_NOT_FOUND" });
 });
 
