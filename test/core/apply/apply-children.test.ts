@@ -270,6 +270,7 @@ test("a child's retry counts while its parent waits, but a success is final", ()
   assert.equal(run.retryAtMs, never);
 
   lab.succeed(lab.start("a:0"));
+  lab.do(lab.save(lab.resume(run), seen));
   assert.deepEqual(statusesOf(run), [COMPLETED, COMPLETED, COMPLETED]);
 });
 
