@@ -29,6 +29,7 @@ import { type Context, type Sample, sampleCount, type Workload } from "./workloa
 import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as batches } from "./workloads/batches.ts";
 import { workload as capacity } from "./workloads/capacity.ts";
+import { workload as children } from "./workloads/children.ts";
 import { workload as distantDatabase } from "./workloads/distant-database.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as health } from "./workloads/health.ts";
@@ -61,6 +62,7 @@ const workloads = [
   ordered,
   batches,
   steps,
+  children,
   backlog,
   webAndWorkers,
   producer,

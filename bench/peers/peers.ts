@@ -75,7 +75,7 @@ export const peers: Readonly<Record<string, PeerSpec>> = {
   },
 };
 
-/** DBOS is only compared on steps, so it isn't among the queues. */
+/** DBOS is only compared on steps and children, so it isn't among the queues. */
 export const dbosPackage = "@dbos-inc/dbos-sdk@5.3.0";
 
 /** Returns a workload's rows for all peers except `omitted`. */
