@@ -110,10 +110,12 @@ test("progress is streamed until the job finishes, or the browser leaves", async
 
 function importRecipes(): Promise<Recipes> {
   const path = "docs/guide/steps.md";
-  const [, ...blocks] = parsePage(path, readFileSync(repositoryPath(path), "utf8")).blocks;
+  const { blocks } = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
   const imports = `import { kron } from "kron-scheduler"; import { agent, shop } from "${import.meta.resolve("./pages/guide-steps.js")}";`;
 
-  const source = [imports, ...blocks.map(({ text }) => text)]
+  // The examples that start Kron are whole programs, which the test of every page runs.
+  const recipes = blocks.map(({ text }) => text).filter((text) => !text.includes("kron.start("));
+  const source = [imports, ...recipes]
     .join("\n")
     .replaceAll('"kron-scheduler"', `"${import.meta.resolve("../../src/index.js")}"`);
   return import(`data:text/javascript,${encodeURIComponent(transformSync(source, { loader: "ts" }).code)}`);
