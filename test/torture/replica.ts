@@ -88,7 +88,13 @@ const rejectionCodes = [
 /** After these errors, the request may or may not have taken effect. */
 const unknownOutcomeCodes = ["KRON_OUTCOME_UNKNOWN", "KRON_DISCONNECTED", "KRON_UNREACHABLE", "KRON_STOPPED"];
 /** Startup errors to retry, as a service manager would. */
-const retryableStartCodes = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
+const retryableStartCodes = [
+  "KRON_STORE_FAILED",
+  "KRON_UNREACHABLE",
+  "KRON_OUTCOME_UNKNOWN",
+  "KRON_DIR_LOCKED",
+  "KRON_DISK_FULL",
+];
 let markCount = 0;
 /** Timers that no other process changes. */
 const ownTimerIds = Array.from({ length: ownTimers }, nextMark);
