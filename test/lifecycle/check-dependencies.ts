@@ -125,7 +125,8 @@ class DependencyChecker {
   }
 }
 
-async function expectResult(call: Promise<unknown>, expected: string): Promise<void> {
+/** `expected` is an error's code, or `ok`. */
+export async function expectResult(call: Promise<unknown>, expected: string): Promise<void> {
   const actual = await call.then(
     () => "ok",
     (error: unknown) => (isKronError(error) ? error.code : String(error)),

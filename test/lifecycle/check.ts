@@ -12,18 +12,26 @@ import type { Observation, Result } from "./timer-model.ts";
 
 /** Throws if the deployment disagrees with the model, or if `kron doctor` finds a problem afterward. */
 export async function checkSequence(sequence: Sequence, deployment: Deployment): Promise<void> {
-  const { maxEvictable } = defaultStateLimits;
-  // There's no option for this limit, and reaching it would take 10,000 jobs for each finished state.
-  if (sequence.evicts) Object.assign(defaultStateLimits, { maxEvictable: 0 });
   const checker = new Checker(deployment, sequence.hangs && deployment.canHang, sequence.evicts);
   try {
-    await checker.run(sequence.steps);
-    const problems = await deployment.doctor();
+    const problems = await withEviction(sequence.evicts, () =>
+      checker.run(sequence.steps).then(() => deployment.doctor()),
+    );
     if (problems.length > 0) throw new Error(problems.join("\n"));
   } catch (error) {
     const { seed, hangs, evicts } = sequence;
     const lines = [`KRON_SEED=${seed} ${format({ hangs, evicts })}`, ...checker.trace, (error as Error).message];
     throw new Error(lines.join("\n"), { cause: error });
+  }
+}
+
+/** If `evicts` is set, finished jobs leave memory as soon as they can while `run` is pending. */
+export async function withEviction<Result>(evicts: boolean, run: () => Promise<Result>): Promise<Result> {
+  const { maxEvictable } = defaultStateLimits;
+  // There's no option for this limit, and reaching it would take 10,000 jobs for each finished state.
+  if (evicts) Object.assign(defaultStateLimits, { maxEvictable: 0 });
+  try {
+    return await run();
   } finally {
     Object.assign(defaultStateLimits, { maxEvictable });
   }

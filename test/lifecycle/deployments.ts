@@ -11,7 +11,7 @@ import { copyDirectory } from "../support/copy-directory.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
 import { type Api, task } from "./driver.ts";
-import { type Ledger, tickMs } from "./ledger.ts";
+import { type Handlers, tickMs } from "./ledger.ts";
 
 /** How a fault interrupted the running attempts, or undefined if they're still running. */
 export type Interruption = "stop" | "crash" | undefined;
@@ -25,7 +25,7 @@ export interface Deployment {
   /** Whether an app runs the jobs in real time, so that it may prefetch some. */
   readonly canPrefetch?: boolean;
   readonly api: Api;
-  start(ledger: Ledger): Promise<void>;
+  start(handlers: Handlers): Promise<void>;
   /** Moves the clock forward by one tick. */
   advance(): Promise<void>;
   /** Resolves once Kron is idle. Only available with a virtual clock. */
@@ -68,8 +68,8 @@ export class Embedded implements Deployment {
     return (this.#app as App).kron;
   }
 
-  async start(ledger: Ledger): Promise<void> {
-    this.#app = new App({ dataDir: this.#dataDir, clock: this.#clock, ipc: false }, ledger);
+  async start(handlers: Handlers): Promise<void> {
+    this.#app = new App({ dataDir: this.#dataDir, clock: this.#clock, ipc: false }, handlers);
     await this.#app.start();
     // The model assumes that "now" is never the first millisecond of a tick, which is where every `at` falls.
     await this.settle();
@@ -114,15 +114,15 @@ export class Embedded implements Deployment {
   }
 }
 
-/** An app that can be restarted. It only has the handler if it's given a ledger. */
+/** An app that can be restarted. It only has the handler if it's given `handlers`. */
 export class App {
   readonly #options: KronOptions;
-  readonly #ledger: Ledger | undefined;
+  readonly #handlers: Handlers | undefined;
   #kron: Kron | undefined;
 
-  constructor(options: KronOptions, ledger?: Ledger) {
+  constructor(options: KronOptions, handlers?: Handlers) {
     this.#options = options;
-    this.#ledger = ledger;
+    this.#handlers = handlers;
   }
 
   get kron(): Kron {
@@ -131,13 +131,13 @@ export class App {
 
   async start(options: { readonly attach?: boolean } = {}): Promise<void> {
     this.#kron = new Kron({ logger: quiet, snapshot: "file", ...this.#options });
-    if (this.#ledger !== undefined) this.#kron.task(task, this.#ledger.handler);
+    if (this.#handlers !== undefined) this.#kron.task(task, this.#handlers.handler);
     await this.#kron.start(options);
   }
 
   async stop(): Promise<void> {
     const stop = async (): Promise<void> => this.#kron?.shutdown({ drain: 0 });
-    await (this.#ledger?.whileStopping(stop) ?? stop());
+    await (this.#handlers?.whileStopping(stop) ?? stop());
   }
 }
 

@@ -18,7 +18,7 @@ import { freshDirectory } from "../support/runtimes.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
 import { App, checkDirectory, type Deployment, type Interruption, stopAsIfKilled } from "./deployments.ts";
 import { type Api, task } from "./driver.ts";
-import { type Ledger, tickMs } from "./ledger.ts";
+import { type Handlers, tickMs } from "./ledger.ts";
 
 const token = "shared-by-all-nodes";
 
@@ -70,9 +70,9 @@ export class Attached extends Distributed implements Deployment {
     return (this.#app as App).kron;
   }
 
-  async start(ledger: Ledger): Promise<void> {
+  async start(handlers: Handlers): Promise<void> {
     await this.#leader.start();
-    this.#app = new App(this.#options, ledger);
+    this.#app = new App(this.#options, handlers);
     await this.#app.start({ attach: true });
   }
 
@@ -125,9 +125,9 @@ export class Replicas extends Distributed implements Deployment {
     return (this.#app as App).kron;
   }
 
-  async start(ledger: Ledger): Promise<void> {
+  async start(handlers: Handlers): Promise<void> {
     await this.#other.start();
-    this.#app = new App({ store: this.#store, clock: this.clock }, ledger);
+    this.#app = new App({ store: this.#store, clock: this.clock }, handlers);
     await this.#app.start();
   }
 
@@ -170,7 +170,7 @@ export class Servers extends Distributed implements Deployment {
   readonly canHang = false;
   readonly #count: number;
   readonly #servers: Server[] = [];
-  #ledger: Ledger | undefined;
+  #handlers: Handlers | undefined;
   #client: Client | undefined;
   #worker: { readonly worker: Worker; readonly running: Promise<void> } | undefined;
   #progressTimer: NodeJS.Timeout | undefined;
@@ -188,7 +188,7 @@ export class Servers extends Distributed implements Deployment {
     return this.#servers.map(({ flags }) => `http://${flags.http}`);
   }
 
-  async start(ledger: Ledger): Promise<void> {
+  async start(handlers: Handlers): Promise<void> {
     const address = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
     while (this.#servers.length < this.#count) {
       const first = this.#servers[0]?.flags.raft;
@@ -199,11 +199,11 @@ export class Servers extends Distributed implements Deployment {
     }
     this.#client = new Client(this.#urls, { token });
     await this.#waitForVoters();
-    this.#ledger = ledger;
+    this.#handlers = handlers;
     this.#startWorker();
     // A worker only learns of a cancellation when it sends a heartbeat, which it does sooner if it has progress to
     // report.
-    this.#progressTimer = setInterval(() => ledger.reportProgress(), 100);
+    this.#progressTimer = setInterval(() => handlers.reportProgress(), 100);
   }
 
   async restart(): Promise<Interruption> {
@@ -275,7 +275,7 @@ export class Servers extends Distributed implements Deployment {
 
   #startWorker(): void {
     const worker = new Worker(this.#urls, { token, logger: quiet, lease: "10m", clock: this.clock });
-    this.#worker = { worker, running: worker.task(task, (this.#ledger as Ledger).handler).run() };
+    this.#worker = { worker, running: worker.task(task, (this.#handlers as Handlers).handler).run() };
   }
 
   async #stopWorker(): Promise<void> {

@@ -12,6 +12,13 @@ import { Workflow } from "./workflow.ts";
 /** The length of a tick. It's less than an hour because Kron holds jobs for a minute after the clock jumps that far. */
 export const tickMs = 1_800_000;
 
+/** What a deployment needs to run a test's jobs. */
+export interface Handlers {
+  readonly handler: (context: RunContext) => Promise<unknown>;
+  reportProgress(): void;
+  whileStopping(stop: () => Promise<void>): Promise<void>;
+}
+
 interface Entry {
   readonly workflow: Workflow;
   readonly context: RunContext;
@@ -20,7 +27,7 @@ interface Entry {
 }
 
 /** Provides the handler, and records its calls. */
-export class Ledger {
+export class Ledger implements Handlers {
   /** Invariant violations detected as handlers started. */
   readonly violations: string[] = [];
   /** Whether handlers keep running after their signal is aborted. */

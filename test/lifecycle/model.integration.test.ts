@@ -7,6 +7,7 @@ import { suite } from "../support/suite.ts";
 import { checkSequence } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
+import { checkTrees } from "./check-trees.ts";
 import type { Deployment } from "./deployments.ts";
 import { Attached, Replicas, Servers } from "./distributed.ts";
 import { generateRepairs, generateSequence } from "./sequence.ts";
@@ -21,6 +22,7 @@ function testMode(name: string, create: () => Deployment): void {
     test(`${name} restarts jobs (seed ${seed})`, () => checkSequence(generateRepairs(seed, 60), create()));
     test(`${name} starts jobs in order, within limits (seed ${seed})`, () => checkQueue(seed, 50, create()));
     test(`${name} releases dependents once (seed ${seed})`, () => checkDependencies(seed, 60, create()));
+    test(`${name} grows, stops, and repairs trees (seed ${seed})`, () => checkTrees(seed, 80, create()));
   }
 }
 

@@ -5,6 +5,7 @@ import { suite } from "../support/suite.ts";
 import { checkSequence, shrink } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
+import { checkTrees } from "./check-trees.ts";
 import { Embedded } from "./deployments.ts";
 import { type Call, type Ending, generateRepairs, generateSequence, type Step } from "./sequence.ts";
 
@@ -22,6 +23,7 @@ test("a short sequence of each kind agrees with its model", async () => {
   await checkSeed(seedFromEnvironment(), stepCount);
   await checkQueue(seedFromEnvironment(), stepCount, new Embedded());
   await checkDependencies(seedFromEnvironment(), stepCount, new Embedded());
+  await checkTrees(seedFromEnvironment(), stepCount, new Embedded());
 });
 
 /** Each seed is a test of its own, so that a full run doesn't have to fit in one deadline. */
@@ -42,6 +44,10 @@ testSeeds("an embedded queue starts jobs in order, within its limits", 25, (seed
 
 testSeeds("embedded jobs wait for their dependencies, and are released once", 20, (seed) =>
   checkDependencies(seed, 100, new Embedded()),
+);
+
+testSeeds("embedded trees grow, stop, and are repaired as the model's do", 30, (seed) =>
+  checkTrees(seed, 100, new Embedded()),
 );
 
 // Sequences that once failed.
