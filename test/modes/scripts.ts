@@ -372,6 +372,65 @@ export const scripts: Readonly<Record<string, Script>> = {
     await note("dead", job.get());
   },
 
+  async "a child's payload and result keep their types"({ writer, kron, note }) {
+    const job = await writer.enqueue("relay", sentValue, { id: "parent" });
+    assert.deepEqual(await job.result(), receivedValue);
+    await note("parent", job.get());
+
+    const [child, ...others] = (await kron.jobs.list({ task: "mirror" })).items;
+    assert.deepEqual([child?.parentId, child?.priority, others], ["parent", 3, []]);
+    await note("child", child);
+  },
+
+  async "fixing a dead child lets one retry repair its parent"({ writer, kron, note, starts }) {
+    const job = await writer.enqueue("pack", createOrder(1, true), { id: "parent" });
+    const { state, error } = await job.finished();
+    assert.deepEqual([state, error?.code, error?.step], ["dead", "KRON_DEPENDENCY_FAILED", "item"]);
+    await note("dead", job.get());
+
+    const [child] = (await kron.jobs.list({ task: "fulfill" })).items;
+    await kron.jobs.update(child?.id as string, { payload: createOrder(2) });
+    await note("retry", kron.jobs.retry(job.id));
+    assert.deepEqual([await job.result(), starts, await kron.jobs.count()], [2, [1, 2], 2]);
+  },
+
+  async "a failure stands once the parent has carried on"({ writer, kron, note, starts }) {
+    const job = await writer.enqueue("dispatch", [createOrder(1), createOrder(2, true)], { id: "parent" });
+    await until(async () => (await job.get())?.waitingFor?.name === "approval", "the parent has carried on");
+    await note("waiting", job.get());
+
+    const [child] = (await kron.jobs.list({ task: "pack", state: "dead" })).items;
+    const { code, details } = await kron.jobs.retry(child?.id as string).catch((error) => error);
+    assert.deepEqual([code, details.needs, details.parentId], ["KRON_JOB_STATE", "keepProgress", "parent"]);
+    assert.strictEqual((await kron.jobs.retryMany({ task: "pack" })).changedCount, 0);
+
+    await kron.jobs.signal(job.id, "approval", "ada");
+    await note("outcomes", job.result());
+    assert.deepEqual(starts.toSorted(), [1, 2]);
+  },
+
+  async "a restart replaces a child, and cancelling its parent stops it"({ writer, kron, note }) {
+    const job = await writer.enqueue("escalate", createOrder(1), { id: "parent" });
+    const settle = (scheduledCount: number, cancelledCount: number) =>
+      until(async () => {
+        const { items } = await kron.jobs.list();
+        const scheduled = items.filter(({ state, waitingFor }) => state === "scheduled" && waitingFor !== undefined);
+        const cancelled = items.filter(({ state }) => state === "cancelled");
+        return scheduled.length === scheduledCount && cancelled.length === cancelledCount;
+      }, "the tree has settled");
+
+    await settle(2, 0);
+    await note("waiting", job.get());
+
+    await kron.jobs.update(job.id, { payload: createOrder(2) }, { from: "refund" });
+    await settle(2, 1);
+
+    await note("cancel", job.cancel());
+    await settle(0, 3);
+    await note("cancelled", job.get());
+    assert.strictEqual((await kron.jobs.retryMany({ task: "refund", state: "cancelled" })).changedCount, 0);
+  },
+
   async "fixing a dead job repairs its dependent"({ writer, kron, note }) {
     const order = await writer.enqueue("serial", createOrder(1, true), { at });
     const receipt = await writer.enqueue("gather", null, { dependsOn: [order] });

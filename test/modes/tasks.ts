@@ -103,6 +103,21 @@ export function defineTasks(kron: Kron): void {
     return { reserved, approval, charged, shipped };
   });
 
+  kron.task<Order>("pack", { retry: false }, ({ payload, invoke }) => invoke("item", "fulfill", payload));
+  kron.task("fulfill", { retry: false }, fulfill);
+  kron.task("relay", ({ payload, invoke }) => invoke("echo", "mirror", payload, { priority: 3, tags: ["relayed"] }));
+  kron.task("escalate", ({ payload, invoke }) => invoke("refund", "refund", payload));
+
+  kron.task<Order[]>("dispatch", async ({ payload: orders, invokeMany, waitFor }) => {
+    const outcomes = await invokeMany(
+      "orders",
+      "pack",
+      orders.map((payload) => ({ payload })),
+    );
+    await waitFor("approval", { timeout: "3d" });
+    return outcomes;
+  });
+
   kron.task("stuck", { retry: false }, async ({ payload, step }) => {
     const call = step("quote", ({ signal }) => once(signal, "abort").then(() => "too late"), { timeout: 10 });
     return payload === "catch" ? call.catch(({ code }) => code) : call;

@@ -56,7 +56,9 @@ function normalize(value: unknown, tenant: string, field = ""): unknown {
   if (typeof value === "string") {
     // Tenants share a queue's limit, so another script may have the slot.
     const own = field === "delayedBy" ? value.replace("; globalConcurrency: 1 of 1", "") : value;
-    return own.replaceAll(tenant, "<tenant>").replace(/:[\w-]{12}(?![\w-])|@run_\w+/g, "<generated>");
+    return own
+      .replaceAll(tenant, "<tenant>")
+      .replace(/:[\w-]{12}(?![\w-])|\.[\da-f]{12}(?=:)|@run_\w+/g, "<generated>");
   }
   if (typeof value !== "object" || value === null || value instanceof Date || value instanceof Uint8Array) return value;
   if (Array.isArray(value)) return value.map((item) => normalize(item, tenant));
