@@ -111,7 +111,10 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     `${counts.replayedSteps} replayed steps, ${counts.signals} signals, ${counts.restartedJobs} restarted jobs, ` +
       `and timeouts of ${counts.timedOutWaits} waits and ${counts.timedOutSteps} steps`,
   );
-  if (Object.values(counts).includes(0)) problems.push("Steps, waits, and restarts weren't exercised");
+  console.log(
+    `${counts.childResults} children, ${counts.repairedTrees} repaired and ${counts.cancelledTrees} cancelled trees`,
+  );
+  if (Object.values(counts).includes(0)) problems.push("Steps, waits, restarts, and children weren't exercised");
   const { payloadFilesWritten, payloadFilesDeleted } = fleet.payloadFiles.counts;
   console.log(`${payloadFilesWritten} payload files written, ${payloadFilesDeleted} deleted`);
   if (!fleet.payloadFiles.hasSeenBoth) problems.push("No payload file was replaced");

@@ -42,6 +42,10 @@ export interface TortureStats {
   timedOutWaits: number;
   timedOutSteps: number;
   restartedJobs: number;
+  /** Children whose result reached their parent. */
+  childResults: number;
+  repairedTrees: number;
+  cancelledTrees: number;
   runs: number;
   lost: number;
   /** Schedule periods in which every occurrence was checked. */
@@ -77,6 +81,9 @@ export function emptyStats(): TortureStats {
     timedOutWaits: 0,
     timedOutSteps: 0,
     restartedJobs: 0,
+    childResults: 0,
+    repairedTrees: 0,
+    cancelledTrees: 0,
     runs: 0,
     lost: 0,
     periods: 0,
@@ -116,7 +123,9 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
     payloadFilesDeleted: stats.payloadFilesDeleted,
   };
   const { replayedSteps, signals, timedOutWaits, timedOutSteps, restartedJobs } = stats;
-  const workflows = { replayedSteps, signals, timedOutWaits, ...(isLong && { timedOutSteps, restartedJobs }) };
+  const { childResults, repairedTrees, cancelledTrees } = stats;
+  const rare = { timedOutSteps, restartedJobs, repairedTrees, cancelledTrees };
+  const workflows = { replayedSteps, signals, timedOutWaits, childResults, ...(isLong && rare) };
   const replicaCounts = {
     ...workflows,
     ...payloadFiles,
@@ -179,6 +188,9 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   timedOutWaits: "waits that timed out",
   timedOutSteps: "steps that timed out",
   restartedJobs: "restarted jobs",
+  childResults: "children",
+  repairedTrees: "repaired trees",
+  cancelledTrees: "cancelled trees",
   runs: "runs seen",
   lost: "attempts lost",
   periods: "schedule periods checked",

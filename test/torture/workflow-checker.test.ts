@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
+import { expectedCause, type TreeEvent } from "./tree-checker.ts";
 import { WorkflowChecker, type WorkflowEvent } from "./workflow-checker.ts";
 
 const test = suite("workflow checker");
@@ -37,7 +38,20 @@ function restartedEarly(...signals: readonly string[]): WorkflowEvent[] {
   ];
 }
 
-function countProblems(events: readonly WorkflowEvent[], mayBeLost = false): number {
+/** A tree whose leaf dies once. */
+const repaired: readonly TreeEvent[] = [
+  { type: "planted", node: "" },
+  { type: "began", node: "a1", jobId: "leaf", token: 2 },
+  { type: "died", node: "a1", runId: "run_2" },
+  { type: "died", node: "", runId: "run_1" },
+  { type: "retrying", node: "", cause: expectedCause },
+  { type: "began", node: "a1", jobId: "leaf", token: 5 },
+  { type: "returned", node: "a1", token: 5 },
+  { type: "received", node: "a1", result: 5 },
+  { type: "returned", node: "", token: 6 },
+];
+
+function countProblems(events: readonly (WorkflowEvent | TreeEvent)[], mayBeLost = false): number {
   const checker = new WorkflowChecker();
   for (const event of events) checker.record({ kind: "workflow", id: "job", ...event }, mayBeLost);
   return checker.finish().length;
@@ -50,7 +64,9 @@ test("accepts a restart that takes effect once, or that has no answer and no eff
     assert.is(countProblems(events), 0);
 });
 
-for (const [fault, events] of Object.entries<readonly WorkflowEvent[]>({
+test("accepts a tree that one retry repairs", () => assert.is(countProblems(repaired), 0));
+
+for (const [fault, events] of Object.entries<readonly (WorkflowEvent | TreeEvent)[]>({
   "a saved step that runs again": [...correct, { type: "ran", point: "pay", token: 3, key: "pay" }],
   "a different path": [...correct, { type: "passed", point: "approval", token: 4, value: "undefined" }],
   "a lost signal": [...correct, { type: "signaled", value: "grace" }],
@@ -69,6 +85,12 @@ for (const [fault, events] of Object.entries<readonly WorkflowEvent[]>({
     { type: "passed", point: "air", token: 1, value: "1" },
     { type: "passed", point: "air", token: 5, restart, value: "5" },
   ],
+  "a lost tree": repaired.slice(0, -1),
+  "a child that's created twice": [...repaired, { type: "began", node: "a1", jobId: "twin", token: 3 }],
+  "a completed child that runs again": [...repaired, { type: "began", node: "a1", jobId: "leaf", token: 7 }],
+  "another child's result": [...repaired, { type: "received", node: "a1", result: 4 }],
+  "a retry that repairs nothing": [...repaired, { type: "died", node: "", runId: "run_3" }],
+  "a parent that Kron kills": [...repaired, { type: "retrying", node: "", cause: "A result has been pruned" }],
 })) {
   test(`finds ${fault}, except in a rollback`, () => {
     assert.equal([countProblems(events), countProblems(events, true)], [1, 0]);

@@ -1,4 +1,4 @@
-/** Jobs with steps, sleeps, signals, and restarts, for the torture and soak apps. `workflow-checker.ts` checks what they report. */
+/** Jobs with steps, waits, restarts, and children, for the campaigns' apps. `workflow-checker.ts` checks what they report. */
 
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
@@ -8,7 +8,9 @@ import { codeOf } from "../../src/primitives/errors.ts";
 import { faultCodes } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { reportFact } from "./report-fact.ts";
-import { forgottenPoints, type RestartPoint, type WorkflowEvent } from "./workflow-checker.ts";
+import type { TreeEvent } from "./tree-checker.ts";
+import { Trees } from "./trees.ts";
+import { forgottenPoints, type RestartPoint, type WorkflowEvent, type WorkflowFact } from "./workflow-checker.ts";
 
 const task = "workflow";
 const maxUnfinished = 6;
@@ -26,14 +28,18 @@ export class Workflows {
   readonly #tenant: TenantKron;
   readonly #random: Seeded;
   readonly #seed: number;
+  readonly #report: (id: string, event: WorkflowEvent | TreeEvent) => void;
+  readonly #trees: Trees;
   /** Only the process that enqueued a job restarts it, so that none is restarted twice. */
   readonly #restartable = new Set<string>();
 
-  /** Registers the task. No two processes may have the same seed. */
-  constructor(kron: Kron, seed: number) {
+  /** Registers the tasks. No two processes may have the same seed. */
+  constructor(kron: Kron, seed: number, report: (fact: WorkflowFact) => void = reportFact) {
     this.#tenant = kron.tenant("workflows");
     this.#random = new Seeded(seed);
     this.#seed = seed;
+    this.#report = (id, event) => report({ kind: "workflow", id, ...event });
+    this.#trees = new Trees(kron, this.#random, this.#report);
 
     const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 };
     kron.task<RestartPoint | null>(task, { retry }, (context) => this.#handle(context));
@@ -43,6 +49,7 @@ export class Workflows {
   async run(maxPauseMs: number, isRunning: () => boolean): Promise<void> {
     for (let turn = 0; isRunning(); turn++) {
       await this.#takeTurn(`${this.#seed}-${turn}`).catch(ignoreExpected);
+      await this.#trees.takeTurn(`${this.#seed}-${turn}`).catch(ignoreExpected);
       await delay(this.#random.int(0, maxPauseMs));
     }
   }
@@ -54,6 +61,15 @@ export class Workflows {
       for (const id of ids) await this.#signal(id, "drain").catch(ignoreExpected);
       return ids.length === 0;
     }, "every workflow has finished");
+
+    let remaining: string[] | undefined;
+    await until(
+      async () => {
+        remaining = await this.#trees.drain().catch(ignoreExpected);
+        return remaining?.length === 0;
+      },
+      () => `every tree has finished, including ${remaining?.join(", ")}`,
+    );
   }
 
   async #takeTurn(mark: string): Promise<void> {
@@ -63,7 +79,7 @@ export class Workflows {
         id: `${task}-${mark}`,
         after: this.#random.pick([0, 30]),
       });
-      report(id, { type: "enqueued" });
+      this.#report(id, { type: "enqueued" });
       ids.push(id);
       if (this.#random.chance(0.5)) this.#restartable.add(id);
     }
@@ -79,7 +95,7 @@ export class Workflows {
   }
 
   async #signal(id: string, value: string): Promise<void> {
-    if ((await this.#tenant.jobs.signal(id, "approval", value)).changed) report(id, { type: "signaled", value });
+    if ((await this.#tenant.jobs.signal(id, "approval", value)).changed) this.#report(id, { type: "signaled", value });
   }
 
   async #restart(id: string, point: RestartPoint): Promise<void> {
@@ -88,13 +104,13 @@ export class Workflows {
     if (job?.runId === undefined || job.state === "running") return;
 
     this.#restartable.delete(id);
-    report(id, { type: "restarting" });
+    this.#report(id, { type: "restarting" });
     try {
       await this.#tenant.jobs.update(id, { payload: point }, point === "start" ? { startOver: true } : { from: point });
-      report(id, { type: "restarted" });
+      this.#report(id, { type: "restarted" });
     } catch (error) {
       if (codeOf(error) !== "KRON_JOB_STATE") throw error;
-      report(id, { type: "refused" });
+      this.#report(id, { type: "refused" });
       this.#restartable.add(id);
     }
   }
@@ -103,16 +119,17 @@ export class Workflows {
     const { jobId, payload, fencingToken: token, step, sleep, waitFor } = context;
     const attempt = { token, restart: payload ?? undefined };
     const pass = (point: string, value: unknown) =>
-      report(jobId, { type: "passed", point, ...attempt, value: `${value}` });
+      this.#report(jobId, { type: "passed", point, ...attempt, value: `${value}` });
     const work = async (point: string, options: { readonly timeout?: number } = {}): Promise<string> => {
       const result = await step(
         point,
         async ({ idempotencyKey: key, signal }) => {
-          report(jobId, { type: "ran", point, ...attempt, key });
+          this.#report(jobId, { type: "ran", point, ...attempt, key });
           const hangs = options.timeout !== undefined && this.#random.chance(0.25);
           await (hangs ? once(signal, "abort") : delay(this.#random.int(0, 10)));
 
-          if (codeOf(signal.reason) === "KRON_STEP_TIMEOUT") report(jobId, { type: "timedOut", point, ...attempt });
+          if (codeOf(signal.reason) === "KRON_STEP_TIMEOUT")
+            this.#report(jobId, { type: "timedOut", point, ...attempt });
           if (this.#random.chance(0.1)) throw new Error("boom");
           return token;
         },
@@ -137,10 +154,6 @@ export class Workflows {
   }
 }
 
-function report(id: string, event: WorkflowEvent): void {
-  reportFact({ kind: "workflow", id, ...event });
-}
-
-function ignoreExpected(error: unknown): void {
+function ignoreExpected(error: unknown): undefined {
   if (!expectedCodes.includes(codeOf(error))) throw error;
 }
