@@ -10,9 +10,12 @@ import { cancelHeldOccurrences, liveRuns } from "../support/inspect.ts";
 import { addPayloads, checkPayloads, churnPayloads, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { isKronError, Kron, type KronOptions, type RunContext } from "../support/shipped.ts";
+import type { WorkflowFact } from "../torture/workflow-checker.ts";
+import { Workflows } from "../torture/workflows.ts";
 
 /** One line of the ledger. */
 export type LedgerLine =
+  | WorkflowFact
   | { readonly kind: "acknowledged"; readonly timerId: string }
   | ({ readonly kind: "executed"; readonly monotonicMs: number; readonly scheduledAtMs: number } & Pick<
       RunContext,
@@ -31,10 +34,12 @@ const transientCodes = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_STOPPE
 const loadPauseMs = 200;
 let load: Promise<void> | undefined;
 let churn: Promise<void> | undefined;
+let workflowLoad: Promise<void> | undefined;
 let isLoading = false;
 
 const record = (line: LedgerLine): void => appendFileSync(ledger, `${JSON.stringify(line)}\n`);
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+const workflows = racer && new Workflows(kron, Number(raceSeed), record);
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */
 async function note({ timerId, runId, attempt, fencingToken, scheduledAt }: RunContext): Promise<number> {
@@ -90,11 +95,12 @@ const methods = {
         { from: Number(raceSeed), pauseMs: 400 },
         () => isLoading && kron.state === "running",
       );
+    workflowLoad ??= workflows?.run(400, () => isLoading && kron.state === "running");
     void racer?.race();
   },
   async stopLoad() {
     isLoading = false;
-    await Promise.all([load, churn, racer?.stop()]);
+    await Promise.all([load, churn, workflowLoad, racer?.stop()]);
     if ((await kron.status("tick"))?.state !== "paused") await kron.timers.pause("tick");
     await cancelHeldOccurrences(kron);
   },
@@ -103,6 +109,7 @@ const methods = {
   addPayloads: () => addPayloads(kron.tenant(payloadTenant)),
   checkPayloads: () => checkPayloads(kron.tenant(payloadTenant)),
   drainRaces: async () => racer?.drain(),
+  drainWorkflows: async () => workflows?.drain(),
   runCount: async () => (await liveRuns(kron)).length,
 };
 

@@ -19,6 +19,7 @@ import { DiskSwitch } from "../support/disk-switch.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { KronOptions } from "../support/shipped.ts";
+import { WorkflowChecker } from "../torture/workflow-checker.ts";
 import type { AppMethods, LedgerLine } from "./embedded-app.ts";
 import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
 import { allocateEndpoints } from "./proxy-network.ts";
@@ -124,7 +125,7 @@ export class EmbeddedLab {
 
   /**
    * Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. With
-   * `raceSeed`, the load includes the racing workload and a backlog of large payloads.
+   * `raceSeed`, the load includes the racing workload, workflows, and a backlog of large payloads.
    */
   static async start(options: KronOptions = {}, network?: NodeNetwork, raceSeed?: number): Promise<EmbeddedLab> {
     const allocate = async (name: string) => [name, await (network?.allocate() ?? allocateEndpoints())] as const;
@@ -207,7 +208,9 @@ export class EmbeddedLab {
   }
 
   /** Stops the load, checks the ledger against the history, and shuts the apps down. Returns the workload's counts. */
-  async stopAndVerify(): Promise<Record<"jobs" | "occurrences" | "racing calls", number>> {
+  async stopAndVerify(): Promise<
+    Record<"jobs" | "occurrences" | "racing calls" | "replayed steps" | "children", number>
+  > {
     for (const app of this.apps) await app.call("stopLoad");
     const { leader } = await this.roles();
     await leader.call("drainRaces");
@@ -215,7 +218,12 @@ export class EmbeddedLab {
     const races = checkRaces(this.#raceLedger?.read() ?? []);
     assert.deepEqual(races.problems, [], `${races.problems.join("\n")}\nSee ${this.#raceLedger?.path}`);
 
-    const jobs = this.#readLedger().flatMap(({ kind, timerId }) => (kind === "acknowledged" ? [timerId] : []));
+    await leader.call("drainWorkflows");
+    const workflows = new WorkflowChecker();
+    for (const line of this.#readLedger()) if (line.kind === "workflow") workflows.record(line);
+    assert.deepEqual(workflows.finish(), []);
+
+    const jobs = this.#readLedger().flatMap((line) => (line.kind === "acknowledged" ? [line.timerId] : []));
     await inBatches(jobs, (id) => leader.call("finished", id));
     await until(async () => (await leader.call("runCount")) === 0, "all runs have finished");
     const executions = this.#readLedger().filter((line) => line.kind === "executed");
@@ -262,7 +270,14 @@ export class EmbeddedLab {
       const { exitCode, stdout } = await kronAsync(["doctor", "--data-dir", dataDir]);
       assert.strictEqual(exitCode, 0, stdout);
     }
-    return { jobs: jobs.length, occurrences: ticks.length, "racing calls": races.callCount };
+    const { replayedSteps, childResults } = workflows.counts;
+    return {
+      jobs: jobs.length,
+      occurrences: ticks.length,
+      "racing calls": races.callCount,
+      "replayed steps": replayedSteps,
+      children: childResults,
+    };
   }
 
   /** Runs `action`. If it throws, prints the tail of each app's log and kills the apps. */

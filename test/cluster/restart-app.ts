@@ -1,7 +1,8 @@
 /** One of the apps in `restart-failover.integration.test.ts`. It appends each call of a step's function to a file. */
 
 import { appendFileSync } from "node:fs";
-import { isKronError, Kron, type KronOptions, NonRetriableError } from "../support/shipped.ts";
+import { Kron, type KronOptions, NonRetriableError } from "../support/shipped.ts";
+import { serve } from "./killable-app.ts";
 
 export interface StepCall {
   readonly jobId: string;
@@ -26,7 +27,6 @@ kron.task("order", { retry: { maxInterruptions: 100, base: 10 } }, async ({ jobI
 });
 
 const methods = {
-  isLeader: async () => /^kron_leader 1$/m.test(await kron.metrics({ maxTimers: 0 })),
   enqueue: async (id: string) => (await (await kron.enqueue("order", "old", { id })).finished()).state,
   retry: async (id: string) => (await kron.jobs.retry(id)).changed,
   retryFrom: async (id: string) => (await kron.jobs.retry(id, { from: "charge" })).changed,
@@ -40,13 +40,4 @@ const methods = {
   },
 };
 
-const started = kron.start();
-process.on("disconnect", () => process.exit(1));
-process.on("message", async ([callId, name, id]: [number, keyof RestartAppMethods, string]) => {
-  await started;
-  const result = await methods[name](id).catch((error: unknown) => {
-    if (isKronError(error)) return error.code;
-    throw error;
-  });
-  process.send?.([callId, result]);
-});
+serve(kron, methods);

@@ -1,16 +1,14 @@
 /** A leader is killed while jobs are being restarted, through itself and through its followers. */
 
 import assert from "node:assert/strict";
-import { type ChildProcess, fork } from "node:child_process";
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { Stores } from "../postgres/stores.ts";
 import { allocatePeers } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import type { KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
+import { findLeader, KillableApp, noAnswer } from "./killable-app.ts";
 import { clusterSecret } from "./node-network.ts";
 import type { RestartAppMethods, StepCall } from "./restart-app.ts";
 
@@ -20,41 +18,13 @@ const stores = new Stores(test);
 const names = ["n1", "n2", "n3"];
 const restarts = ["retryFrom", "retryManyFrom", "retryOver", "updateFrom"] as const;
 const jobsPerLane = 6;
-/** What a call resolves to if its app is killed first. */
-const noAnswer = "KRON_OUTCOME_UNKNOWN";
 
+type App = KillableApp<RestartAppMethods>;
 type Restart = (typeof restarts)[number];
-
-class App {
-  readonly #child: ChildProcess;
-  readonly #exited: Promise<unknown>;
-  readonly #pending: ((result: unknown) => void)[] = [];
-
-  constructor(callsPath: string, options: KronOptions) {
-    this.#child = fork(new URL("./restart-app.js", import.meta.url), [callsPath, JSON.stringify(options)], {
-      env: { ...process.env, KRON_LOG_LEVEL: "silent" },
-    });
-    this.#child.on("message", ([callId, result]: [number, unknown]) => this.#pending[callId]?.(result));
-    this.#exited = once(this.#child, "exit");
-  }
-
-  /** Resolves to the method's result, or to its error's code. */
-  call(name: keyof RestartAppMethods, id = ""): Promise<unknown> {
-    const answer = new Promise((resolve) => {
-      this.#child.send([this.#pending.push(resolve) - 1, name, id], () => undefined);
-    });
-    return Promise.race([answer, this.#exited.then(() => noAnswer)]);
-  }
-
-  async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.#exited;
-  }
-}
 
 async function checkRestarts(options: readonly KronOptions[]): Promise<void> {
   const callsPath = `${freshDirectory()}.jsonl`;
-  const apps = options.map((each) => new App(callsPath, each));
+  const apps: App[] = options.map((each) => new KillableApp("./restart-app.js", callsPath, each));
   try {
     const { survivor, outcomes } = await restartWhileKilling(apps);
     for (const { id, restart, answer } of outcomes) {
@@ -86,10 +56,7 @@ async function restartWhileKilling(apps: readonly App[]) {
   for (const { app, ids } of lanes)
     for (const state of await Promise.all(ids.map((id) => app.call("enqueue", id)))) assert.strictEqual(state, "dead");
 
-  const leader = await until(
-    async () => apps[(await Promise.all(apps.map((app) => app.call("isLeader")))).indexOf(true)],
-    "there is a leader",
-  );
+  const leader = await findLeader(apps);
   const outcomes: { readonly id: string; readonly restart: Restart; readonly answer: unknown }[] = [];
   await Promise.all(
     lanes.map(async ({ app, restart, ids }) => {
