@@ -20,7 +20,7 @@ import { parseScheduleOptions } from "../src/core/options/options.ts";
 import { batch, Kron } from "../src/index.ts";
 import { KronError } from "../src/primitives/errors.ts";
 import { systemZones } from "../src/system/zone-source.ts";
-import { VirtualClock } from "../src/testing.ts";
+import { runTask, VirtualClock } from "../src/testing.ts";
 import { kron, scratchDirectory } from "./bin/command-line.ts";
 import { allCommands } from "./bin/command-tree.ts";
 import { exportsOf } from "./docs/declarations.ts";
@@ -51,6 +51,7 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   ExpectOptions: (expect) => hourly({ expect }),
   NotifyOptions: (rule: object) => new Kron({ notify: [{ task: "t", ...rule }] }),
   BatchOptions: (options: object) => batch({ size: 1, ...options }, () => undefined),
+  StepOptions: (options) => runTask(({ step }) => step("s", () => undefined, options)),
   TaskOptions: (options) => new Kron().task("t", options, () => undefined),
   // A Kron that hasn't been started rejects, but only after validating the job's options.
   JobOptions: (options: object) =>
@@ -207,8 +208,9 @@ test("a flag takes the same kind of value in every command, and no placeholder i
   }
   const mixed = [...values].filter(([, kinds]) => kinds.size > 1).map(([flag]) => flag);
   // `kron events --after` takes an entry index, and `kron server start --http` takes a listen address. As in the
-  // library, a pause's `--until` is in the future, so unlike a filter's, it can't be a duration ago.
-  assert.equal(mixed.sort(), ["--after", "--http", "--until"]);
+  // library, a pause's `--until` is in the future, so unlike a filter's, it can't be a duration ago. A job restarts `--from` a
+  // step, and the journal is printed from an index.
+  assert.equal(mixed.sort(), ["--after", "--from", "--http", "--until"]);
 });
 
 test("flag aliases exist only for Kron for Python and crontab compatibility", async () => {
