@@ -150,7 +150,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "middleware swallows a module's postponed call",
     file: "src/runners/steps/step-errors.ts",
-    from: " || errorFields(error).details?.isPostponed === true",
+    from: " || isPostponed === true",
     to: "",
     killedBy: ["runners/steps/executors.integration", "room in the backlog"],
   },
