@@ -15,8 +15,6 @@ const maxDepth = 3;
 /** A `Worker` has 16 slots, and the model has no queue. */
 const maxLeaves = 4;
 const maxRunning = 8;
-/** Enough for a parent that's held up to check on its children again. */
-const maxSettles = 4;
 
 /** Throws if a child is created twice or never, if a parent wakes early or never, or if a retry goes too far. */
 export async function checkTrees(seed: number, length: number, deployment: Deployment): Promise<void> {
@@ -175,20 +173,14 @@ class TreeChecker {
   async #compare(): Promise<void> {
     let differences: string[] = [];
     const isSettled = async (): Promise<boolean> => {
+      await this.#deployment.settle?.();
       const { items } = await this.#deployment.api.jobs.list({ task, limit: 1_000 });
       differences = this.#findDifferences(items);
       return differences.length === 0;
     };
-    const describe = (): string => differences.join("\n");
 
-    if (this.#deployment.settle === undefined) await until(isSettled, describe, 20_000);
-    else {
-      for (let count = 0; count < maxSettles; count++) {
-        await this.#deployment.settle();
-        if (await isSettled()) return;
-      }
-      throw new Error(describe());
-    }
+    // Even on a virtual clock, the first call takes real time, because Kron loads the code for it.
+    await until(isSettled, () => differences.join("\n"), 20_000);
   }
 
   #findDifferences(views: readonly JobView[]): string[] {
