@@ -6,6 +6,8 @@ import type { JobView } from "../../../src/contract/results/job-views.ts";
 import type { Claim } from "../../../src/contract/work-api.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { DependencyPage } from "../../../src/core/model/runs/dependency-result.ts";
+import { EntryKind } from "../../../src/core/model/runs/ledger.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
@@ -318,6 +320,19 @@ test("a retried child can't close a cycle of ordered groups either", async () =>
   await kron.jobs.retry("a");
   await kron.queue(queue).resume();
   assert.deepEqual([(await read("a")).state, (await read("b")).state].sort(), ["completed", "dead"]);
+});
+
+test("a waiting parent's explanation has no time in the future", async () => {
+  const tree = new TreeRig();
+  const parent = await tree.start("a");
+  await tree.invoke(parent);
+  const { id, token } = tree.rig.engine.state.runs.ofTimer(0)[0] as Run;
+  const wait = [Kind.RUN_SNOOZED, id, token, tree.rig.clock.nowMs() + 9e11, [EntryKind.CHILDREN, "pages"]] as const;
+  await tree.rig.settle(tree.rig.engine.logWriter.submit(wait));
+
+  const { job, conditions, asOfMs } = (await tree.call("job.explain", { id: "a" })) as OutputOf<"job.explain">;
+  assert.deepEqual([job.state, job.atMs <= asOfMs], ["scheduled", true]);
+  assert.deepEqual(conditions[0], { kind: "dueTime", isBlocking: true });
 });
 
 test.run();
