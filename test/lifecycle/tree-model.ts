@@ -142,6 +142,7 @@ export class TreeJob {
     if (!parent.call?.children.includes(this)) return true;
 
     const hasDied = parent.state === "dead" || parent.state === "dismissed";
+    if (hasDied && parent.#isUnwanted) return true;
     return !(parent.call.phase === "waiting" || (parent.call.phase === "stale" && hasDied));
   }
 

@@ -322,6 +322,26 @@ test("a retried child can't close a cycle of ordered groups either", async () =>
   assert.deepEqual([(await read("a")).state, (await read("b")).state].sort(), ["completed", "dead"]);
 });
 
+test("retrying every dead job doesn't ship an order that a grandparent has refunded", async () => {
+  await using app = await createApp();
+  const { kron, read } = app;
+  let shipCount = 0;
+  const ship = kron.task("ship", { retry: false }, () => {
+    shipCount += 1;
+    throw new Error("No courier");
+  });
+  const fulfill = kron.task("fulfill", ({ invoke }) => invoke("ship", ship));
+  const order = kron.task("order", ({ invoke, step }) =>
+    invoke("fulfill", fulfill).catch(() => step("refund", () => "refunded")),
+  );
+  await order.enqueue(undefined, { id: "a" });
+  assert.equal((await read("a")).result, "refunded");
+
+  await kron.jobs.retryMany({ state: "dead" });
+  await kron.clock.advance("1m");
+  assert.equal(shipCount, 1);
+});
+
 test("a waiting parent's explanation has no time in the future", async () => {
   const tree = new TreeRig();
   const parent = await tree.start("a");

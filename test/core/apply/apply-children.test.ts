@@ -541,4 +541,10 @@ test("only apply can add a call to a ledger", () => {
   assert.throws(() => toImportRecords([exported], true), { code: "KRON_OPTION_INVALID" });
 });
 
+test("a call that the handler has carried on from can't be made again", () => {
+  const lab = deadTree(seen);
+  const run = lab.resume(lab.retry("a", keep));
+  lab.rejected(lab.invoked(run, 1), "KRON_CONFLICT");
+});
+
 test.run();
