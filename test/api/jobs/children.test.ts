@@ -342,6 +342,21 @@ test("retrying every dead job doesn't ship an order that a grandparent has refun
   assert.equal(shipCount, 1);
 });
 
+test("a request can't merge into an unfinished child, whose parent would get its result", async () => {
+  const tree = new TreeRig();
+  const parent = await tree.start("a");
+  await tree.invoke(parent, [{ task: "child", payload: "ada" }]);
+  const jobs = [{ id: await tree.childOf("a"), task: "child", payload: "bob", unique: "waiting" }];
+  await assert.rejects(tree.call("job.enqueue", { jobs }), { code: "KRON_JOB_STATE" });
+
+  const claim = await tree.claim("child");
+  await assert.rejects(tree.call("job.enqueue", { jobs }), { code: "KRON_JOB_STATE" });
+  assert.equal(claim.payload, "ada");
+
+  await tree.worker.succeed("w", claim);
+  await tree.call("job.enqueue", { jobs });
+});
+
 test("a waiting parent's explanation has no time in the future", async () => {
   const tree = new TreeRig();
   const parent = await tree.start("a");
