@@ -370,4 +370,21 @@ test("a waiting parent's explanation has no time in the future", async () => {
   assert.deepEqual(conditions[0], { kind: "dueTime", isBlocking: true });
 });
 
+test("a completed parent keeps its calls, and drops its steps", async () => {
+  await using app = await createApp();
+  const { kron, read } = app;
+  const render = kron.task("render", { retry: false }, ({ payload }) => assert.ok(payload));
+  kron.task("parent", async ({ step, invokeMany }) => {
+    await invokeMany("pages", render, [{ payload: true }, { payload: false }]);
+    await step("notify", () => "sent");
+  });
+  await kron.enqueue("parent", null, { id: "a" });
+
+  const { state, steps, restartPoints, timeline = [] } = await read("a");
+  assert.deepEqual([state, steps, restartPoints, timeline.length], ["completed", undefined, undefined, 1]);
+  const { prefix, ...counts } = timeline[0]?.children ?? {};
+  assert.deepEqual(counts, { count: 2, finishedCount: 2, failedCount: 1 });
+  assert.equal((await read(`${prefix}1`)).state, "dead");
+});
+
 test.run();
