@@ -167,4 +167,16 @@ test("a worker can report its process name, log lines, and progress through the 
   );
 });
 
+test("a retried job's wait counts from the retry", async () => {
+  const rig = new EngineRig();
+  await rig.add("job", { after: 0, retry: false }, async () => {
+    await rig.sleep(50_000);
+    throw new Error("No courier");
+  });
+  await rig.clock.advance("1m");
+  await rig.settle(rig.commands.changeJob("job", { action: "retry" }));
+  await rig.clock.advance("1m");
+  assert.equal(waitsOf(rig, "job"), ["0 s for nothing"]);
+});
+
 test.run();
