@@ -12,7 +12,7 @@ import { ServerRig } from "./server-rig.ts";
 
 const test = suite("invoking with a worker's token");
 
-/** Runs `handler` on a worker whose token has this list, beside an app with two tasks of its own. */
+/** Runs `handler` on a worker whose token has this list, beside an app with tasks of its own. */
 async function runOnWorker(invoke: readonly string[] | undefined, handler: (address: string) => Callback) {
   const rig = new ServerRig();
   const dataDir = join(rig.directory, "data");
@@ -27,6 +27,14 @@ async function runOnWorker(invoke: readonly string[] | undefined, handler: (addr
 
   await using app = createKron({ dataDir });
   for (const task of ["resize", "reset-password"]) app.task(task, ({ tenant }) => `${task} for ${tenant}`);
+  app.task("impersonated", ({ runId, fencingToken }) => {
+    const post = async (route: string, fields: object) => {
+      const body = JSON.stringify({ fencing_token: fencingToken, name: "a", ...fields });
+      const headers = { authorization: "Bearer worker", "content-type": "application/json" };
+      return (await fetch(`http://${rig.address}/v1/runs/${runId}/${route}`, { method: "POST", headers, body })).status;
+    };
+    return Promise.all([post("children", { jobs: [] }), post("dependencies", {})]);
+  });
   await app.start({ attach: true });
 
   await using client = new Client(rig.address, { token: "operator" });
@@ -94,6 +102,16 @@ test("a child can't name a command, module, URL, or tenant", async () => {
 
   deepEqual(outcome, [...fields.map(() => 422), 400]);
   strictEqual(childCount, 0);
+});
+
+test("a token can't make or read a call for an attempt that the app is running", async () => {
+  const { outcome } = await runOnWorker(
+    ["*"],
+    () =>
+      ({ invoke }) =>
+        invoke("a", "impersonated"),
+  );
+  deepEqual(outcome, [404, 404]);
 });
 
 test.run();
