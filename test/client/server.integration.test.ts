@@ -331,20 +331,21 @@ test("a worker keeps each group in order, and stops at a cursor for a pause", as
   assert.is(await job.result(), 7);
 });
 
-test("a worker's snooze outlasts a pause, after a cursor and a step", async () => {
-  const worker = createWorker().task("poll", async ({ saveCursor, step }) => {
-    await saveCursor(1);
-    await step("fetch", () => null);
-    await client.jobs.pause("poll");
-    throw new SnoozeError("1h");
-  });
-  void worker.run();
+test("a worker's snooze outlasts a pause, after a cursor or a step", async () => {
+  for (const id of ["cursor", "step"]) {
+    const worker = createWorker().task("poll", async ({ saveCursor, step }) => {
+      await (id === "cursor" ? saveCursor(1) : step("fetch", () => null));
+      await client.jobs.pause(id);
+      throw new SnoozeError("1h");
+    });
+    void worker.run();
 
-  const job = await client.enqueue("poll", null, { id: "poll" });
-  await until(async () => (await job.get())?.state === "paused", "the attempt ends");
-  await worker.shutdown();
-  await client.jobs.resume("poll");
-  assert.is((await job.get())?.state, "scheduled");
+    const job = await client.enqueue("poll", null, { id });
+    await until(async () => (await job.get())?.state === "paused", "the attempt ends");
+    await worker.shutdown();
+    await client.jobs.resume(id);
+    assert.is((await job.get())?.state, "scheduled");
+  }
 });
 
 test("a worker's calls are full, even if one takes all of its slots", async () => {
