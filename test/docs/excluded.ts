@@ -22,6 +22,16 @@ export const excluded: readonly Exclusion[] = [
     { page: "docs/operations/troubleshooting.md", what: "kron " },
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
   ].map((exclusion) => ({ ...exclusion, reason: "run in the block's scenario by scenarios.integration.test.ts" })),
+  ...["kron job show order:7", "kron job retry order:7", "kron job update order:7"].map((what) => ({
+    page: "docs/guide/cli.md",
+    what,
+    reason: "needs a job that died in a step; covered by test/bin/timers/job-steps.integration.test.ts",
+  })),
+  ...["kron export --history --secrets --data-dir old", "kron import all.jsonl --data-dir new"].map((what) => ({
+    page: "docs/operations/upgrading.md",
+    what,
+    reason: "needs a pre-release build; covered by test/upgrade/pre-release-export.integration.test.ts",
+  })),
   {
     page: "docs/guide/three-boards.md",
     what: 'import { kron } from "kron-scheduler";',
