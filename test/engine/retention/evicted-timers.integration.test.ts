@@ -452,6 +452,43 @@ test("evicts the oldest timers after a burst, except one that has run again", as
   );
 });
 
+/** Returns how many timers each eviction has removed. */
+function evictionSizesOf({ store }: EngineRig): number[] {
+  const records = store.entries().flatMap(([, ...own]) => own);
+  return records.flatMap((record) => (record[0] === Kind.TIMERS_EVICTED ? [record[1].length] : []));
+}
+
+test("the surplus that a burst leaves is evicted a few hundred timers at a time", async () => {
+  const rig = new EngineRig({ limits: { maxEvictable: 500 }, concurrency: 16, wantsRoutineRuns: false });
+  const shop = Object.assign(new Shop(), { rig });
+  for (let from = 0; from < 3_000; from += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` }));
+    await shop.call("job.enqueue", { jobs });
+  }
+  rig.task("t", () => undefined);
+  await rig.clock.advance(1);
+
+  // The first one also makes up for the jobs that finished before any check was due.
+  const sizes = evictionSizesOf(rig).slice(1);
+  ok(sizes.length > 3 && Math.max(...sizes) < 400, `evicted ${sizes.join(", ")}`);
+  ok(rig.engine.state.evictable.size < 1_500);
+});
+
+test("eviction repeats until a large payload has displaced enough small ones", async () => {
+  const rig = new EngineRig({ limits: { maxEvictable: 10_000 }, wantsRoutineRuns: false });
+  const shop = Object.assign(new Shop(), { rig });
+  rig.task("t", () => undefined);
+  const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${n}`, payload: "x".repeat(4_000) }));
+  await shop.call("job.enqueue", { jobs });
+  await rig.clock.advance(1);
+  for (const id of ["clip-1", "clip-2", "clip-3"]) await shop.enqueue("t", id, { payload: new Uint8Array(2_090_000) });
+  await rig.clock.advance(1);
+
+  const sizes = evictionSizesOf(rig);
+  ok(sizes.length > 3 && Math.max(...sizes) < 400, `evicted ${sizes.join(", ")}`);
+  ok(rig.engine.state.evictable.payloadBytes <= 4 << 20);
+});
+
 test("eviction keeps up when thousands of timers finish per write", async () => {
   const [inFlight, total] = [6_000, 24_000];
   const rig = new EngineRig({ limits: { maxEvictable: 500 }, concurrency: inFlight, wantsRoutineRuns: false });
