@@ -33,6 +33,7 @@ import { workload as children } from "./workloads/children.ts";
 import { workload as distantDatabase } from "./workloads/distant-database.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as health } from "./workloads/health.ts";
+import { workload as httpDuringDrain } from "./workloads/http-during-drain.ts";
 import { workload as importing } from "./workloads/import.ts";
 import { workload as latency } from "./workloads/latency.ts";
 import { workload as ordered } from "./workloads/ordered.ts";
@@ -52,6 +53,7 @@ const workloads = [
   payloads10Kb,
   slowDisk,
   latency,
+  httpDuringDrain,
   capacity,
   restart,
   importing,
