@@ -141,7 +141,7 @@ export const reservations: readonly Mutant[] = [
   {
     bug: "an app keeps the slot of an attempt that has finished",
     file: "src/attach/app-attempts.ts",
-    from: "this.#slots.free(spec.fencingToken)",
+    from: "this.#slots.free(fencingToken)",
     killedBy: ["engine/scheduling/app-prefetch", "slots without hearing from the engine"],
   },
   {

@@ -1,0 +1,97 @@
+/**
+ * Keeps handlers from blocking the event loop together. Once they've been starting for `startBudgetMs`, the rest wait
+ * here, in order, until the loop has had a turn.
+ *
+ * Unlike a prefetched job, an attempt that waits here has its slot and counts as running, so the limits are unaffected
+ * and the wait needs no deadline. Its timeout hasn't started. If it has to stop, its owner releases it instead, which
+ * doesn't use up an attempt.
+ */
+
+import type { CallLabel, Clock } from "../ports.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
+
+/** How long attempts may keep starting before they yield to the event loop. */
+export const startBudgetMs = 1;
+
+interface StartQueueDeps<Start> {
+  readonly clock: Clock;
+  /** Calls the handler. `monotonicMs` is the current time, passed along to save a clock read. */
+  readonly start: (start: Start, monotonicMs: number) => void;
+  /** Called when the event loop has had its turn and attempts are waiting. It must call `startWaiting`. */
+  readonly onTurn: () => void;
+}
+
+/** The attempts that have a slot, but whose handlers haven't been called yet. */
+export class StartQueue<Start extends { readonly call?: CallLabel | undefined }> {
+  readonly #deps: StartQueueDeps<Start>;
+  readonly #waiting = new ChurnMap<number, { readonly key: number; readonly start: Start }>();
+  /** A slice spans calls, because async handlers can start one another without ever yielding. */
+  #sliceEndsAtMs: number | undefined;
+  #lastCallId: number | undefined;
+  #isStarting = false;
+
+  constructor(deps: StartQueueDeps<Start>) {
+    this.#deps = deps;
+  }
+
+  get size(): number {
+    return this.#waiting.size;
+  }
+
+  get keys(): number[] {
+    return [...this.#waiting.keys()];
+  }
+
+  get(key: number): Start | undefined {
+    return this.#waiting.get(key)?.start;
+  }
+
+  /** Starts an attempt, before returning if the budget allows. */
+  add(key: number, start: Start): void {
+    this.#waiting.set(key, { key, start });
+    // Otherwise, those ahead of it are already waiting for a turn.
+    if (this.#waiting.size === 1) this.startWaiting();
+  }
+
+  /** Removes and returns an attempt, if it's still waiting. */
+  take(key: number): Start | undefined {
+    const start = this.get(key);
+    if (start !== undefined) this.#waiting.delete(key);
+    return start;
+  }
+
+  /** Starts attempts, oldest first, until the budget is spent. With `ignoresBudget`, none is left waiting. */
+  startWaiting({ ignoresBudget } = { ignoresBudget: false }): void {
+    // A synchronous handler finishes during the call that starts it, and its slot goes to another attempt.
+    if (this.#isStarting) return;
+
+    this.#isStarting = true;
+    try {
+      for (let next = this.#waiting.firstValue(); next !== undefined; next = this.#waiting.firstValue()) {
+        const { key, start } = next;
+        const monotonicMs = this.#deps.clock.monotonicMs();
+        // A batch's jobs start together, because its handler only waits so long for stragglers.
+        const isSameCall = start.call !== undefined && start.call.id === this.#lastCallId;
+        if (this.#isSliceOver(monotonicMs) && !isSameCall && !ignoresBudget) return;
+
+        this.#waiting.delete(key);
+        this.#lastCallId = start.call?.id;
+        this.#deps.start(start, monotonicMs);
+      }
+    } finally {
+      this.#isStarting = false;
+    }
+  }
+
+  /** Starts a slice if there's none. */
+  #isSliceOver(monotonicMs: number): boolean {
+    if (this.#sliceEndsAtMs !== undefined) return monotonicMs > this.#sliceEndsAtMs;
+
+    this.#sliceEndsAtMs = monotonicMs + startBudgetMs;
+    this.#deps.clock.wakeAfter(0, () => {
+      this.#sliceEndsAtMs = undefined;
+      if (this.#waiting.size > 0) this.#deps.onTurn();
+    });
+    return false;
+  }
+}
