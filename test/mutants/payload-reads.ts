@@ -90,6 +90,20 @@ export const payloadReads: readonly Mutant[] = [
     killedBy: ["postgres/payload-files.integration", "a blocking fetch renews the lease"],
   },
   {
+    bug: "a replay fetches its payloads one by one",
+    file: "src/host/storage/open-directory.ts",
+    from: "replay, snapshot.state)",
+    to: "replay)",
+    killedBy: ["postgres/payload-traffic.integration", "a bulk cancel, and its replay"],
+  },
+  {
+    bug: "a lane fetches its payloads one by one",
+    file: "src/engine/scheduling/payload-gate.ts",
+    from: "roomBytes < this.#payloads.bytesOf(timerIndex)",
+    to: "true",
+    killedBy: ["postgres/payload-traffic.integration", "a drain in another order"],
+  },
+  {
     bug: "an older snapshot deletes a newer one's files",
     file: "src/postgres/tables/snapshots.ts",
     from: "number > $2",

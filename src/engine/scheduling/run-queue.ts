@@ -21,6 +21,10 @@ export class DueRunQueue {
     return this.#runs.peekDueMs();
   }
 
+  has(run: Run): boolean {
+    return this.#handles.has(run.id);
+  }
+
   add(run: Run, dueMs = run.retryAtMs): void {
     this.drop(run);
     this.#handles.set(run.id, this.#runs.add(run, dueMs, run.id));
