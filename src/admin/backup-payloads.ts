@@ -9,7 +9,8 @@ import { crc32 } from "../journal/format/frame.ts";
 import type { SnapshotBackend } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { keyRangeOf, numberOfKey, payloadKeyOf } from "../snapshot/codec/keys.ts";
-import { DiskPayloadFiles, fullFileBytes } from "../snapshot/payloads/disk-payload-files.ts";
+import { DiskPayloadFiles } from "../snapshot/payloads/disk-payload-files.ts";
+import { fullFileBytes } from "../snapshot/payloads/file-table.ts";
 
 interface PlannedFile {
   readonly id: number;

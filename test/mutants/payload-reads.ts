@@ -66,21 +66,21 @@ export const payloadReads: readonly Mutant[] = [
   {
     bug: "a missing volume's files are lost",
     file: "src/snapshot/payloads/disk-payload-files.ts",
-    from: "missing.length < named.length",
+    from: "missing.length < files.length",
     to: "true",
     killedBy: ["engine/payload-faults", "a volume that goes missing"],
   },
   {
     bug: "a file is written in a missing volume's place",
-    file: "src/snapshot/payloads/disk-payload-files.ts",
+    file: "src/snapshot/payloads/file-writer.ts",
     from: "this.#requireVolume()",
     killedBy: ["engine/payload-faults", "a volume that goes missing"],
   },
   {
     bug: "a bad copy of a row loses its payload",
     file: "src/snapshot/payloads/disk-payload-files.ts",
-    from: "isInDatabase ||",
-    to: "",
+    from: "original !== undefined && isIntact(original, location)",
+    to: "false",
     killedBy: ["engine/payload-faults", "a bad copy of a row"],
   },
   {
