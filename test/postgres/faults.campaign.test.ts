@@ -259,12 +259,15 @@ for (const signal of ["SIGKILL", "SIGQUIT"] as const) {
 
 const largePayloadOf = (id: string): string => "".padEnd(100_000, `${id} `);
 
-/** Adds jobs with consecutive IDs, 42 to a payload file. Every tenth one is for `straggle`, and the rest for `send`. */
+/**
+ * Adds jobs with consecutive IDs, 42 to a payload file. Every tenth one is for `straggle`, and the rest for `send`.
+ * Their priorities make them run in another order.
+ */
 async function addLargeJobs(kron: Kron, from: number, to: number): Promise<void> {
   for (let first = from; first < to; first += 10) {
     const ids = Array.from({ length: 10 }, (_, at) => `job-${first + at}`);
     await kron.enqueueMany(
-      ids.map((id, at) => ({ task: at === 0 ? "straggle" : "send", id, payload: largePayloadOf(id) })),
+      ids.map((id, at) => ({ task: at === 0 ? "straggle" : "send", id, priority: at, payload: largePayloadOf(id) })),
     );
   }
 }
@@ -288,8 +291,10 @@ async function listFiles(table: LogTable): Promise<number[]> {
   return [...(await listPayloadRows(table)).keys()];
 }
 
-test("payload files are written, fetched, moved, and deleted through crashes and a handover", async () => {
-  const store = { url: server.url, schema: "payloads", lease: "2s" };
+test("payload files are written, fetched, moved, and deleted through crashes and a handover, 2 ms away", async () => {
+  const relay = await Relay.to(server.port);
+  relay.link.delayMs = 1;
+  const store = { url: urlThrough(relay), schema: "payloads", lease: "2s" };
   const original = await fillStore(store.schema, 400);
   ok(original.length >= 8);
 
@@ -333,6 +338,7 @@ test("payload files are written, fetched, moved, and deleted through crashes and
   await last.start();
   await until(() => isIntact.size === 700, "the stragglers have run");
   await last.shutdown();
+  relay.close();
   ok([...isIntact.values()].every(Boolean));
 });
 

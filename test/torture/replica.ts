@@ -17,6 +17,7 @@ import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
 import { randomOptions } from "./random-options.ts";
+import { checkReminders, defineReminders, runReminders } from "./reminders.ts";
 import { type Change, onceRate, type RequestFact } from "./replica-checker.ts";
 import { reportFact } from "./report-fact.ts";
 import { Workflows } from "./workflows.ts";
@@ -122,6 +123,7 @@ for (const tenant of tenants) {
   } as const;
   if (!shouldDrain) void timersFor(tenant).schedule("tick", { ...options, task: "work" });
 }
+defineReminders(kron);
 const racer = new Racer(kron, new Ledger(ledger), new Seeded(seed + 1));
 const workflows = new Workflows(kron, seed + 3);
 const sequencer =
@@ -143,6 +145,7 @@ else {
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
   if (url !== undefined) void repeat(maybeCheckpoint);
+  if (url !== undefined) void runReminders(kron, new Seeded(seed + 4));
 }
 
 /** Retries while the database is down or no process can become leader. */
@@ -336,6 +339,7 @@ async function drain(): Promise<void> {
     }
   }
   await checkPayloads(kron.tenant(payloadTenant));
+  if (url !== undefined) await checkReminders(kron);
   await workflows.drain();
   await racer.drain();
   await sequencer?.drain();

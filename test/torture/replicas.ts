@@ -30,6 +30,7 @@ import { type Pooler, startRequestedPooler } from "../support/pooler.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { ChainResult } from "./chain.ts";
 import { checkWithDoctor } from "./doctor-check.ts";
+import { seedReminders } from "./reminders.ts";
 import type { ReplicaPlan } from "./replica.ts";
 import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
 import { emptyStats } from "./stats.ts";
@@ -50,6 +51,8 @@ const maxReadOnlyMs = 4_000;
 const minProgress = 30;
 /** Longer than the replicas' lease, so no leader from before a rollback is still serving. */
 const rollbackMs = 4_000;
+/** Added in each direction. */
+const databaseDelayMs = process.env.KRON_DISTANT === "1" ? 1 : 0;
 
 /** Injects `rounds` faults and checks the replicas' reports. */
 export async function runReplicas(
@@ -115,6 +118,7 @@ class Fleet {
     try {
       this.#pooler = this.#server && (await startRequestedPooler(this.#server));
       if (this.#server !== undefined) await addBacklog({ store: this.#server.url });
+      if (this.#server !== undefined) await seedReminders({ store: this.#server.url });
       await seedPayloads(this.#server === undefined ? { dataDir: this.#directory } : { store: this.#server.url });
       await this.#countPayloadFiles();
       for (let n = 0; n < replicaCount; n += 1) await this.#start();
@@ -437,8 +441,10 @@ class Fleet {
     this.#ledger.record({ kind: "healed" });
     for (const { child, relay } of this.#replicas.values()) {
       child.kill("SIGCONT");
-      relay?.link.restore();
-      if (relay !== undefined) relay.onRequest = undefined;
+      if (relay === undefined) continue;
+      relay.link.restore();
+      relay.link.delayMs = databaseDelayMs;
+      relay.onRequest = undefined;
     }
   }
 
@@ -504,6 +510,7 @@ class Fleet {
   async #start(shouldDrain = false): Promise<ChildProcess> {
     const server = this.#server;
     const relay = server && (await Relay.to((this.#pooler ?? server).port));
+    if (relay !== undefined) relay.link.delayMs = databaseDelayMs;
     const url = server?.url.replace(`:${server.port}`, `:${relay?.port}`);
     this.#count += 1;
     const name = `r${this.#count}`;
