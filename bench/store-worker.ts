@@ -12,8 +12,12 @@ import { fileURLToPath } from "node:url";
 import { createPayload, type Payload } from "./peers/peer.ts";
 import { loaderOf } from "./peers/peers.ts";
 
-const payloadBytes = 2_000;
+export const payloadBytes = 2_000;
 const batchBytes = 1_000_000;
+
+type Request =
+  | { readonly kind: "fill"; readonly from: number; readonly count: number }
+  | { readonly kind: "cancel"; readonly numbers: readonly number[] };
 
 /** One process, with its own temporary directory. If it exits unasked, the measurement fails. */
 export class StoreWorker {
@@ -35,14 +39,20 @@ export class StoreWorker {
   }
 
   /** Resolves the next time that the app reports `event`. */
-  waitFor(event: "started" | "worked" | "filled"): Promise<void> {
+  waitFor(event: "started" | "worked" | "filled" | "cancelled"): Promise<void> {
     return new Promise((resolve) => this.#child.on("message", (message) => message === event && resolve()));
   }
 
-  /** Adds jobs to Kron's backlog. */
-  fill(count: number): Promise<void> {
-    this.#child.send(count);
+  /** Adds jobs to Kron's backlog, numbered from `from`. */
+  fill(from: number, count: number): Promise<void> {
+    this.#child.send({ kind: "fill", from, count } satisfies Request);
     return this.waitFor("filled");
+  }
+
+  /** Cancels the jobs with these numbers. */
+  cancel(numbers: readonly number[]): Promise<void> {
+    this.#child.send({ kind: "cancel", numbers } satisfies Request);
+    return this.waitFor("cancelled");
   }
 
   async stop(signal: "SIGTERM" | "SIGKILL"): Promise<void> {
@@ -102,10 +112,17 @@ async function runKron(url: string, directory: string): Promise<void> {
   await kron.schedule("every-second", { every: "1s", task: "tick", overlap: "allow" });
 
   process.on("SIGTERM", () => void kron.shutdown().finally(() => process.exit()));
-  process.on("message", async (count: number) => {
+  process.on("message", async (request: Request) => {
+    if (request.kind === "cancel") {
+      await kron.jobs.cancelMany({ ids: request.numbers.map((number) => `job-${number}`) });
+      process.send?.("cancelled");
+      return;
+    }
+
+    let next = request.from;
     await kron.queue("job").pause();
-    for (const batch of createBatches(count))
-      await kron.enqueueMany(batch.map((payload) => ({ task: "job", payload })));
+    for (const batch of createBatches(request.count))
+      await kron.enqueueMany(batch.map((payload) => ({ task: "job", id: `job-${next++}`, payload })));
     // Otherwise, how much is in the snapshot and how much in the log depends on timing.
     await kron.checkpoint();
     process.send?.("filled");

@@ -1,4 +1,4 @@
-/** Filling takes longer than most of the measurements, so each queue grows one backlog, and takes every sample on it. */
+/** Filling takes longer than most of the measurements, so each queue grows one backlog, and takes every start's sample on it. */
 
 import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -19,6 +19,8 @@ const events = {
   deploy: "Rolling deploy",
 };
 
+/** One job in this many finishes before a start. */
+const finishedInterval = 200;
 const outageMs = 12_000;
 const quietMs = 2_000;
 const standbyTimeoutMs = 30_000;
@@ -31,6 +33,8 @@ export const workload: Workload = {
   title: "A large backlog on PostgreSQL",
   description: `Each job has 2 KB of random text. A cold start is the time from launching the only worker, with default settings, until a handler starts. Kron
 loads every job first, apart from large payloads, while Graphile Worker leaves them in the database. Memory and temporary space are the peaks for one process.
+Kron is also measured after 1 in ${finishedInterval} of its jobs, spread over the backlog, has finished since the last snapshot, and as the leader that takes
+all the jobs in.
 
 With ${backlogs[maxBacklog]} in a paused queue, we then disrupt two Kron workers on one machine, and measure the longest gap between the runs of a
 one-second timer, so 1,000 ms is perfect. In an outage, a proxy drops every connection for ${outageMs / 1_000} seconds. A deploy stops each old worker as soon as
@@ -40,6 +44,10 @@ a new one has started, with the default \`drain\`. This workload requires Linux.
     ...createColumns("memory", "Memory", "MB", backlogs),
     ...createColumns("temp", "Temporary space", "MB", backlogs),
     ...createColumns("read", "Read in a cold start", "MB", backlogs),
+    ...createColumns("start-finished", "Cold start, some finished", "ms", backlogs),
+    ...createColumns("read-finished", "Read in a cold start, some finished", "MB", backlogs),
+    ...createColumns("memory-intake", "Memory, taking jobs in", "MB", backlogs),
+    ...createColumns("temp-intake", "Temporary space, taking jobs in", "MB", backlogs),
     ...createColumns("gap", "Longest gap", "ms", events),
     ...createColumns("read", "Read from the database", "MB", events),
     ...createColumns("temp", "Temporary space in a takeover", "MB", events),
@@ -49,12 +57,24 @@ a new one has started, with the default \`drain\`. This workload requires Linux.
   async measure(row, context) {
     const deployment = new Deployment(row, await startDatabaseProxy(context.postgresUrl), context);
     const samples = Array.from({ length: Math.ceil(sampleCount * context.scale) }, () => ({}));
+    const isKron = row !== "graphile-worker";
+
+    // A leader only keeps the payloads that it has written, so one process has to take in the whole backlog.
+    for (const sample of isKron ? samples : []) {
+      for (const count of Object.keys(backlogs))
+        record(sample, `intake-${count}`, await deployment.measureIntake(Number(count) * context.scale));
+      await deployment.clear();
+    }
 
     for (const count of Object.keys(backlogs)) {
       await deployment.fillTo(Number(count) * context.scale);
       for (const sample of samples) record(sample, count, await deployment.measureColdStart());
+      if (!isKron) continue;
+
+      await deployment.finishSome();
+      for (const sample of samples) record(sample, `finished-${count}`, await deployment.measureColdStart());
     }
-    if (row === "graphile-worker") return samples;
+    if (!isKron) return samples;
 
     // Each round starts and ends with one worker.
     for (const sample of samples) {
@@ -88,6 +108,7 @@ class Deployment {
   readonly #context: Context;
   readonly #workers = new Set<StoreWorker>();
   #jobCount = 0;
+  #finishedRounds = 0;
   #lastTickMs = 0;
   #longestGapMs = 0;
   #peakTempBytes = 0;
@@ -110,11 +131,34 @@ class Deployment {
       for (const batch of createBatches(count)) await peer.addMany(batch);
     } else {
       if (this.#workers.size === 0) await this.addWorker();
-      await [...this.#workers][0]?.fill(count);
+      await [...this.#workers][0]?.fill(jobCount - count, count);
     }
 
     // Otherwise, autovacuum would do this during a measurement.
     this.#query("vacuum analyze");
+  }
+
+  /** Grows the backlog, and resolves to its only worker's peaks so far. */
+  async measureIntake(jobCount: number): Promise<Sample> {
+    await this.fillTo(jobCount);
+    const [worker] = [...this.#workers] as [StoreWorker];
+    const tempBytes = Math.max(this.#peakTempBytes, worker.readTempBytes());
+    return { memory: worker.readPeakRssBytes() / megabyte, temp: tempBytes / megabyte };
+  }
+
+  /** Stops Kron's workers, and deletes its backlog. */
+  async clear(): Promise<void> {
+    for (const worker of this.#workers) await this.#stop(worker, "SIGKILL");
+    this.#query("set client_min_messages = warning; drop schema kron cascade");
+    this.#jobCount = 0;
+    this.#peakTempBytes = 0;
+  }
+
+  /** Cancels jobs from all over the backlog, whose payloads the next leader needs for the history. */
+  async finishSome(): Promise<void> {
+    const first = this.#finishedRounds++;
+    const length = Math.floor(this.#jobCount / finishedInterval);
+    await [...this.#workers][0]?.cancel(Array.from({ length }, (_, at) => first + at * finishedInterval));
   }
 
   async measureColdStart(): Promise<Sample> {
