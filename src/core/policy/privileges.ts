@@ -35,7 +35,7 @@ export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allow
  */
 export function isPrivilegeChange(from: string, to: string): boolean {
   // Callback timers are exempt, since only the application can define one. See "Changing a target" in
-  // docs/reference/edge-cases.md.
+  // docs/reference/targets.md.
   return from !== to && from !== "callback" && !applicationTargets.includes(to);
 }
 

@@ -1,6 +1,6 @@
 /**
  * Interns the definitions that timers share. Each is stored once, numbered in log order, and dropped once no timer uses
- * it. An unshared definition costs 1 to 2 KB, as documented in docs/limits.md.
+ * it. An unshared definition costs 1 to 2 KB, as documented in docs/operations/backlog.md.
  */
 
 import { assert } from "../../../primitives/assert.ts";
