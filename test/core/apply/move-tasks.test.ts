@@ -9,11 +9,8 @@ const test = suite("moving tasks between queues");
 
 class QueueLab extends StateLab {
   declare(tasksByQueue: Record<string, string[]>, tenant = ""): void {
-    this.do([
-      Kind.QUEUES_DECLARED,
-      tenant,
-      Object.entries(tasksByQueue).map(([name, tasks]) => [name, tasks, ...noLimitFields]),
-    ]);
+    const queues = Object.entries(tasksByQueue).map(([name, tasks]) => [name, tasks, ...noLimitFields] as const);
+    this.do([Kind.QUEUES_DECLARED, tenant, queues]);
   }
 
   /** The reason is the key, which shows where a pause came from. */
