@@ -50,14 +50,18 @@ test("the leader and a follower repeat their lost declarations, and no others, a
 
 test("a declaration that can't be repeated is an error, and the others come back", async () => {
   const kron = await boot(stores.createFactory({}, "2s")());
-  await kron.enqueue("other", undefined, { id: "taken", after: "1h" });
+  await kron.schedule("taken", { every: "2h", task: "other" });
+  await kron.timers.trigger("taken", { payload: "for the task" });
   const dump = await stores.server.dump(stores.schema);
-  await kron.jobs.cancel("taken");
-  for (const id of ["taken", "free"]) await kron.schedule(id, { every: "1h", declare: true }, () => id);
+
+  // A command can't take over a timer whose unfinished job has a payload.
+  await kron.timers.cancel("taken");
+  await kron.schedule("taken", { every: "1h", declare: true, command: ["true"] });
+  await kron.schedule("free", { every: "1h", declare: true }, () => "free");
 
   await stores.server.restore(stores.schema, dump);
   await until(() => errors.length > 0, "the error is emitted");
-  await untilTimersAre(kron, "free 1h scheduled");
+  await untilTimersAre(kron, "free 1h scheduled, taken 2h waiting");
   equal(errors, ["KRON_CHANGES_LOST"]);
 });
 
