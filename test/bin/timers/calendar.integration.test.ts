@@ -51,9 +51,9 @@ test("errors name the missing flag", () => {
   const { run } = createDirectory();
   assert.match(run("timer add bill --task bill --every 1mo --tz Europe/Rome").stderr, "--starts");
   assert.match(run("timer add bill --task bill --every 1mo --starts 2097-01-31T09:00").stderr, "--tz");
-  assert.match(run("timer add bill --task bill --every", "1 month").stderr, "1mo");
+  assert.match(run("timer add bill --task bill --every", "1 month").stderr, "--starts");
   assert.match(run("timer add bill --task bill --every 1m --starts 2097-01-31T09:00 --tz UTC").stderr, "1mo");
-  assert.match(kron(["explain", "1 month"]).stderr, "1mo");
+  assert.match(kron(["explain", "1 month"]).stderr, "--tz");
 });
 
 test("a config file's timer survives an export, and loses its end with the option", () => {
