@@ -317,8 +317,11 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     "no replayedSteps",
     "no signals",
     "no timedOutWaits",
+    "no childResults",
     "no timedOutSteps",
     "no restartedJobs",
+    "no repairedTrees",
+    "no cancelledTrees",
   ]);
 });
 
