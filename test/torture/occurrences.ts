@@ -86,7 +86,8 @@ export class Occurrences {
       this.checked += 1;
       if (rule.kind === "grid") {
         const within = all.filter((range) => before.includes(range) || (range.dueMs > fromMs && range.dueMs <= toMs));
-        carriedOver = yield* checkGrid(rule, fromMs, next, within, nextMs, jitterMs);
+        const later = all.filter(({ dueMs }) => dueMs > toMs);
+        carriedOver = yield* checkGrid(rule, fromMs, next, { within, later }, nextMs, jitterMs);
       }
       // A later request may reuse a pending run that hasn't started yet.
       const hasOccurred = this.lastStartedMs >= fromMs || all.some(({ dueMs }) => dueMs >= fromMs);
@@ -104,7 +105,7 @@ function* checkGrid(
   { stepMs, isAligned, key }: Grid,
   fromMs: number,
   next: Period | undefined,
-  within: readonly AccountedRange[],
+  { within, later }: Record<"within" | "later", readonly AccountedRange[]>,
   nextMs: number | undefined,
   jitterMs: number,
 ): Generator<string, AccountedRange[]> {
@@ -134,8 +135,11 @@ function* checkGrid(
     expectedMs = lastMs + stepMs;
   }
   if (toMs !== Number.POSITIVE_INFINITY) {
-    if ((expectedMs ?? maxFirstMs) <= toMs)
-      yield `${expectedMs ?? maxFirstMs} has no outcome, but was due before ${key} ended at ${toMs}`;
+    // A single due occurrence that a new cron expression has too stays due, and gets its outcome later.
+    const dueMs = expectedMs ?? maxFirstMs;
+    const isShared = next?.rule?.kind === "grid" && next.rule.isAligned && dueMs + stepMs > toMs;
+    if (dueMs <= toMs && !(isShared && later.some(({ firstMs }) => firstMs === dueMs)))
+      yield `${dueMs} has no outcome, but was due before ${key} ended at ${toMs}`;
   } else if (nextMs !== undefined) {
     if (nextMs > (expectedMs ?? maxFirstMs) + jitterMs || (expectedMs !== undefined && nextMs < expectedMs)) {
       yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}, but the next due time is ${nextMs}`;

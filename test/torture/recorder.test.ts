@@ -257,6 +257,17 @@ test("allows jitter to delay the next due time, but not to hide an occurrence", 
   for (const nextMs of [1_105, 1_161, 1_205]) assertFinds(findWithJitter(nextMs), /1150 has no outcome/);
 });
 
+test("a due occurrence that a new cron expression shares may get its outcome after the change", () => {
+  const cron = (key: string): Rule => ({ kind: "grid", key, stepMs: 2_000, isAligned: true });
+  const occurrences = new Occurrences();
+  occurrences.begin(cron("in New York"), 10_484);
+  occurrences.begin(cron("in Riga"), 12_655);
+  assertFinds([...occurrences.check(14_000, 0)], /12000 has no outcome/);
+
+  occurrences.recordMissed("SKIPPED_OVERLAP", 12_000, 12_000, 1, 12_681);
+  assert.equal([...occurrences.check(14_000, 0)], []);
+});
+
 test("detects occurrences lost in a schedule change", () => {
   const change: Fact[] = [
     { ...requested(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact,
