@@ -12,6 +12,8 @@ export interface Finished {
   readonly after: number;
 }
 
+type Begun = Pick<Finished, "name" | "after">;
+
 /** What a job has done with its payload. */
 export interface Progress {
   /** Numbers the timer's idempotency keys in the order that handlers first see them. */
@@ -21,7 +23,9 @@ export interface Progress {
   finished?: Finished[] | undefined;
   signal?: string | undefined;
   /** The step that the latest failed attempt failed in. */
-  failedStep?: Pick<Finished, "name" | "after"> | undefined;
+  failedStep?: string | undefined;
+  /** The steps that have begun with their current keys, whether or not they have ended. */
+  begun?: readonly Begun[] | undefined;
   /** A step's name, once for each new key that it has been given. */
   renewals?: readonly string[] | undefined;
 }
@@ -42,7 +46,7 @@ export function findFinished({ finished }: Progress, name: string | undefined): 
 
 /** Whether another attempt would only replay the failure that ended the last. */
 export function hasStoredFailure(progress: Progress): boolean {
-  return findFinished(progress, progress.failedStep?.name)?.isFailure === true;
+  return findFinished(progress, progress.failedStep)?.isFailure === true;
 }
 
 export function forgets(restart: Restart | undefined): boolean {
@@ -54,24 +58,31 @@ export function canRestart(progress: Progress, restart: Restart | undefined, wai
   if (restart === undefined || !("from" in restart)) return true;
 
   const { from } = restart;
-  const isKnown = findFinished(progress, from) !== undefined || [progress.failedStep?.name, wait].includes(from);
+  const isKnown = findFinished(progress, from) !== undefined || [progress.failedStep, wait].includes(from);
   return isKnown && from !== "nap" && progress.cursor === undefined;
 }
 
 export function applyRestart(progress: Progress, restart: Restart | undefined): void {
   if (restart === undefined || "keepProgress" in restart) return;
   if ("from" in restart) rewind(progress, restart.from);
-  else Object.assign(progress, { key: undefined, cursor: undefined, finished: [], signal: undefined, renewals: [] });
+  else
+    Object.assign(progress, {
+      key: undefined,
+      cursor: undefined,
+      finished: [],
+      signal: undefined,
+      begun: [],
+      renewals: [],
+    });
 }
 
 function rewind(progress: Progress, from: string): void {
-  const { finished = [], failedStep, renewals = [] } = progress;
+  const { finished = [], begun = [], renewals = [] } = progress;
   const index = finished.findIndex(({ name }) => name === from);
-  const isForgotten = ({ name, after }: Pick<Finished, "name" | "after">): boolean =>
-    name === from || (index >= 0 && after > index);
+  const isForgotten = ({ name, after }: Begun): boolean => name === from || (index >= 0 && after > index);
 
-  const forgotten = [...finished, ...(failedStep ? [failedStep] : [])].filter(isForgotten);
-  progress.renewals = [...renewals, ...new Set(forgotten.map(({ name }) => name))];
+  progress.renewals = [...renewals, ...new Set(begun.filter(isForgotten).map(({ name }) => name))];
+  progress.begun = begun.filter((call) => !isForgotten(call));
   progress.finished = finished.filter((call) => !isForgotten(call));
   if (findFinished(progress, signalName)?.result !== progress.signal) progress.signal = undefined;
 }

@@ -38,7 +38,7 @@ export const restarts: readonly Mutant[] = [
   {
     bug: "restart: new keys use up the room for steps",
     file: "src/core/model/runs/ledger.ts",
-    from: "else if (isFromRestart(entry))",
+    from: "else if (isForRestarts(entry))",
     to: "else if (false)",
     killedBy: [unit, "at its limit"],
   },
@@ -50,10 +50,24 @@ export const restarts: readonly Mutant[] = [
     killedBy: [unit, "spares a parallel step"],
   },
   {
+    bug: "restart: a later step that no error names keeps its key",
+    file: modelFile,
+    from: '[["", next], ...spared]',
+    to: "[[step, next], ...spared]",
+    killedBy: [api, "no error names"],
+  },
+  {
+    bug: "restart: an unfinished parallel step gets a new key",
+    file: "src/runners/steps/step-writer.ts",
+    from: "[...started, ...entries]",
+    to: "entries",
+    killedBy: [api, "no error names"],
+  },
+  {
     bug: "restart: an unreceived signal is kept",
     file: modelFile,
-    from: "? received.has(name)",
-    to: "? true",
+    from: "|| received.has(name)",
+    to: "|| true",
     killedBy: [unit, "spares a parallel step"],
   },
   {

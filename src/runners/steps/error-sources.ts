@@ -1,4 +1,4 @@
-import type { FailedStep, LedgerEntry } from "../../core/model/runs/ledger.ts";
+import type { LedgerEntry } from "../../core/model/runs/ledger.ts";
 import { isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 
@@ -13,8 +13,6 @@ export interface GivenError {
 export class ErrorSources {
   readonly #steps = new Map<unknown, string>();
   readonly #given = new Map<unknown, GivenError>();
-  /** The `seen` of each step that this attempt has started. See `StepValue`. */
-  readonly #seenBy = new Map<string, number>();
   #abortedStep: string | undefined;
   #lastReplayedStep: string | undefined;
 
@@ -24,9 +22,8 @@ export class ErrorSources {
   }
 
   /** Returns the step that threw `error`, or else the oldest that an abort cut off, or else the last that it quotes. */
-  stepOf(error: unknown): FailedStep | undefined {
-    const name = this.#steps.get(error) ?? this.#abortedStep ?? this.#quotedStep(error);
-    return name === undefined ? undefined : { failedStep: name, failedStepSeen: this.#seenBy.get(name) ?? 0 };
+  stepOf(error: unknown): string | undefined {
+    return this.#steps.get(error) ?? this.#abortedStep ?? this.#quotedStep(error);
   }
 
   has(error: unknown): boolean {
@@ -39,10 +36,6 @@ export class ErrorSources {
 
   blame(step: string, error: unknown): void {
     this.#steps.set(error, step);
-  }
-
-  onStart(step: string, seen: number): void {
-    this.#seenBy.set(step, seen);
   }
 
   onAbort(oldestStep: string | undefined): void {
