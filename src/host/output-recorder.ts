@@ -1,7 +1,7 @@
 /** Passes attempts' log lines, progress, and cursors to the engine, which stores them with their runs. */
 
 import type { AppAttempts } from "../attach/app-attempts.ts";
-import { staleCursorError } from "../core/model/runs/cursor.ts";
+import { staleSaveError } from "../core/model/runs/ledger-save.ts";
 import { parseRunId, type Run } from "../core/model/runs/run.ts";
 import { toStoredLine } from "../core/model/runs/run-details.ts";
 import { Enqueuer } from "../engine/commands/enqueuer.ts";
@@ -36,7 +36,7 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
     async saveLedger(spec, save) {
       try {
         const run = runOf(spec);
-        if (run === undefined) throw staleCursorError();
+        if (run === undefined) throw staleSaveError();
         await getEngine().stopper.saveLedger(run, spec.fencingToken, save);
       } catch (error) {
         // An attempt can outlive the engine that started it.

@@ -1,7 +1,7 @@
 /** What a task's handler asks of the engine while it runs: to start its children, and how other jobs have ended. */
 
-import { unwritableCodes } from "../core/model/runs/cursor.ts";
 import type { DependencyPage, DependencyResult } from "../core/model/runs/dependency-result.ts";
+import { unwritableCodes } from "../core/model/runs/ledger-save.ts";
 import type { ContextSpec } from "../ports.ts";
 import { codeOf, type KronErrorCode } from "../primitives/errors.ts";
 import type { RawOptions } from "../primitives/guards.ts";

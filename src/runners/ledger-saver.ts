@@ -1,7 +1,8 @@
 /** Orders one attempt's saves of its cursor and steps. */
 
-import { encodeCursor, unwritableCodes } from "../core/model/runs/cursor.ts";
+import { encodeCursor } from "../core/model/runs/cursor.ts";
 import { encodeLedger, type Ledger, type LedgerEntry } from "../core/model/runs/ledger.ts";
+import { unwritableCodes } from "../core/model/runs/ledger-save.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
