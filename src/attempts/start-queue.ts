@@ -21,13 +21,26 @@ interface StartQueueDeps<Start> {
   readonly onTurn: () => void;
 }
 
+/** A batch's label, which its attempts share so that it can shrink while they wait. */
+interface WaitingCall {
+  readonly id: number;
+  size: number;
+}
+
+interface Waiting<Start> {
+  readonly key: number;
+  readonly start: Start;
+  readonly call: WaitingCall | undefined;
+}
+
 /** The attempts that have a slot, but whose handlers haven't been called yet. */
-export class StartQueue<Start extends { readonly call?: CallLabel | undefined }> {
+export class StartQueue<Start extends { call?: CallLabel | undefined }> {
   readonly #deps: StartQueueDeps<Start>;
-  readonly #waiting = new ChurnMap<number, { readonly key: number; readonly start: Start }>();
+  readonly #waiting = new ChurnMap<number, Waiting<Start>>();
   /** A slice spans calls, because async handlers can start one another without ever yielding. */
   #sliceEndsAtMs: number | undefined;
-  #lastCallId: number | undefined;
+  #lastAddedCall: WaitingCall | undefined;
+  #lastStartedCall: WaitingCall | undefined;
   #isStarting = false;
 
   constructor(deps: StartQueueDeps<Start>) {
@@ -48,16 +61,25 @@ export class StartQueue<Start extends { readonly call?: CallLabel | undefined }>
 
   /** Starts an attempt, before returning if the budget allows. */
   add(key: number, start: Start): void {
-    this.#waiting.set(key, { key, start });
+    // A batch's attempts arrive one after another.
+    if (start.call?.id !== this.#lastAddedCall?.id)
+      this.#lastAddedCall = start.call && { id: start.call.id, size: start.call.size };
+    start.call = this.#lastAddedCall;
+
+    this.#waiting.set(key, { key, start, call: this.#lastAddedCall });
     // Otherwise, those ahead of it are already waiting for a turn.
     if (this.#waiting.size === 1) this.startWaiting();
   }
 
   /** Removes and returns an attempt, if it's still waiting. */
   take(key: number): Start | undefined {
-    const start = this.get(key);
-    if (start !== undefined) this.#waiting.delete(key);
-    return start;
+    const waiting = this.#waiting.get(key);
+    if (waiting === undefined) return undefined;
+
+    this.#waiting.delete(key);
+    // Otherwise, the rest of its batch would wait for it, and could time out meanwhile.
+    if (waiting.call !== undefined) waiting.call.size -= 1;
+    return waiting.start;
   }
 
   /** Starts attempts, oldest first, until the budget is spent. With `ignoresBudget`, none is left waiting. */
@@ -68,14 +90,14 @@ export class StartQueue<Start extends { readonly call?: CallLabel | undefined }>
     this.#isStarting = true;
     try {
       for (let next = this.#waiting.firstValue(); next !== undefined; next = this.#waiting.firstValue()) {
-        const { key, start } = next;
+        const { key, start, call } = next;
         const monotonicMs = this.#deps.clock.monotonicMs();
         // A batch's jobs start together, because its handler only waits so long for stragglers.
-        const isSameCall = start.call !== undefined && start.call.id === this.#lastCallId;
+        const isSameCall = call !== undefined && call === this.#lastStartedCall;
         if (this.#isSliceOver(monotonicMs) && !isSameCall && !ignoresBudget) return;
 
         this.#waiting.delete(key);
-        this.#lastCallId = start.call?.id;
+        this.#lastStartedCall = call;
         this.#deps.start(start, monotonicMs);
       }
     } finally {

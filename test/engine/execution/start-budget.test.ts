@@ -1,7 +1,11 @@
 import { equal, is, ok } from "uvu/assert";
 import { StartQueue, startBudgetMs } from "../../../src/attempts/start-queue.ts";
 import { Kind } from "../../../src/core/model/record.ts";
+import { parseQueueLimits } from "../../../src/core/options/queue-options.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
+import type { QueueDeclaration } from "../../../src/core/policy/queue.ts";
+import { encodeLimits } from "../../../src/core/policy/queue-limits.ts";
+import { BatchCollector, batch } from "../../../src/runners/batch.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
@@ -54,6 +58,27 @@ class Studio {
 
     log.isHeld = true;
     (this.app ?? this.rig).task("resize", handler, limits);
+    await clock.advance(0);
+    log.release();
+    await clock.settle();
+  }
+
+  /** Like `work`, in calls of three that all have a slot. `started` gets the IDs of each call. */
+  async workInBatches(blockMs: number): Promise<void> {
+    const { clock, log } = this.rig;
+    const handler = batch({ size: 3, wait: 0 }, (jobs) => {
+      this.started.push(jobs.map(({ timerId }) => timerId).join(" "));
+      this.block(blockMs);
+    });
+    const collector = BatchCollector.of(handler, () => clock) as BatchCollector;
+    const limits = { ...collector.limits, ...parseQueueLimits({ concurrency: 8 }) };
+
+    log.isHeld = true;
+    const declaration: QueueDeclaration = ["resize", ["resize"], ...encodeLimits(limits)];
+    (this.app ?? this.rig).task("resize", collector.watch(collector.handle));
+    if (this.app === undefined) this.rig.engine.queues.declare(declaration);
+    else this.rig.engine.apps.registry.addTasks(this.app.app, ["resize"], [declaration]);
+    this.rig.engine.onTasksChanged();
     await clock.advance(0);
     log.release();
     await clock.settle();
@@ -120,6 +145,16 @@ for (const place of ["engine", "app"] as const) {
     await studio.rig.clock.advance("1s");
 
     equal([studio.started, studio.countOf(Kind.RUN_EXPIRED)], [idsUpTo(1), 3]);
+  });
+
+  test(`${place}: a batch doesn't wait for a job that was cancelled before its turn`, async () => {
+    const studio = await Studio.open(place, 6, { timeout: "500ms", retry: false });
+    await studio.workInBatches(2);
+    await studio.rig.settle(studio.rig.changeJob("photo-4", "cancel", { abort: true }));
+    await studio.rig.clock.advance("2s");
+
+    equal(studio.started, ["photo-0 photo-1 photo-2", "photo-3 photo-5"]);
+    is(studio.countOf(Kind.RUN_SUCCEEDED), 5);
   });
 
   test(`${place}: stopping gives back the jobs that wait, without using up an attempt`, async () => {
