@@ -99,7 +99,7 @@ export const payloadReads: readonly Mutant[] = [
   {
     bug: "a lane fetches its payloads one by one",
     file: "src/engine/scheduling/payload-gate.ts",
-    from: "roomBytes < this.#payloads.bytesOf(timerIndex)",
+    from: "bytes + payloadBytes > shareBytes",
     to: "true",
     killedBy: ["postgres/payload-traffic.integration", "a drain in another order"],
   },

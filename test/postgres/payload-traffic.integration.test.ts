@@ -10,7 +10,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { Relay } from "../support/link.ts";
-import { Kron } from "../support/shipped.ts";
+import { batch, Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("payload traffic from PostgreSQL", 120_000);
@@ -103,6 +103,19 @@ test("a drain in another order reads each payload once", async () => {
     await untilCount(kron, "completed", jobCount);
   });
   equal(intactIds.size, jobCount);
+});
+
+test("a batch waits for all of its payloads", async () => {
+  await fill("batches", addJobs);
+  const sizes: number[] = [];
+  await checkTraffic("batches", { statements: 16, backlogs: 1.2 }, async (kron) => {
+    kron.task(
+      "send",
+      batch({ size: 100 }, (jobs) => void sizes.push(jobs.length)),
+    );
+    await untilCount(kron, "completed", jobCount);
+  });
+  equal(sizes, Array(jobCount / 100).fill(100));
 });
 
 test("a text search reads ahead", async () => {

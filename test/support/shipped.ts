@@ -5,7 +5,7 @@ import type * as Package from "../../src/index.ts";
 import { libraryPath } from "./library-path.ts";
 
 export type * from "../../src/index.ts";
-export const { isKronError, Kron, KronError, kron, NonRetriableError, SnoozeError } = (await import(
+export const { batch, isKronError, Kron, KronError, kron, NonRetriableError, SnoozeError } = (await import(
   pathToFileURL(libraryPath).href
 )) as typeof Package;
 export type Kron = Package.Kron;
