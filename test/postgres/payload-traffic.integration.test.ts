@@ -105,6 +105,17 @@ test("a drain in another order reads each payload once", async () => {
   equal(intactIds.size, jobCount);
 });
 
+test("another queue's groups don't shrink what's read ahead", async () => {
+  await fill("groups", async (kron) => {
+    await addJobs(kron);
+    await kron.enqueueMany(ids.map((group) => ({ task: "unhandled", group })));
+  });
+  await checkTraffic("groups", { statements: 16, backlogs: 1.2 }, async (kron) => {
+    kron.task("send", () => undefined);
+    await untilCount(kron, "completed", jobCount);
+  });
+});
+
 test("a batch waits for all of its payloads", async () => {
   await fill("batches", addJobs);
   const sizes: number[] = [];
