@@ -97,6 +97,13 @@ export const payloadReads: readonly Mutant[] = [
     killedBy: ["postgres/payload-traffic.integration", "a bulk cancel, and its replay"],
   },
   {
+    bug: "a standby fetches its payloads one by one",
+    file: "src/postgres/standby.ts",
+    from: "replayLog(table, state,",
+    to: "replayLog(table, undefined,",
+    killedBy: ["postgres/payload-traffic.integration", "a standby fetches the payloads"],
+  },
+  {
     bug: "a lane fetches its payloads one by one",
     file: "src/engine/scheduling/payload-gate.ts",
     from: "bytes + payloadBytes > shareBytes",

@@ -12,6 +12,7 @@ import { quiet } from "../../scripts/harness/quiet.ts";
 import { Relay } from "../support/link.ts";
 import { batch, Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
+import { addBacklog, isStandbyMessage } from "./backlog.ts";
 
 const test = suite("payload traffic from PostgreSQL", 120_000);
 const jobCount = 1_000;
@@ -44,30 +45,39 @@ async function addJobs(kron: Kron, options: object = {}): Promise<void> {
   for (let first = 0; first < jobCount; first += 100) await kron.enqueueMany(jobs.slice(first, first + 100));
 }
 
-/** Starts a leader, and asserts that it and `work` read their payloads within the limits. */
+interface Seen {
+  statements: number;
+  isStandby: boolean;
+}
+
+/** Starts a process, and asserts that it and `work` read their payloads within the limits. */
 async function checkTraffic(
   schema: string,
   limits: { readonly statements: number; readonly backlogs: number },
-  work?: (kron: Kron) => Promise<unknown>,
+  work?: (kron: Kron, seen: Readonly<Seen>) => Promise<unknown>,
 ): Promise<void> {
   const relay = await Relay.to(server.port);
   const sockets = new Set<Socket>();
-  let statements = 0;
+  const seen: Seen = { statements: 0, isStandby: false };
   relay.onRequest = (chunk, _, serverSocket) => {
     sockets.add(serverSocket);
-    if (chunk.includes("as wanted")) statements += 1;
+    if (chunk.includes("as wanted")) seen.statements += 1;
   };
 
   const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
-  const kron = new Kron({ store: { url, schema, lease: "1h" }, logger: quiet });
+  const info = (_: object, message: string): void => {
+    seen.isStandby ||= isStandbyMessage(message);
+  };
+  const kron = new Kron({ store: { url, schema, lease: "1h" }, logger: { ...quiet, info } });
   try {
     await kron.start();
-    await work?.(kron);
+    await work?.(kron, seen);
   } finally {
     await kron.shutdown();
     relay.close();
   }
 
+  const { statements } = seen;
   const backlogs = [...sockets].reduce((sum, { bytesRead }) => sum + bytesRead, 0) / backlogWireBytes;
   ok(statements > 0 && statements <= limits.statements, `It took ${statements} statements`);
   ok(backlogs <= limits.backlogs, `It read ${backlogs} times the backlog`);
@@ -127,6 +137,22 @@ test("a batch waits for all of its payloads", async () => {
     await untilCount(kron, "completed", jobCount);
   });
   equal(sizes, Array(jobCount / 100).fill(100));
+});
+
+test("a standby fetches the payloads of the jobs that finish together", async () => {
+  const schema = "standby";
+  await fill(schema, addJobs);
+  await addBacklog({ store: { url: server.url, schema } });
+  await using leader = new Kron({ store: { url: server.url, schema, lease: "1h" }, logger: quiet });
+  await leader.start();
+
+  await checkTraffic(schema, { statements: 1, backlogs: 0.1 }, async (kron, seen) => {
+    await until(() => seen.isStandby, "it's the standby");
+    await leader.jobs.cancelMany({ ids: scatteredIds });
+    await until(() => seen.statements > 0, "it has begun to fetch");
+    await leader.shutdown();
+    await untilCount(kron, "cancelled", scatteredIds.length);
+  });
 });
 
 test("a text search reads ahead", async () => {
