@@ -474,10 +474,13 @@ test("the surplus that a burst leaves is evicted a few hundred timers at a time"
   ok(rig.engine.state.evictable.size < 1_500);
 });
 
-test("eviction repeats until a large payload has displaced enough small ones", async () => {
+test("eviction repeats until a large payload has displaced enough small ones, even while work is due", async () => {
   const rig = new EngineRig({ limits: { maxEvictable: 10_000 }, wantsRoutineRuns: false });
   const shop = Object.assign(new Shop(), { rig });
   rig.task("t", () => undefined);
+  rig.task("export", () => rig.sleep(60_000), { concurrency: 1 });
+  for (const id of ["running", "waiting"]) await shop.enqueue("export", id);
+
   const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${n}`, payload: "x".repeat(4_000) }));
   await shop.call("job.enqueue", { jobs });
   await rig.clock.advance(1);
