@@ -16,6 +16,7 @@ import {
   childPrefixOf,
   findChildren,
   isSameList,
+  summarizeCalls,
 } from "../../../src/core/model/runs/children.ts";
 import { toImportRecords } from "../../../src/core/model/runs/exported-run.ts";
 import {
@@ -424,7 +425,9 @@ test("a parent's plain retry is refused if it would die the same way", () => {
   evicted.evict("a:0");
   const repaired = deadTree();
   repaired.succeed(repaired.resume(repaired.retry("a:0")));
-  for (const lab of [deadTree(), evicted, repaired]) lab.retry("a");
+  const diedAgain = deadTree();
+  diedAgain.kill(diedAgain.resume(diedAgain.retry("a:0")));
+  for (const lab of [deadTree(), evicted, repaired, diedAgain]) lab.retry("a");
 });
 
 test("a parent's retry is only worth it if the failure at the bottom of its tree can be retried", () => {
@@ -539,6 +542,11 @@ test("only apply can add a call to a ledger", () => {
 
   const exported = { scheduledAtMs: 9_000, keyRun: 0, ledger: formatLedger(ledger), dueAtMs: 0, snoozeCount: 1 };
   assert.throws(() => toImportRecords([exported], true), { code: "KRON_OPTION_INVALID" });
+});
+
+test("a step's result can't pass for a call", () => {
+  const ledger = encodeLedger({ entries: [[STEP, "a", encodeTrusted([CHILDREN, "pages", null, 1]), 1]] });
+  assert.deepEqual([summarizeCalls(ledger), childOutcomesOf(ledger)], [undefined, []]);
 });
 
 test("a call that the handler has carried on from can't be made again", () => {

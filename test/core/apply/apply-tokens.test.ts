@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { State } from "../../../src/core/state/state.ts";
-import { type LoggedToken, maxTokens } from "../../../src/core/state/tokens.ts";
+import { fromLoggedToken, type LoggedToken, maxTokens, toLoggedToken } from "../../../src/core/state/tokens.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("token records");
@@ -56,6 +56,12 @@ test("rejects tokens beyond the limit", () => {
     [write(state, 0, [Kind.TOKEN_CREATED, token("ci", 2)]), state.tokens?.length],
     ["KRON_LIMIT_REACHED", maxTokens],
   );
+});
+
+test("a worker's token keeps the tasks that it may invoke", () => {
+  const logged: LoggedToken = ["resizer", "1".repeat(64), "worker", null, null, null, ["resize"]];
+  assert.equal(fromLoggedToken(logged).invoke, ["resize"]);
+  assert.equal(toLoggedToken(fromLoggedToken(logged)), logged);
 });
 
 test.run();

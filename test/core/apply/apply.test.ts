@@ -5,6 +5,7 @@ import { applyTimer, type TimerRecord } from "../../../src/core/apply/apply-time
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { State } from "../../../src/core/state/state.ts";
 import { maxMarkBytes } from "../../../src/core/state/sync-marks.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
@@ -137,6 +138,15 @@ test("sets none of a record's sync marks unless they all fit", () => {
 
   lab.rejected([Kind.SYNC_MARKED, [small, large]], "KRON_LIMIT_REACHED");
   assert.equal(lab.state.syncMarks.all, []);
+});
+
+test("refuses a log that starts without declaring its format, and applies none of it", () => {
+  const state = new State();
+  assert.throws(
+    () => apply(state, 1, 1, [10_000, [Kind.RUNTIME_STARTED, "boot"]]),
+    (error: unknown) => isKronError(error) && error.code === "KRON_DATA_VERSION",
+  );
+  assert.is(state.appliedIndex, 0);
 });
 
 test.run();
