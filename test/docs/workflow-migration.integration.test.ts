@@ -41,6 +41,15 @@ test("Inngest: only the user who doesn't activate is nudged, after three days", 
   await rejects(kron.jobs.signal("onboard:eve", "activated"), { code: "KRON_JOB_NOT_FOUND" });
 });
 
+test("Inngest: activating after the job has finished is ignored", async () => {
+  await runSample("inngest", "onboard");
+  await kron.runJobs();
+
+  await runSample("inngest", "onboard");
+  await kron.runJobs();
+  equal(calls, ["welcome ada"]);
+});
+
 test("Inngest: a failing step is retried five times", async () => {
   await runSample("inngest", "onboard");
   await kron.enqueue("onboard", { userId: "nobody" });
@@ -88,6 +97,22 @@ test("Inngest: a digest goes out weekly until the user unsubscribes", async () =
   await unsubscribe("ada");
   await kron.clock.advance("15d");
   equal(calls, ["digest ada", "digest ada"]);
+});
+
+test("Inngest: a user can unsubscribe while their digest is being sent, and subscribe again", async () => {
+  const { subscribe, unsubscribe } = await runSample("inngest", "digest");
+  kron.task("digest", async () => {
+    calls.push("digest ada");
+    await unsubscribe("ada");
+  });
+
+  await subscribe("ada");
+  await kron.clock.advance("30d");
+  is(calls.length, 1);
+
+  await subscribe("ada");
+  await kron.clock.advance("30d");
+  is(calls.length, 2);
 });
 
 test("Trigger.dev: a book is published after an hour, and no replay repeats a call", async () => {
