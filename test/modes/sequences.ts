@@ -3,6 +3,7 @@
  * and a seed has only one correct trace.
  */
 
+import { until } from "../../scripts/harness/deadline.ts";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import type { JobOptions, JobView } from "../support/shipped.ts";
 import { createOrder, type Order } from "./tasks.ts";
@@ -131,11 +132,19 @@ async function run({ kron, task, starts, tick }: ScriptContext & Pick<Step, "tas
   if (items.length === 0) return starts;
 
   await kron.queue(task).resume();
-  await Promise.all(items.map(({ id }) => kron.jobs.finished(id)));
+  await Promise.all(items.map((job) => waitForRun(kron, job)));
   await kron.queue(task).pause();
 
   tick?.();
   return starts;
+}
+
+/** `finished` would also wait for a follow-up, which may have been debounced for an hour. */
+async function waitForRun(kron: ScriptContext["kron"], { id, followUp }: JobView): Promise<unknown> {
+  if (followUp === undefined) return kron.jobs.finished(id);
+
+  const isDue = async () => ["waiting", "running"].includes((await kron.jobs.get(id))?.state ?? "");
+  return until(async () => !(await isDue()), `${id} has run`);
 }
 
 async function list({ kron }: ScriptContext): Promise<unknown> {
