@@ -151,6 +151,7 @@ test("any JSON payload round-trips, distinct from undefined, through attached ap
     seen.set(timerId, [...(seen.get(timerId) ?? []), payload]);
   });
   await attached.start({ attach: true });
+  await kron.jobs.finished("none");
   for (const [i, payload] of payloads.entries()) {
     await kron.jobs.finished(`j${i}`);
     assert.equal((await kron.jobs.get(`j${i}`))?.payload, payload);
