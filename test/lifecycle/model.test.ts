@@ -72,6 +72,15 @@ test("retry reopens a cancelled follow-up, even though the run ahead of it finis
     calls({ id, op: "retry" }),
   ));
 
+test("a job that's cancelled before it runs again can restart from the step that last failed", () =>
+  check(
+    calls({ ...scheduleNow, settings: { ...settings, maxAttempts: 1 } }),
+    { op: "runWorkflows", mishap: { step: "reserve", kind: "fail" } },
+    calls({ id, op: "enqueue", when: { after: 1 }, settings, unique: "waiting" }),
+    calls({ id, op: "cancel" }),
+    calls({ id, op: "retry", restart: { from: "reserve" } }),
+  ));
+
 test("schedule moves a job to an `at` that an earlier coalesced request didn't get", () =>
   check(
     calls({ id, op: "schedule", when: { at: 2 }, settings, declare: false }),
