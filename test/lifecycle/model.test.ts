@@ -81,6 +81,12 @@ test("a job that's cancelled before it runs again can restart from the step that
     calls({ id, op: "retry", restart: { from: "reserve" } }),
   ));
 
+test("schedule can't give a running job another payload, and a declaration keeps the old one", () => {
+  const atZero: Call = { ...scheduleNow, when: { at: 0 } };
+  const edited = { ...atZero, settings: { ...settings, payload: "b" } };
+  return check(calls(atZero), calls(edited), calls({ ...edited, declare: true }));
+});
+
 test("schedule moves a job to an `at` that an earlier coalesced request didn't get", () =>
   check(
     calls({ id, op: "schedule", when: { at: 2 }, settings, declare: false }),
