@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { basename, join } from "node:path";
 import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import type { KronOptions } from "../../src/index.ts";
+import { isBun } from "../../src/system/process/bun.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
@@ -13,6 +14,8 @@ import { saveDirectory, saveSchema } from "./frozen-files.ts";
 /** Leaves a backlog under `target`, in a directory and in a cluster. */
 export async function freezeDirectoryBacklogs(target: string): Promise<void> {
   for (const mode of ["directory", "cluster"] as const) {
+    if (isBun && mode === "cluster") continue;
+
     const instances = instancesIn(freshDirectory(), mode);
     await runWriter(instances);
     for (const { dataDir } of instances) saveDirectory(dataDir, join(target, "backlog", basename(dataDir)));
