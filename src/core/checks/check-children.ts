@@ -14,7 +14,7 @@ export function checkChildren(state: State, problems: string[]): void {
   for (const run of runs.values()) {
     const children = run.metadata?.children;
     if (children !== undefined) checkParent(state, run, children, problems);
-    else if (hasMissedWakeUp(run)) problems.push(`run ${run.id} is waiting for children that have all finished`);
+    else if (hasMissedWakeUp(state, run)) problems.push(`run ${run.id} is waiting for children that have all finished`);
   }
 
   for (let timerIndex = 0; timers.children.size > 0 && timerIndex < timers.indexCount; timerIndex++) {
@@ -27,9 +27,13 @@ export function checkChildren(state: State, problems: string[]): void {
   }
 }
 
-/** A call snoozes for as long as it can, and the last child to finish brings that forward. */
-function hasMissedWakeUp({ metadata, startedAtMs, retryAtMs }: Run): boolean {
-  return metadata?.waitKey?.[0] === EntryKind.CHILDREN && retryAtMs >= startedAtMs + maxDurationMs;
+/**
+ * A call snoozes for as long as it can, and the last child to finish brings that forward. Any other due time comes from
+ * a move, or from a clock that was set.
+ */
+function hasMissedWakeUp(state: State, { metadata, startedAtMs, retryAtMs }: Run): boolean {
+  const snoozedAtMs = retryAtMs - maxDurationMs;
+  return metadata?.waitKey?.[0] === EntryKind.CHILDREN && snoozedAtMs >= startedAtMs && snoozedAtMs <= state.atMs;
 }
 
 function checkParent(state: State, run: Run, children: LiveChildren, problems: string[]): void {

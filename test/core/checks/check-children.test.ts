@@ -71,6 +71,13 @@ test("detects a parent that nothing will wake", () => {
   });
 });
 
+test("a parent that was woken may be moved to any date", () => {
+  const { lab, parent, start } = createTree();
+  lab.succeed(start(2));
+  parent.retryAtMs = lab.atMs + 2 * maxDurationMs;
+  assert.deepEqual(checkState(lab.state), []);
+});
+
 test("detects a child that runs for nobody, and marks that are out of place", () => {
   assertDetects(/no run is waiting for/, ({ lab, timers }) => {
     lab.do([Kind.TIMER_CANCELLED, lab.reference("book")]);
