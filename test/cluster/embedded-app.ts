@@ -39,7 +39,7 @@ let isLoading = false;
 
 const record = (line: LedgerLine): void => appendFileSync(ledger, `${JSON.stringify(line)}\n`);
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
-const workflows = racer && new Workflows(kron, Number(raceSeed), record);
+const workflows = racer && new Workflows(kron, Number(raceSeed), { report: record });
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */
 async function note({ timerId, runId, attempt, fencingToken, scheduledAt }: RunContext): Promise<number> {

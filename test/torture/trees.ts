@@ -23,12 +23,15 @@ export class Trees {
   readonly #tenant: TenantKron;
   readonly #random: Seeded;
   readonly #report: (rootId: string, event: TreeEvent) => void;
+  readonly #deathChance: number;
 
   /** Registers the task. */
-  constructor(kron: Kron, random: Seeded, report: (rootId: string, event: TreeEvent) => void) {
+  constructor(kron: Kron, random: Seeded, report: (rootId: string, event: TreeEvent) => void, isPruned: boolean) {
     this.#tenant = kron.tenant("trees");
     this.#random = random;
     this.#report = report;
+    // `history.size` only spares the results of a parent that's unfinished, so a retry might not find them.
+    this.#deathChance = isPruned ? 0 : 0.15;
 
     const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 };
     kron.task<Node>(task, { retry }, (context) => this.#handle(context));
@@ -91,7 +94,7 @@ export class Trees {
       receive(`${node}1`, await invoke("leaf", task, { ...payload, path: `${node}1` }));
     } else {
       await (isDoomed ? sleep("forever", "30d") : delay(this.#random.int(0, 10)));
-      if (this.#random.chance(0.15)) die();
+      if (this.#random.chance(this.#deathChance)) die();
     }
 
     if (this.#random.chance(0.1)) throw new Error("boom");

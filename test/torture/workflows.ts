@@ -18,6 +18,12 @@ const restartPoints = Object.keys(forgottenPoints) as RestartPoint[];
 /** A job may finish before its signal arrives, or be lost in a rollback. */
 const expectedCodes = [...faultCodes, "KRON_JOB_STATE", "KRON_JOB_NOT_FOUND"];
 
+interface WorkflowOptions {
+  readonly report?: (fact: WorkflowFact) => void;
+  /** Whether `history.size` is so small that history is pruned all the time. */
+  readonly isPruned?: boolean;
+}
+
 /** Whether a job belongs to this workload. */
 export function isWorkflow(id: string | undefined): boolean {
   return id?.startsWith(`${task}-`) === true;
@@ -34,12 +40,12 @@ export class Workflows {
   readonly #restartable = new Set<string>();
 
   /** Registers the tasks. No two processes may have the same seed. */
-  constructor(kron: Kron, seed: number, report: (fact: WorkflowFact) => void = reportFact) {
+  constructor(kron: Kron, seed: number, { report = reportFact, isPruned = false }: WorkflowOptions = {}) {
     this.#tenant = kron.tenant("workflows");
     this.#random = new Seeded(seed);
     this.#seed = seed;
     this.#report = (id, event) => report({ kind: "workflow", id, ...event });
-    this.#trees = new Trees(kron, this.#random, this.#report);
+    this.#trees = new Trees(kron, this.#random, this.#report, isPruned);
 
     const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 };
     kron.task<RestartPoint | null>(task, { retry }, (context) => this.#handle(context));

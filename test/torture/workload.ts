@@ -51,7 +51,7 @@ process.on("uncaughtException", (error) => reportError(error));
 process.on("unhandledRejection", (error) => reportError(error));
 
 const requester = new Requester(kron);
-const workflows = new Workflows(kron, processPlan.seed);
+const workflows = new Workflows(kron, processPlan.seed, { isPruned: processPlan.plan.isPruned });
 await main();
 
 async function main(): Promise<void> {
