@@ -17,6 +17,19 @@ export const childCalls: readonly Mutant[] = [
     killedBy: handler("in another order"),
   },
   {
+    bug: "keepProgress accepts every later list too",
+    file: calls,
+    from: "stored.children[3] !== list.digest",
+    to: "false",
+    killedBy: handler("only once"),
+  },
+  {
+    bug: "a new call is compared with the list of the one that a restart forgot",
+    file: "src/core/model/runs/restart.ts",
+    from: " || kind === EntryKind.DIGEST",
+    killedBy: handler("forgets the list"),
+  },
+  {
     bug: "a handler doesn't count the calls that it has carried on from",
     file: "src/runners/steps/call-matcher.ts",
     from: "[...path, ...this.#seenEntries.values()]",
