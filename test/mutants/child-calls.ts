@@ -24,6 +24,12 @@ export const childCalls: readonly Mutant[] = [
     killedBy: handler("only once"),
   },
   {
+    bug: "keepProgress accepts a changed list for an earlier run's error",
+    file: "src/core/plan/restart-plans.ts",
+    from: "progress.isDead && ",
+    killedBy: handler("earlier run died"),
+  },
+  {
     bug: "a new call is compared with the list of the one that a restart forgot",
     file: "src/core/model/runs/restart.ts",
     from: " || kind === EntryKind.DIGEST",
