@@ -177,6 +177,18 @@ test("a prefetched run that absorbs a request has the dependencies of both", () 
   is(lab.run([Kind.RUN_STARTED, run.id, 1]).state, "running");
 });
 
+test("a request keeps the dependencies of a run that's waiting, but not of one that has started", () => {
+  const dependenciesAfter = (start: 0 | 1) => {
+    const { lab, state, head, tail, tailIndex } = createChain();
+    lab.create("other", onceOf(), dueMs);
+    lab.succeed(lab.due(head, dueMs, 0));
+    lab.due(tail, dueMs, 0, start);
+    lab.entry(mergedRequest(tail), [Kind.TIMER_BLOCKED, "tail", 0, ["other"]]);
+    return state.dependencies.get(tailIndex)?.dependencies.map(({ id }) => id);
+  };
+  equal([dependenciesAfter(0), dependenciesAfter(1)], [["head", "other"], ["other"]]);
+});
+
 test("a blocked job can't be triggered until it's cancelled", () => {
   const { lab, state, tail, tailIndex } = createChain();
   const context = { state, nowMs: lab.atMs, recurrences: { create: () => fail(), of: () => fail() } };

@@ -108,6 +108,19 @@ test("recreating a cancelled timer preserves a definition that only that timer u
   assert.is(lab.state.evictable.size, 0);
 });
 
+test("a timer that's recreated without a next time keeps its latest occurrence, unless that's still to come", () => {
+  const lastScheduledAfter = (offsetMs: number): number => {
+    const lab = new StateLab();
+    const dueMs = lab.atMs + offsetMs;
+    const timer = lab.create("a", definitionOf(), dueMs);
+    lab.succeed(lab.due(timer, dueMs, dueMs + 1_000));
+    lab.do([Kind.TIMER_CANCELLED, timer]);
+    lab.create("a", definitionOf(), 0);
+    return lab.state.timers.lastScheduledAtMs.get(lab.timerIndex("a"));
+  };
+  assert.equal([0, 1].map(lastScheduledAfter), [new StateLab().atMs, 0]);
+});
+
 test("recreating a cancelled timer resets its due times and keeps its history", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);

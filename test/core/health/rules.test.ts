@@ -187,7 +187,9 @@ test("an issue with payload files says how many there are", () => {
 });
 
 test("a crash loop is blamed on its job", () => {
-  assert.is(culpritOf({ kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" }), "resize:1");
+  const issue = { kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" } as const;
+  assert.is(culpritOf(issue), "resize:1");
+  assert.match(describeIssue({ ...issue, check: "progress", sinceMs: 1, tenant: null }, nowMs).cause, /3 .* resize:1/);
 });
 
 test("the progress check shows how many tasks and timers are behind", () => {

@@ -5,16 +5,20 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("evictable timers");
 
+function createTimers(): EvictableTimers {
+  return new EvictableTimers(
+    () => 0,
+    () => 0,
+    () => false,
+    () => 0,
+  );
+}
+
 test("keeps timers in the order they finished", () => {
   const step = fc.tuple(fc.constantFrom("add", "add", "delete"), fc.nat(20));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
-      const timers = new EvictableTimers(
-        () => 0,
-        () => 0,
-        () => false,
-        () => 0,
-      );
+      const timers = createTimers();
       const model = new Map<number, number>();
       for (const [at, [operation, timerIndex]] of steps.entries()) {
         model.delete(timerIndex);
@@ -31,6 +35,20 @@ test("keeps timers in the order they finished", () => {
       assert.equal([...timers.keys()], [...model.keys()]);
     }),
   );
+});
+
+test("a backdated timer takes its place by record number", () => {
+  const timers = createTimers();
+  for (const timerIndex of [1, 2, 3]) timers.add(timerIndex, 10 * timerIndex);
+
+  const orderAfter = (timerIndex: number, record: number): number[] => {
+    timers.backdate(timerIndex, record);
+    return [...timers.keys()];
+  };
+  assert.equal(orderAfter(3, 25), [1, 2, 3]);
+  assert.equal(orderAfter(3, 15), [1, 3, 2]);
+  assert.equal(orderAfter(2, 5), [2, 1, 3]);
+  assert.equal(orderAfter(4, 1), [2, 1, 3]);
 });
 
 test.run();
