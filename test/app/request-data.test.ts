@@ -276,10 +276,11 @@ test("a task's handle can't replace another task's timer, or one with a heartbea
   await kron.schedule("other", { task: "payroll", every: "1d" });
   await kron.schedule("callback", { every: "1d" }, noop);
   await kron.schedule("watched", { task: remind, every: "1d", heartbeat: url });
+  await kron.schedule("watched-once", { task: remind, after: 0, heartbeat: url });
   await kron.clock.advance("1s");
 
   const before = await kron.timers.list();
-  for (const id of ["ended", "other", "callback", "watched"])
+  for (const id of ["ended", "other", "callback", "watched", "watched-once"])
     await assert.rejects(remind.schedule(id, { every: "2d" }), idTaken, id);
   assert.deepEqual(await kron.timers.list(), before);
 });

@@ -64,7 +64,7 @@ export const requestData: readonly Mutant[] = [
     killedBy: ["app/request-data", "can't replace another task's timer"],
   },
   {
-    bug: "a task's handle takes a timer that has ended",
+    bug: "a task's handle drops the heartbeat of a timer that has ended",
     file: "src/engine/commands/schedules.ts",
     from: "isConfined || !isRerun",
     to: "!isRerun",
