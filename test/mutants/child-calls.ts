@@ -25,9 +25,16 @@ export const childCalls: readonly Mutant[] = [
   },
   {
     bug: "keepProgress accepts a changed list for an earlier run's error",
-    file: "src/core/plan/restart-plans.ts",
-    from: "progress.isDead && ",
+    file: "src/core/model/runs/restart.ts",
+    from: "!progress.isDead || ",
     killedBy: handler("earlier run died"),
+  },
+  {
+    bug: "keepProgress accepts a changed list for any mistake in a call",
+    file: "src/core/model/runs/restart.ts",
+    from: "errorFields(progress.error as LoggedError).details?.isChangedList === true",
+    to: "true",
+    killedBy: handler("died of its length"),
   },
   {
     bug: "a new call is compared with the list of the one that a restart forgot",

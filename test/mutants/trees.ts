@@ -183,7 +183,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: any keepProgress accepts a changed list",
     file: planFile,
-    from: 'failedCallOf(progress, "KRON_OPTION_INVALID") !== undefined',
+    from: "hasDiedOfChangedList(progress)",
     to: "true",
     killedBy: [unit, "only accepts a changed list"],
   },

@@ -57,9 +57,16 @@ const keep: Restart = [RestartMode.KEEP];
 const seen: LedgerEntry = [SEEN, "pages", null];
 const once = encodeDefinition(onceOf());
 
-const failedIn = (failedStep: string, code: string): LoggedError => ["KronError", "no", null, code, { failedStep }];
+const failedIn = (failedStep: string, code: string, details = {}): LoggedError => [
+  "KronError",
+  "no",
+  null,
+  code,
+  { failedStep, ...details },
+];
 const childFailed = failedIn("pages", "KRON_DEPENDENCY_FAILED");
-const listChanged = failedIn("pages", "KRON_OPTION_INVALID");
+const listChangedIn = (call: string) => failedIn(call, "KRON_OPTION_INVALID", { isChangedList: true });
+const listChanged = listChangedIn("pages");
 
 /** Each job's call is named "pages", and its children are `<ID>:0` and so on. */
 class TreeLab extends StateLab {
@@ -480,7 +487,8 @@ test("keepProgress only accepts a changed list if that's what the job died of", 
   assert.deepEqual(acceptsAfter(listChanged, keep), [true, true, false]);
   assert.deepEqual(acceptsAfter(listChanged), [true, false, false]);
   assert.deepEqual(acceptsAfter(childFailed, keep), [true, false, false]);
-  assert.deepEqual(acceptsAfter(failedIn("other", "KRON_OPTION_INVALID"), keep), [true, false, false]);
+  assert.deepEqual(acceptsAfter(listChangedIn("other"), keep), [true, false, false]);
+  assert.deepEqual(acceptsAfter(failedIn("pages", "KRON_OPTION_INVALID"), keep), [true, false, false]);
 });
 
 test("an edit can accept a changed list while the parent waits", () => {

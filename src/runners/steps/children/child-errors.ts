@@ -21,12 +21,18 @@ export function childErrorOf({ id, state, error, resultOmittedReason }: Dependen
   return new KronError("KRON_DEPENDENCY_FAILED", message, { hint, details, cause });
 }
 
-export function changedListError(name: string, storedCount: number, count: number): KronError {
-  const listed = storedCount === count ? "other tasks or payloads, or another order" : count;
-  const message = `The call ${quote(name)} listed ${pluralize(storedCount, "job")} before, but now lists ${listed}`;
-  const hint =
-    "Build the list in a step. If a deploy only changed how the same items are written, retry with keepProgress";
-  return optionError("jobs", message, hint);
+export function changedLengthError(name: string, storedCount: number, count: number): KronError {
+  const message = `The call ${quote(name)} listed ${pluralize(storedCount, "job")} before, but now lists ${count}`;
+  return optionError("jobs", message, "Build the list in a step");
+}
+
+/** The only error that `keepProgress` overrides. See `hasDiedOfChangedList`. */
+export function changedListError(name: string): KronError {
+  const message = `The call ${quote(name)} now lists other tasks or payloads than before, or has them in another order`;
+  return new KronError("KRON_OPTION_INVALID", message, {
+    hint: "Build the list in a step. If a deploy only changed how the same items are written, retry with keepProgress",
+    details: { option: "jobs", isChangedList: true },
+  });
 }
 
 export function outsideTaskError(): KronError {
