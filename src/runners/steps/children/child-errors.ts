@@ -21,16 +21,16 @@ export function childErrorOf({ id, state, error, resultOmittedReason }: Dependen
   return new KronError("KRON_DEPENDENCY_FAILED", message, { hint, details, cause });
 }
 
-export function changedLengthError(name: string, storedCount: number, count: number): KronError {
+export function changedLengthError(name: string, storedCount: number, count: number, hasCursor: boolean): KronError {
   const message = `The call ${quote(name)} listed ${pluralize(storedCount, "job")} before, but now lists ${count}`;
-  return optionError("jobs", message, "Build the list in a step");
+  return optionError("jobs", message, stableListHint(hasCursor));
 }
 
 /** The only error that `keepProgress` overrides. See `hasDiedOfChangedList`. */
-export function changedListError(name: string): KronError {
+export function changedListError(name: string, hasCursor: boolean): KronError {
   const message = `The call ${quote(name)} now lists other tasks or payloads than before, or has them in another order`;
   return new KronError("KRON_OPTION_INVALID", message, {
-    hint: "Build the list in a step. If a deploy only changed how the same items are written, retry with keepProgress",
+    hint: `${stableListHint(hasCursor)}. If a deploy only changed how the same items are written, retry with keepProgress`,
     details: { option: "jobs", isChangedList: true },
   });
 }
@@ -38,4 +38,11 @@ export function changedListError(name: string): KronError {
 export function outsideTaskError(): KronError {
   const hint = "Move the handler into a task, and give the timer that task";
   return optionError("task", "Only a task's handler can call invoke() or invokeMany()", hint);
+}
+
+/** A job with a cursor can't use steps. */
+function stableListHint(hasCursor: boolean): string {
+  return hasCursor
+    ? "Put the cursor in the call's name, and pass the same payloads in every attempt"
+    : "Build the list in a step";
 }
