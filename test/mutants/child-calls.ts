@@ -27,6 +27,7 @@ export const childCalls: readonly Mutant[] = [
     bug: "keepProgress accepts a changed list for an earlier run's error",
     file: "src/core/model/runs/restart.ts",
     from: "!progress.isDead || ",
+    to: "",
     killedBy: handler("earlier run died"),
   },
   {
@@ -40,6 +41,7 @@ export const childCalls: readonly Mutant[] = [
     bug: "a new call is compared with the list of the one that a restart forgot",
     file: "src/core/model/runs/restart.ts",
     from: " || kind === EntryKind.DIGEST",
+    to: "",
     killedBy: handler("forgets the list"),
   },
   {

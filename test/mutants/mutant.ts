@@ -25,5 +25,8 @@ export function mutateSource({ bug, file, from, after = from, to = "undefined" }
   if (source.split(after).length !== 2 || start === -1)
     throw new Error(`The mutant "${bug}" no longer matches one place in ${file}. Update it in test/mutants`);
 
+  // Run together with a name, the default would only be a ReferenceError, which any test catches.
+  if (to === "undefined" && from !== from.trim()) throw new Error(`The mutant "${bug}" needs a \`to\`, such as ""`);
+
   return source.slice(0, start) + to + source.slice(start + from.length);
 }
