@@ -28,9 +28,10 @@ export function changedLengthError(name: string, storedCount: number, count: num
 
 /** The only error that `keepProgress` overrides. See `hasDiedOfChangedList`. */
 export function changedListError(name: string, hasCursor: boolean): KronError {
-  const message = `The call ${quote(name)} now lists other tasks or payloads than before, or has them in another order`;
+  const message = `The call ${quote(name)} has another task or payload than before, or lists them in another order`;
+  const override = "If they're the same jobs, written differently, retry with keepProgress to reuse their results";
   return new KronError("KRON_OPTION_INVALID", message, {
-    hint: `${stableListHint(hasCursor)}. If a deploy only changed how the same items are written, retry with keepProgress`,
+    hint: `${stableListHint(hasCursor)}. ${override}`,
     details: { option: "jobs", isChangedList: true },
   });
 }
@@ -40,9 +41,7 @@ export function outsideTaskError(): KronError {
   return optionError("task", "Only a task's handler can call invoke() or invokeMany()", hint);
 }
 
-/** A job with a cursor can't use steps. */
 function stableListHint(hasCursor: boolean): string {
-  return hasCursor
-    ? "Put the cursor in the call's name, and pass the same payloads in every attempt"
-    : "Build the list in a step";
+  if (!hasCursor) return "Build the list in a step";
+  return "If it's in the cursor's loop, put the cursor in its name. Pass the same payloads in every attempt";
 }
