@@ -186,6 +186,20 @@ test("an issue with payload files says how many there are", () => {
   }
 });
 
+test("the advice for paused groups agrees with their number", () => {
+  const issue = { check: "progress", kind: "groups-paused", names: ["ada"], sinceMs: 1, tenant: null } as const;
+  assert.match(describeIssue({ ...issue, count: 1 }, nowMs).nextStep, /\bit\b/);
+  assert.match(describeIssue({ ...issue, count: 3 }, nowMs).nextStep, /\bthem\b/);
+});
+
+test("a process that has stopped responding is a warning that names it", () => {
+  const unresponsive = [{ name: "web.0", sinceMs: nowMs - minute, tenant: null }];
+  const health = assessHealth(factsOf({}, { unresponsive }), noTrackedIssues);
+
+  assert.equal(summarize(health), ["warning process-unresponsive"]);
+  assert.match(health.issues.map((issue) => describeIssue(issue, nowMs).title).join(), "web.0");
+});
+
 test("a crash loop is blamed on its job", () => {
   const issue = { kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" } as const;
   assert.is(culpritOf(issue), "resize:1");
