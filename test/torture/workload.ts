@@ -222,11 +222,11 @@ async function close(): Promise<void> {
   reportFact({ kind: "closed" });
 }
 
+/** Any call can be the one that a disk fault interrupts, even a read. The parent checks that there was such a fault. */
 function reportError(error: unknown): void {
-  reportFact({
-    kind: "unexpected-error",
-    message: error instanceof Error ? (error.stack ?? error.message) : String(error),
-  });
+  const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  if (isKronError(error, "KRON_JOURNAL_FAILED")) reportFact({ kind: "failed", code: error.code, message });
+  else reportFact({ kind: "unexpected-error", message });
 }
 
 function sleep(ms: number): Promise<void> {
