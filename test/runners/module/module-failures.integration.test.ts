@@ -68,6 +68,29 @@ test("logs an error thrown after an attempt returns, without affecting other att
   assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
 });
 
+test("spares the running attempt when an earlier one's error is reported again without its context", async () => {
+  const pool = files.pool();
+  files.write(
+    "leftover.mjs",
+    `export default () => {
+      new Promise((resolve) => { globalThis.wake = resolve; }).then(() => setTimeout(() => { throw new Error("too late"); }));
+    };`,
+  );
+  files.write(
+    "bystander.mjs",
+    `import { AsyncResource } from "node:async_hooks";
+    const report = AsyncResource.bind((error) => process.emit("uncaughtException", error));
+    export default async () => {
+      wake();
+      report(await new Promise((resolve) => process.once("uncaughtException", resolve)));
+      return "undisturbed";
+    };`,
+  );
+
+  await startAttempt(pool, files.spec("leftover.mjs")).outcome;
+  assert.is(formatResult(await startAttempt(pool, files.spec("bystander.mjs")).outcome), 'succeeded "undisturbed"');
+});
+
 for (const [name, crashCode] of [
   ["throws", "throw new Error('a forgotten timer')"],
   ["exits", "process.exit(1)"],
