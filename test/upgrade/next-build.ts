@@ -3,7 +3,7 @@
  * option, and format.
  */
 
-import { maxFormat, minFormat } from "../../src/core/model/format.ts";
+import { maxFormat, minWritableFormat } from "../../src/core/model/format.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { createPatchedBuild, type Patch } from "./patched-build.ts";
 
@@ -29,8 +29,8 @@ const patches: readonly Patch[] = [
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
   [
     /var shapesByFormat = .*;/,
-    `$& while (shapesByFormat.length < ${nextFormat - minFormat}) shapesByFormat.push(shapesByFormat.at(-1));
-    shapesByFormat[${nextFormat - minFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
+    `$& while (shapesByFormat.length < ${nextFormat - minWritableFormat}) shapesByFormat.push(shapesByFormat.at(-1));
+    shapesByFormat[${nextFormat - minWritableFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
   [/if \(state\.format === maxFormat/, `${writeRecord} $&`],
