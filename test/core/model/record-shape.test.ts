@@ -38,6 +38,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TIMER_BLOCKED, "a", 0, ["b"]],
   [Kind.RUN_DEPENDENCY_FAILED, 1],
   [Kind.RUN_EXPIRED, 1],
+  [Kind.RUN_DISCARDED, 1, boom],
   [Kind.RUN_REJECTED, -1, ["KronError", "Taken", null, "KRON_ID_TAKEN"]],
   [Kind.RUN_IMPORTED, -1, 1_000],
   [Kind.TIMER_DISMISSED, 1, "ada"],
