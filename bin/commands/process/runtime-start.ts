@@ -20,7 +20,7 @@ import { preloadPackageFiles } from "../../../src/system/process/package-files.t
 import { exitSoon } from "../../../src/system/process/stop-signals.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { pluralize } from "../../../src/text/format.ts";
-import { type ConfigOptions, configRequest, loadCommandConfig } from "../../connect/command-config.ts";
+import { type ConfigOptions, configRequest, loadServiceConfig } from "../../connect/command-config.ts";
 import type { CommandContext } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { createServiceLogger, listenToCommandSignals, logEvents, logShutdown } from "../../format/terminal.ts";
@@ -36,7 +36,7 @@ export async function runtimeStart(
     throw new CommandError(ExitCode.USAGE, "--allow requires --store");
 
   const clock = systemClock();
-  const config = await loadCommandConfig(context, options);
+  const config = await loadServiceConfig(context, options);
   const zone = displayZone(context);
   const logger = createServiceLogger(config.logLevel ?? "info", zone);
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
