@@ -50,6 +50,27 @@ export function withCallerStacks<Target extends object>(
   return target;
 }
 
+/**
+ * Returns the scripts on the application's stack, starting with the one that's calling a wrapped method. Code that has
+ * no script is undefined. It takes microseconds, so keep it off the path of a job.
+ */
+export function callerScripts(): (string | undefined)[] {
+  if (activeEntryPoint === undefined || Object.isFrozen(Error)) return [];
+
+  const { prepareStackTrace, stackTraceLimit } = Error;
+  try {
+    Error.stackTraceLimit = 10;
+    // A loader that evaluates a file itself, as Vite's does, names it in a `sourceURL` comment.
+    Error.prepareStackTrace = (_, sites) =>
+      sites.map((site) => site.getScriptNameOrSourceURL?.() || site.getFileName() || undefined);
+    const holder: { stack?: unknown } = {};
+    Error.captureStackTrace(holder, activeEntryPoint);
+    return Array.isArray(holder.stack) ? holder.stack : [];
+  } finally {
+    Object.assign(Error, { prepareStackTrace, stackTraceLimit });
+  }
+}
+
 /** For constructors and plain functions: gives a caught error the stack of whoever called `type`, and returns it. */
 export function withCallerStack(error: unknown, type: Callable): unknown {
   if (activeEntryPoint === undefined && isKronError(error) && error.code !== "KRON_INTERNAL")
