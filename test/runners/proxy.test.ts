@@ -12,6 +12,7 @@ import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { OutboundHttp } from "../../src/runners/outbound-http.ts";
+import { proxyFor } from "../../src/runners/proxy-for.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { HookServer } from "../support/hook-server.ts";
 import { suite } from "../support/suite.ts";
@@ -130,6 +131,41 @@ test("NO_PROXY is checked again after a redirect", async () => {
   process.env.NO_PROXY = "example.com,127.0.0.1";
   resultOf(await request(hook.url));
   assert.equal([hook.calls.length, seen], [1, ["GET http://next.invalid/"]]);
+});
+
+test("NO_PROXY covers subdomains and address ranges, as it does for curl", () => {
+  for (const [list, host, isDirect] of [
+    ["corp.test", "api.corp.test", true],
+    ["corp.test", "corp.test:8080", true],
+    [".corp.test", "corp.test", true],
+    ["a.test, CORP.test.", "x.api.corp.test.", true],
+    ["*.corp.test", "api.corp.test", true],
+    ["corp.test", "evilcorp.test", false],
+    ["corp.test", "corp.test.evil.test", false],
+    [" , .", "corp.test", false],
+    ["*", "corp.test", true],
+    ["corp.test:80", "corp.test", true],
+    ["corp.test:81", "corp.test", false],
+    ["127.0.0.0/8", "127.1.2.3", true],
+    ["127.0.0.0/24", "127.1.2.3", false],
+    ["127.0.0.0/,127.0.0.0/99,0.1", "127.0.0.1", false],
+    ["::1", "[::1]:8080", true],
+    ["[::1]:8080", "[::1]:8080", true],
+    ["::/127", "[::1]", true],
+    ["::1", "127.0.0.1", false],
+  ] as const) {
+    const chosen = proxyFor(new URL(`http://${host}/`), { HTTP_PROXY: "proxy.test:3128", NO_PROXY: list });
+    assert.is(chosen?.href, isDirect ? undefined : "http://proxy.test:3128/", `${host} with ${list}`);
+  }
+});
+
+test("a redirect to unescaped UTF-8 requests the same bytes", async () => {
+  const hook = await HookServer.start();
+  const location = Buffer.from("http://next.invalid/café?q=é").toString("latin1");
+  hook.respond = (response) => void response.writeHead(302, { location }).end();
+  process.env.NO_PROXY = "127.0.0.1";
+  resultOf(await request(hook.url));
+  assert.equal(seen, ["GET http://next.invalid/caf%C3%A9?q=%C3%A9"]);
 });
 
 test("the proxy can't answer for an HTTPS server, whatever statuses the timer accepts", async () => {
