@@ -5,7 +5,8 @@
 
 import { randomUUID } from "node:crypto";
 import { parseConnectionOptions } from "../../src/client/connection-options.ts";
-import { HttpWorkerTransport, ServerCalls } from "../../src/client/server-calls.ts";
+import { ServerCalls } from "../../src/client/server-calls.ts";
+import { HttpWorkerTransport } from "../../src/client/worker-transport.ts";
 import type { Claim } from "../../src/contract/work-api.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";

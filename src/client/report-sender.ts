@@ -1,0 +1,112 @@
+/** Delivers a worker's reports in batches, and resends each until the server has acknowledged or refused it. */
+
+import type { ProgressReport, Report, ReportResult } from "../contract/work-api.ts";
+import type { Logger } from "../ports.ts";
+import type { KronError } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
+import { deliverSeparably } from "./refusals.ts";
+
+export interface ReportSenderDeps {
+  /** Outlasts outages, so it only rejects for a refusal. */
+  readonly send: (reports: readonly Report[]) => Promise<readonly ReportResult[]>;
+  /** Called after each batch. */
+  readonly onDelivered: () => void;
+  readonly logger: Logger;
+}
+
+export interface QueuedReport {
+  readonly report: Report;
+  /** Its approximate size. */
+  readonly bytes: number;
+}
+
+/** With two, the server always has the next one queued. */
+const maxRequestsInFlight = 2;
+/** Per-request limits. The byte limit is approximate, and any excess waits for the next request. */
+const maxReportsPerRequest = 1_000;
+const maxRequestBytes = 256 * 1024;
+
+export class ReportSender {
+  readonly #deps: ReportSenderDeps;
+  readonly #queue: QueuedReport[] = [];
+  /** The run ID of each report that's queued or in flight, by fencing token. */
+  readonly #unacknowledged = new Map<number, string>();
+  #requestsInFlight = 0;
+
+  constructor(deps: ReportSenderDeps) {
+    this.#deps = deps;
+  }
+
+  get unacknowledged(): ReadonlyMap<number, string> {
+    return this.#unacknowledged;
+  }
+
+  /** Reports from the same tick are batched, as are those that arrive while requests are in flight. */
+  add(queued: QueuedReport): void {
+    this.#unacknowledged.set(queued.report.fencingToken, queued.report.runId);
+    if (this.#queue.push(queued) === 1) inMicrotask(() => this.#sendBatches());
+  }
+
+  #sendBatches(): void {
+    while (this.#requestsInFlight < maxRequestsInFlight && this.#queue.length > 0) {
+      const reports = this.#takeBatch();
+
+      this.#requestsInFlight += 1;
+      void this.#deliver(reports).then(() => {
+        this.#requestsInFlight -= 1;
+        for (const { fencingToken } of reports) this.#unacknowledged.delete(fencingToken);
+        this.#sendBatches();
+        this.#deps.onDelivered();
+      });
+    }
+  }
+
+  #takeBatch(): Report[] {
+    let sum = 0;
+    const overflowIndex = this.#queue.findIndex(({ bytes }, at) => {
+      sum += bytes;
+      return at === maxReportsPerRequest || (at > 0 && sum > maxRequestBytes);
+    });
+    return this.#queue
+      .splice(0, overflowIndex === -1 ? maxReportsPerRequest : overflowIndex)
+      .map(({ report }) => report);
+  }
+
+  /** If even a bare outcome is refused, it's dropped, and its run is retried when its lease expires. */
+  #deliver(batch: readonly Report[]): Promise<void> {
+    const { send, logger } = this.#deps;
+    const logRejection = (runId: string | undefined, reason = "not-active"): void =>
+      logger.warn({ runId, reason }, "The server rejected a run's result");
+
+    const sendAll = async (reports: readonly Report[]): Promise<void> => {
+      const results = await send(reports);
+      for (const [at, { ok, reason }] of results.entries()) if (!ok) logRejection(reports[at]?.runId, reason);
+    };
+
+    return deliverSeparably(batch, {
+      send: sendAll,
+      lighten: (report, err) => {
+        const lighter = withoutOutput(report) ?? withoutValue(report, err);
+        if (lighter === undefined) logRejection(report.runId, `${err.code}: ${err.message}`);
+        else logger.warn({ err, runId: report.runId }, "A run's report was refused; sending less of it");
+        return lighter;
+      },
+    });
+  }
+}
+
+/** Drops a report's progress and log lines, which it then counts as dropped. Returns undefined if it has neither. */
+export function withoutOutput<Sent extends ProgressReport>(report: Sent): Sent | undefined {
+  const { progress, log = [], droppedLineCount = 0, ...rest } = report;
+  if (progress === undefined && log.length === 0) return undefined;
+  return { ...rest, droppedLineCount: droppedLineCount + log.length } as Sent;
+}
+
+/** Replaces a report's result or error with the reason for its absence. Returns undefined if that's been done. */
+function withoutValue({ result, error, ...rest }: Report, { code, message }: KronError): Report | undefined {
+  if (result !== undefined) return { ...rest, resultOmittedReason: `The result couldn't be sent. ${message}` };
+  if (error === undefined || error.message.startsWith(errorOmitted)) return undefined;
+  return { ...rest, error: { name: "KronError", code, message: `${errorOmitted} ${message}` } };
+}
+
+const errorOmitted = "The attempt's error couldn't be sent.";
