@@ -130,7 +130,6 @@ export class TreeJob {
 
   /** Restarts a parent that's waiting. */
   restart(option: "from" | "startOver"): void {
-    this.#abandonChildren(false);
     this.#forget(option);
     this.#start();
   }
@@ -156,7 +155,11 @@ export class TreeJob {
   }
 
   #forget(option: "from" | "startOver"): void {
+    // That includes a child that was retried after this job had stopped waiting for it.
+    const children = this.call?.children ?? [];
     this.call = undefined;
+    for (const child of children) child.cancel(false);
+
     this.#steps.delete("finish");
     if (option === "startOver") this.#steps.clear();
   }

@@ -55,8 +55,8 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: outcomes don't count toward the ledger's size",
     file: applyFile,
-    from: "isWithinLimits(entries, bytesToEnd(count))",
-    to: "isWithinLimits(entries)",
+    from: "isWithinLimits(entries, state.format, bytesToEnd(count))",
+    to: "isWithinLimits(entries, state.format)",
     killedBy: [unit, "needs room"],
   },
   {

@@ -248,8 +248,22 @@ test("a call needs room in the ledger, and keeps it while it waits", () => {
   const other = lab.start("b");
   lab.do(lab.save(other, ...Array.from({ length: maxStepCount - 1 }, (_, at): LedgerEntry => [STEP, `${at}`, null])));
   assert.equal(lab.invoke(other, 0), "accepted");
-  assert.ok(hasRoomForWait(other.metadata?.ledger, [CHILDREN, "pages"]));
+  assert.ok(hasRoomForWait(other.metadata?.ledger, [CHILDREN, "pages"], lab.state.format));
   assert.equal(lab.invoke(other, 0, "more", "more:"), "KRON_LIMIT_REACHED");
+});
+
+test("a call counts as one step once its handler has carried on, and as two in format 7", () => {
+  for (const format of [7, 8]) {
+    const lab = new TreeLab();
+    lab.state.format = format;
+    const run = lab.start("a");
+    lab.do(lab.save(run, ...Array.from({ length: maxStepCount - 2 }, (_, at): LedgerEntry => [STEP, `${at}`, null])));
+    lab.invoke(run, 0);
+    lab.do(lab.save(run, seen));
+
+    assert.equal(hasRoomForWait(run.metadata?.ledger, [EntryKind.SLEEP, "rest"], format), format === 8);
+    assert.equal(lab.invoke(run, 0, "more", "more:"), format === 8 ? "accepted" : "KRON_LIMIT_REACHED");
+  }
 });
 
 test("a call keeps a run that was only replaced, and a timer's payload", () => {
@@ -454,6 +468,26 @@ test("a parent's retry is only worth it if the failure at the bottom of its tree
   lab.do([Kind.TIMER_DISMISSED, lab.reference("a:0:0"), ""]);
   assert.throws(() => lab.planRetry("a"), needsRestart);
   assert.throws(() => grow(seen).planRetry("a"), needsRestart);
+});
+
+test("a restart abandons the retried children of the calls that it forgets, except in format 7", () => {
+  const abandonedBy = (restart: Restart, format = 8) => {
+    const lab = new TreeLab();
+    lab.state.format = format;
+    const run = lab.parent("a", 3);
+    lab.succeed(lab.start("a:0"));
+    for (const id of ["a:1", "a:2"]) lab.kill(lab.start(id));
+    lab.kill(lab.resume(run), failedIn("later", "E_LATER"));
+
+    lab.retry("a:2");
+    lab.retry("a", restart);
+    return lab.abandoned();
+  };
+
+  assert.deepEqual(abandonedBy([RestartMode.FROM, "pages"]), { "a:2": CancelMode.LET_FINISH });
+  assert.deepEqual(abandonedBy([RestartMode.START_OVER]), { "a:2": CancelMode.LET_FINISH });
+  assert.deepEqual(abandonedBy([RestartMode.FROM, "later"]), {});
+  assert.deepEqual(abandonedBy([RestartMode.START_OVER], 7), {});
 });
 
 test("a restart forgets a call with its mark, and whatever came after an earlier step", () => {

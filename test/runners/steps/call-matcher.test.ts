@@ -20,9 +20,12 @@ test("a handler stops at the number of steps that the engine accepts", () => {
 });
 
 test("a call needs room for its children, and room to carry on after them", () => {
-  const seen = (count: number) => Array.from({ length: count }, (_, at) => [EntryKind.SEEN, `c${at}`, null] as const);
-  new CallMatcher(seen(maxStepCount - 2)).claimChildren("last", 1);
-  throws(() => new CallMatcher(seen(maxStepCount - 1)).claimChildren("last", 1), { code: "KRON_LIMIT_REACHED" });
+  const calls = (count: number) =>
+    Array.from({ length: count }).flatMap((_, at) =>
+      [EntryKind.CHILDREN, EntryKind.SEEN].map((kind) => [kind, `c${at}`, null] as const),
+    );
+  new CallMatcher(calls(maxStepCount - 1)).claimChildren("last", 1);
+  throws(() => new CallMatcher(calls(maxStepCount)).claimChildren("last", 1), { code: "KRON_LIMIT_REACHED" });
 
   const nearlyFull = new CallMatcher([[EntryKind.STEP, "a", encodeTrusted("x".repeat(maxStepBytes - 10_000))]]);
   nearlyFull.claimChildren("few", 10);
