@@ -2,11 +2,13 @@
 
 import type { DependencyPage, DependencyResult } from "../core/model/runs/dependency-result.ts";
 import { unwritableCodes } from "../core/model/runs/ledger-save.ts";
+import { heapBytesOf, maxDecodedBytes } from "../core/values/heap-bytes.ts";
 import type { ContextSpec } from "../ports.ts";
-import { codeOf, type KronErrorCode } from "../primitives/errors.ts";
+import { codeOf, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import type { RawOptions } from "../primitives/guards.ts";
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
+import { withoutRetry } from "./steps/step-errors.ts";
 
 /** An operation and its input, without the fields that identify the attempt. Each is safe to send again. */
 export type EngineCall =
@@ -50,19 +52,31 @@ export async function outlastOutages<Result>(
 
 /**
  * Reads the outcomes of a job's dependencies or, with `name`, of that call's children. They can add up to far more than
- * one message holds, so they arrive in pages.
+ * one message holds, so they arrive in pages. Rejects with `KRON_LIMIT_REACHED` once they're too large to hold.
  */
 export async function readOutcomes(
   callEngine: (call: EngineCall) => Promise<unknown>,
   name?: string,
 ): Promise<DependencyResult[]> {
   const outcomes: DependencyResult[] = [];
+  let bytes = 0;
 
   for (let offset: number | undefined = 0; offset !== undefined; ) {
     const call: EngineCall = { operation: "run.dependencies", offset, ...(name !== undefined && { name }) };
     const page = (await callEngine(call)) as DependencyPage | undefined;
-    for (const { index, ...outcome } of page?.items ?? []) outcomes[index] = outcome;
+    for (const { index, ...outcome } of page?.items ?? []) {
+      bytes += heapBytesOf(outcome);
+      if (bytes > maxDecodedBytes) throw tooLargeError(name === undefined ? "dependencies" : "children");
+      outcomes[index] = outcome;
+    }
     offset = page?.next;
   }
   return outcomes;
+}
+
+/** Another attempt would only read the same results. */
+function tooLargeError(jobs: string): Error {
+  const message = `The results and errors of this job's ${jobs} can't take more than ${maxDecodedBytes / 2 ** 20} MiB of memory`;
+  const hint = "Have each one store its data elsewhere and return an ID, or split them among intermediate jobs";
+  return withoutRetry(new KronError("KRON_LIMIT_REACHED", message, { hint }));
 }

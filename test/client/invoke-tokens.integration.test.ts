@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../src/client.ts";
-import type { Callback } from "../../src/index.ts";
+import { type Callback, NonRetriableError } from "../../src/index.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { ServerRig } from "./server-rig.ts";
@@ -79,6 +79,36 @@ test("one task that isn't listed refuses the whole call", async () => {
 test("a child's onDead has to be listed too", async () => {
   const handler: Callback = ({ invoke }) => invoke("a", "resize", null, { onDead: "reset-password" });
   deepEqual(await runOnWorker(["resize"], () => handler), forbidden);
+});
+
+test("a token can't retry a failed child of a task that isn't listed, by repeating its parent's call", async () => {
+  const rig = new ServerRig();
+  const dataDir = join(rig.directory, "data");
+  const tokens = [
+    { name: "plain", token: "plain", role: "worker" },
+    { name: "admin", token: "admin", role: "admin" },
+  ];
+  mkdirSync(dataDir, { mode: 0o700 });
+  writeFileSync(join(dataDir, "kron.tokens.json"), JSON.stringify({ tokens }), { mode: 0o600 });
+  await rig.start();
+  await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
+  await using client = new Client(rig.address, { token: "admin" });
+
+  let chargeCount = 0;
+  const runOrder = async (token: string) => {
+    await using worker = new Worker(rig.address, { token, logger: quiet });
+    worker.task("charge", () => {
+      chargeCount += 1;
+      throw new NonRetriableError("Declined");
+    });
+    void worker.task("order", ({ invoke }) => invoke("pay", "charge")).run();
+    return (await client.jobs.finished("order")).error?.code;
+  };
+
+  await client.enqueue("order", null, { id: "order" });
+  strictEqual(await runOrder("admin"), "KRON_DEPENDENCY_FAILED");
+  await client.jobs.retry("order");
+  deepEqual([await runOrder("plain"), chargeCount], ["KRON_FORBIDDEN", 1]);
 });
 
 test("a child can't name a command, module, URL, or tenant", async () => {

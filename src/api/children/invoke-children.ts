@@ -2,15 +2,17 @@
 
 import { parseTraceparent } from "../../attempts/tracing.ts";
 import type { InputOf, OutputOf } from "../../contract/operations.ts";
-import type { Outcome } from "../../core/apply/applied.ts";
+import type { Outcome, Rejection } from "../../core/apply/applied.ts";
 import { checkInvoke } from "../../core/apply/apply-children.ts";
 import { scopedId, splitScopedId } from "../../core/model/ids.ts";
 import { fieldsOf, Kind, type RecordOf } from "../../core/model/record.ts";
 import { anyList, type Children, childPrefixOf, findChildren } from "../../core/model/runs/children.ts";
 import { parseStepName, tooManyStepsError } from "../../core/model/runs/ledger.ts";
 import type { Run } from "../../core/model/runs/run.ts";
+import { requireBatchLength } from "../../core/options/batch-size.ts";
 import { parseJobs, rejectForChild } from "../../core/options/job-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
+import { checkMayInvoke } from "../../core/policy/privileges.ts";
 import { exceedsMaxBacklog } from "../../engine/commands/back-pressure.ts";
 import { commitBatch } from "../../engine/commands/enqueue/commit-batch.ts";
 import { parseJobRegistration } from "../../engine/commands/enqueue/parse-job.ts";
@@ -37,6 +39,12 @@ const fullBacklogSnoozeMs = 30_000;
 /** Implements `run.invoke`. */
 export async function invokeChildren(context: QueryContext, input: Input): Promise<Response> {
   const { engine } = context;
+  requireBatchLength(input.jobs);
+  for (const job of input.jobs) {
+    rejectForChild(job);
+    checkMayInvoke(job, input.invocable);
+  }
+
   const run = requireAttempt(engine.state, input);
   return inTurn(engine, run, () => invoke(context, input)).catch(snoozeIfFull);
 }
@@ -51,9 +59,9 @@ async function invoke(context: QueryContext, input: Input): Promise<Response> {
   const earlier = findChildren(run.metadata?.ledger, name);
   const record = earlier === undefined ? newCall(engine, run, name, input) : repeatedCall(run, name, earlier);
   const checked = checkInvoke(state, record);
-  if (checked.kind === "rejected" && checked.code === "KRON_LIMIT_REACHED") throw tooManyStepsError();
   // It's a resend, or the run has been cancelled. Either way, the attempt only has to end.
-  if (checked.kind === "rejected") return {};
+  if (checked.kind === "rejected" && checked.code === "KRON_CONFLICT") return {};
+  if (checked.kind === "rejected") throw refusalError(checked);
 
   // A cancellation moves down one level at a time, and would never catch up with a tree that kept growing.
   const line = lineOf(state, run);
@@ -61,13 +69,17 @@ async function invoke(context: QueryContext, input: Input): Promise<Response> {
 
   const outcome = await (earlier === undefined
     ? createChildren(engine, line, input, record)
-    : retryChildren(context, line, earlier, record));
+    : retryChildren(context, line, earlier, record, input.invocable));
   if (outcome === undefined) return afterCancellation;
   if (outcome.kind !== "rejected") return {};
 
   const isStale = outcome.code === "KRON_TIMER_NOT_FOUND" || outcome.code === "KRON_CONFLICT";
   if (isStale) return invoke(context, input);
   throw new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`);
+}
+
+function refusalError({ code, reason }: Rejection): KronError {
+  return code === "KRON_LIMIT_REACHED" ? tooManyStepsError() : new KronError(code, `Cannot invoke: ${reason}`);
 }
 
 function newCall({ state }: Engine, run: Run, name: string, { jobs, digest = anyList }: Input): RunInvoked {
@@ -88,7 +100,6 @@ function createChildren(engine: Engine, line: readonly Run[], input: Input, reco
   const nowMs = engine.clock.nowMs();
   const { tenant, name: prefix } = splitScopedId(fieldsOf(record).prefix);
   const traceparent = parseTraceparent(input.traceparent);
-  for (const job of input.jobs) rejectForChild(job);
   const jobs = parseJobs(input.jobs, systemRandom()).map(({ options }, index) => {
     const job = parseJobRegistration(prefix + index, options, engine.recurrences, nowMs);
     return { ...job, id: scopedId(tenant, job.id), traceparent };

@@ -7,8 +7,11 @@ import { atomicBatch, type LogRecord, type RecordOf } from "../../core/model/rec
 import { type Children, isCompleted } from "../../core/model/runs/children.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { Run } from "../../core/model/runs/run.ts";
+import { ownDefinition } from "../../core/model/timers/definition-codec.ts";
 import { jobPlanOf } from "../../core/plan/change-plans.ts";
+import { type AllowedTasks, checkMayInvoke } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
+import { taskOf } from "../../engine/commands/registration.ts";
 import { ignoreOutcome } from "../../engine/commands/timer-locks.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { QueryContext } from "../shared/query-context.ts";
@@ -19,13 +22,15 @@ const retriedStatuses: readonly number[] = [Status.DEAD, Status.CANCELLED, Statu
 
 /**
  * Retries the children that didn't complete, in one batch with `invoked`, so that none runs without its parent following it.
- * Resolves to undefined, and changes nothing, while one of them has yet to stop.
+ * Resolves to undefined, and changes nothing, while one of them has yet to stop. Rejects with `KRON_FORBIDDEN` if that would
+ * start a task that isn't `invocable`.
  */
 export function retryChildren(
   context: QueryContext,
   line: readonly Run[],
   [prefix, , outcomes]: Children,
   invoked: RecordOf<"RUN_INVOKED">,
+  invocable: AllowedTasks,
 ): Promise<Outcome | undefined> {
   const { engine } = context;
   const { state, finishedTimers, evictedDependents, admission } = engine;
@@ -40,6 +45,11 @@ export function retryChildren(
     if (children.some((child) => isStopping(state, child))) return undefined;
 
     const retries = new Map(children.map((child) => [child, planRetry(context, child)]));
+    for (const [child, records] of retries) {
+      const definition = ownDefinition(state.definitionOf(child));
+      if (records.length > 0) checkMayInvoke({ task: taskOf(definition), onDead: definition.onDead }, invocable);
+    }
+
     const awaited = children.filter((child) => retries.get(child)?.length !== 0 || !state.evictable.has(child));
     rejectDeadlock(
       engine,

@@ -5,11 +5,15 @@
  * in the `targets` input. Without `targets`, the caller owns the data directory and may do anything.
  */
 
+import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 
 /** The kinds of target that a caller may use, or undefined for all of them. */
 export type AllowedTargets = readonly string[] | undefined;
+
+/** The tasks that a caller may start as children, or undefined for all of them. */
+export type AllowedTasks = readonly string[] | undefined;
 
 /** These run the application's own code, which decides what to do with a payload. */
 export const applicationTargets: readonly string[] = ["task", "callback"];
@@ -27,6 +31,23 @@ export function checkMayDefine({ target, heartbeat }: TimerDefinition, allowed: 
  */
 export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allowed: AllowedTargets): void {
   if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to ${kind} targets`);
+}
+
+/**
+ * Throws `KRON_FORBIDDEN` unless the caller may start this child, or start it again. A child runs with a payload that its
+ * caller chose, perhaps in the app itself, and the caller reads its result.
+ */
+export function checkMayInvoke(
+  child: { readonly task?: unknown; readonly onDead?: unknown },
+  allowed: AllowedTasks,
+): void {
+  const denied = [child.task, child.onDead].find(
+    (task) => typeof task === "string" && allowed?.includes(task) === false,
+  );
+  if (denied === undefined) return;
+
+  const message = `This worker's token can't invoke the task ${describe(denied)}. Create one with --invoke`;
+  throw new KronError("KRON_FORBIDDEN", message);
 }
 
 /**

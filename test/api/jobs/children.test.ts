@@ -1,6 +1,8 @@
 /** The engine's side of `invoke`. test/runners/steps/children.test.ts has the handler's. */
 
 import assert from "node:assert/strict";
+import { invokeChildren } from "../../../src/api/children/invoke-children.ts";
+import type { QueryContext } from "../../../src/api/shared/query-context.ts";
 import type { OutputOf } from "../../../src/contract/operations.ts";
 import type { JobView } from "../../../src/contract/results/job-views.ts";
 import type { Claim } from "../../../src/contract/work-api.ts";
@@ -101,6 +103,44 @@ test("a child can't be named, merged, or blocked", async () => {
   await assert.rejects(tree.invoke(parent, ["child" as never]));
   assert.equal(tree.rig.engine.state.timers.size, 1);
 });
+
+test("a call with too many children is refused, rather than taken for a resend", async () => {
+  const tree = new TreeRig();
+  const parent = await tree.start("a");
+  const input = { ...attemptRefOf(parent), name: "pages", jobs: Array(10_001).fill(child) };
+  // An app in the engine's own process skips the contract's validation.
+  await assert.rejects(invokeChildren({ engine: tree.rig.engine } as QueryContext, input), /at most 10000 jobs/);
+});
+
+test("a repeated call only retries children that its caller may start, whatever it lists", async () => {
+  const tree = new TreeRig();
+  const parent = await tree.retryAfterDeaths("a", [{ ...child, onDead: "alert" }]);
+  const repeat = (invocable: readonly string[]) =>
+    tree.call("run.invoke", { ...attemptRefOf(parent), name: "pages", jobs: [], invocable });
+
+  for (const invocable of [[], ["child"], ["alert"]])
+    await assert.rejects(repeat(invocable), { code: "KRON_FORBIDDEN" });
+  assert.equal((await tree.get(await tree.childOf("a"))).state, "dead");
+
+  await repeat(["child", "alert"]);
+  assert.equal((await tree.get(await tree.childOf("a"))).state, "waiting");
+});
+
+for (const option of [{ from: "pages" }, { startOver: true }]) {
+  test(`a restart with ${Object.keys(option)} cancels a child that was retried after its parent died`, async () => {
+    const tree = new TreeRig();
+    const parent = await tree.start("a");
+    await tree.invoke(parent);
+    await tree.kill(await tree.claim("child"));
+    await tree.kill(parent);
+
+    const oldChild = await tree.childOf("a");
+    await tree.act(oldChild, "retry");
+    await tree.act("a", "retry", option);
+    await tree.claim("parent");
+    assert.equal((await tree.get(oldChild)).state, "cancelled");
+  });
+}
 
 test("a child keeps a parent ID of any length through eviction and a restore", async () => {
   const tree = new TreeRig();
