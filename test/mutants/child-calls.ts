@@ -4,6 +4,7 @@ const calls = "src/runners/steps/children/child-calls.ts";
 const list = "src/runners/steps/children/child-list.ts";
 const gate = "src/runners/steps/call-gate.ts";
 const routes = "src/server/http/timer-handlers.ts";
+const privileges = "src/core/policy/privileges.ts";
 const handler = (title: string): Killer => ["runners/steps/children", title];
 const token = (title: string): Killer => ["client/invoke-tokens.integration", title];
 
@@ -54,7 +55,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "children start without room to carry on after them",
     file: "src/runners/steps/call-matcher.ts",
-    from: "this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]))",
+    from: "this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]), 0)",
     killedBy: ["runners/steps/call-matcher", "room to carry on"],
   },
   {
@@ -225,23 +226,30 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "a worker's token can invoke any task",
     file: routes,
-    from: "requireInvocable(call);",
-    to: "",
+    from: "invocableTasks(call.identity)",
+    to: "undefined",
     killedBy: token("without a list"),
   },
   {
     bug: "a worker's token can name any task as onDead",
-    file: routes,
-    from: "[task, onDead]",
-    to: "[task]",
+    file: privileges,
+    from: "[child.task, child.onDead]",
+    to: "[child.task]",
     killedBy: token("onDead has to be listed"),
   },
   {
     bug: "a token's list allows every task",
-    file: "src/server/auth/identity.ts",
-    from: "invoke.includes(task)",
-    to: "invoke.length > 0",
-    killedBy: token("isn't listed"),
+    file: privileges,
+    from: "allowed?.includes(task) === false",
+    to: "allowed?.length === 0",
+    killedBy: token("refuses the whole call"),
+  },
+  {
+    bug: "a repeated call retries a child whose task isn't in the token's list",
+    file: "src/api/children/retry-children.ts",
+    from: "if (records.length > 0) checkMayInvoke",
+    to: "if (false) checkMayInvoke",
+    killedBy: token("repeating its parent's call"),
   },
   {
     bug: "an edit's body chooses its restart",
