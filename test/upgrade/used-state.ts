@@ -1,0 +1,333 @@
+/**
+ * A small state that has seen some use, as each format's release writes it: jobs in every state, some in the middle of
+ * their steps, along with timers, limits, and pauses. It only uses what format 3's release could do, apart from steps.
+ *
+ * There are two generations with the same contents. The first is in a snapshot, and the second only in the log. Nothing
+ * in them is due for decades, so they read the same whenever they're opened.
+ */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { join } from "node:path";
+import { until } from "../../scripts/harness/deadline.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import type { Kron, KronOptions, RunContext } from "../../src/index.ts";
+
+/** Has a subdirectory for each format. */
+export const usedStatesPath = repositoryPath("test/golden/used");
+export const firstFormatWithSteps = 6;
+
+export const usedOptions = { logger: false, history: { age: "36500d" }, segmentSize: "64KiB" } as const;
+
+/** What a handler has done: the job's ID, the name of the step or "attempt", and its idempotency key. */
+export type Effect = readonly [jobId: string, name: string, key: string];
+
+/** What the release itself reported, just before it was killed. */
+export interface Shown {
+  readonly view: Readonly<Record<string, unknown>>;
+  readonly tokens: unknown;
+  readonly effects: readonly Effect[];
+}
+
+interface Handlers {
+  readonly format: number;
+  /** The release's handlers fail or hang where the later ones finish. */
+  readonly isOld: boolean;
+  readonly effects: Effect[];
+}
+
+const generations = ["snapshot", "log"];
+const farFuture = "2100-01-01T00:00:00Z";
+const order = { paidAt: new Date(0), cents: 2n ** 60n, note: "美咲 🙂 ".repeat(60) };
+const plainJobs = "done later blocked dead dismissed removed cancelled paused retrying cursor held grouped".split(" ");
+const jobsWithSteps = "sleeping waiting early stuck agent pager".split(" ");
+
+/** A cluster's data includes its addresses, so they're fixed, below the range of `freePort`. */
+const peers = { n1: "127.0.0.1:9391", n2: "127.0.0.1:9392", n3: "127.0.0.1:9393" };
+
+export function clusterIn(root: string): (KronOptions & { dataDir: string })[] {
+  const secret = "the-secret-of-every-used-cluster";
+  return Object.keys(peers).map((id) => ({ dataDir: join(root, id), cluster: { id, peers, secret } }));
+}
+
+export function defineUsedTasks(kron: Kron, { format, isOld, effects }: Handlers): void {
+  const lastTry = { maxAttempts: 1 };
+  const era = isOld ? "old" : "new";
+  const note = (jobId: string, name: string, key: string): string => {
+    effects.push([jobId, name, key]);
+    return era;
+  };
+  const failIfOld = (): void => {
+    if (isOld) throw Object.assign(new Error("Mailbox is full"), { code: "FULL" });
+  };
+  const attempt = ({ jobId, idempotencyKey }: RunContext): string => {
+    note(jobId, "attempt", idempotencyKey);
+    failIfOld();
+    return era;
+  };
+  const noted = ({ jobId, step }: RunContext, name: string, work?: () => unknown): Promise<string> =>
+    step(name, async ({ idempotencyKey }) => {
+      note(jobId, name, idempotencyKey);
+      await work?.();
+      return era;
+    });
+
+  kron.queue("mail", { concurrency: 4, rate: "1000/1h" });
+  kron.task("mail", { queue: "mail" }, ({ payload }) => payload);
+  kron.task("echo", ({ payload, log }) => {
+    log.info("Sent");
+    return payload;
+  });
+  kron.task("collect", async ({ dependencies }) => (await dependencies()).map(({ result }) => result));
+  kron.task("fail", lastTry, attempt);
+  kron.task("backoff", { retry: { base: "30000d", maxDelay: "30000d", jitter: false } }, attempt);
+  kron.task("hang", async ({ cursor, saveCursor, signal }) => {
+    if (!isOld) return cursor;
+    await saveCursor({ page: 3 });
+    return once(signal, "abort");
+  });
+  kron.task("pages", lastTry, async ({ cursor, saveCursor }) => {
+    await saveCursor(cursor ?? { since: order.paidAt });
+    failIfOld();
+    return cursor;
+  });
+  if (format < firstFormatWithSteps) return;
+
+  kron.task("refund", async (context) => {
+    const charged = await noted(context, "charge");
+    if (context.jobId.endsWith("sleeping")) await context.sleep("cool-off", "30000d");
+    const by = await context.waitFor("approval", { timeout: "30000d" });
+    return [charged, by, await noted(context, "pay")];
+  });
+  kron.task("order", lastTry, async (context) => [
+    await noted(context, "charge"),
+    await noted(context, "ship#1", failIfOld),
+  ]);
+  kron.task("upload", async (context) => [
+    await noted(context, "encode"),
+    await noted(context, "send", () => isOld && once(context.signal, "abort")),
+  ]);
+
+  // Only format 6 allowed a repeated name, and a step beside a cursor.
+  const isLenient = format === firstFormatWithSteps;
+  kron.task("agent", async (context) => {
+    const turns: unknown[] = [];
+    for (const turn of [1, 2, 3]) {
+      turns.push(await noted(context, isLenient ? "think" : `think-${turn}`));
+      turns.push(await context.waitFor(`approval-${turn}`, { timeout: "30000d" }));
+    }
+    return turns;
+  });
+  kron.task("pager", async (context) => {
+    const opened = isLenient ? await noted(context, "open") : era;
+    await context.saveCursor({ page: 1 });
+    await context.sleep("rest", "30000d");
+    return [opened, context.cursor];
+  });
+}
+
+/** Populates a started instance that has the old handlers, and leaves it with attempts in progress. */
+export async function writeUsedState(kron: Kron, format: number, effects: readonly Effect[]): Promise<void> {
+  for (const generation of generations) {
+    await writeTimersAndLimits(kron, generation);
+    await writeJobs(kron, generation);
+    if (format >= firstFormatWithSteps) await writeSteps(kron, generation, effects);
+    if (generation === "snapshot") await kron.checkpoint();
+  }
+}
+
+async function writeTimersAndLimits(kron: Kron, generation: string): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+
+  const cron = { cron: "30 2 29 2 *", timezone: "Europe/Rome" };
+  await kron.schedule(id("cron"), { ...cron, task: "mail", payload: order, tags: ["nightly"], timeout: "5m" });
+  await (await kron.timers.trigger(id("cron"))).finished();
+  await kron.timers.pause(id("cron"));
+  await kron.schedule(id("every"), { every: "30000d", task: "fail" });
+  await (await kron.timers.trigger(id("every"))).finished();
+
+  await kron.queue(id("held")).pause({ reason: "Outage" });
+  await kron.queue(id("held")).update({ concurrency: 3 });
+  await kron.queue(id("grouped")).pause({ group: "ada", reason: "429" });
+  await kron.tenant(generation).pauseAll({ reason: "Unpaid" });
+  await kron.tenant(generation).enqueue("echo", generation, { id: "own" });
+}
+
+async function writeJobs(kron: Kron, generation: string): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+  const run = async (name: string, task: string, payload: unknown): Promise<string> => {
+    await (await kron.enqueue(task, payload, { id: id(name), tags: ["shop"] })).finished();
+    return id(name);
+  };
+
+  await run("done", "echo", order);
+  await run("dead", "fail", 1);
+  await run("cursor", "pages", 2);
+  await kron.jobs.dismiss(await run("dismissed", "fail", 3));
+  await kron.jobs.remove(await run("removed", "echo", 4));
+
+  await kron.enqueue("echo", order, { id: id("later"), at: farFuture, priority: 3, group: "bob" });
+  await kron.enqueue("collect", null, { id: id("blocked"), dependsOn: [id("done"), id("later")] });
+  for (const name of ["cancelled", "paused"]) await kron.enqueue("echo", name, { id: id(name), after: "30000d" });
+  await kron.jobs.cancel(id("cancelled"));
+  await kron.jobs.pause(id("paused"));
+  await kron.enqueue(id("held"), 5, { id: id("held") });
+  await kron.enqueue(id("grouped"), 6, { id: id("grouped"), group: "ada" });
+
+  await kron.enqueue("backoff", 7, { id: id("retrying") });
+  await until(async () => (await kron.jobs.get(id("retrying")))?.state === "retrying", "the job fails");
+  await kron.enqueue("hang", 8, { id: id("running") });
+  await until(async () => (await kron.jobs.get(id("running")))?.cursor !== undefined, "the cursor is saved");
+}
+
+async function writeSteps(kron: Kron, generation: string, effects: readonly Effect[]): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+  const start = async (name: string, task: string, wait: string): Promise<void> => {
+    await kron.enqueue(task, null, { id: id(name) });
+    await untilWaiting(kron, id(name), wait);
+  };
+
+  await start("waiting", "refund", "approval");
+  await start("pager", "pager", "rest");
+  await start("sleeping", "refund", "cool-off");
+  await kron.jobs.signal(id("sleeping"), "approval", order.paidAt);
+  await start("agent", "agent", "approval-1");
+  await kron.jobs.signal(id("agent"), "approval-1", 1);
+  await untilWaiting(kron, id("agent"), "approval-2");
+
+  await kron.enqueue("refund", null, { id: id("early"), at: farFuture });
+  await kron.jobs.signal(id("early"), "approval", "bob");
+  await (await kron.enqueue("order", null, { id: id("stuck") })).finished();
+  await kron.enqueue("upload", null, { id: id("uploading") });
+  await until(() => keysOf(effects, id("uploading"), "send").length > 0, "the last step starts");
+}
+
+/** Leaves rows in a store's outbox, as long as no worker is running. */
+export async function writeUsedOutbox(producer: Kron): Promise<void> {
+  await producer.enqueue("outbox", order, { id: "outbox:single" });
+  await producer.enqueueMany([1, 2].map((payload) => ({ task: "outbox", payload, id: `outbox:${payload}` })));
+  await producer.schedule("outbox:timer", { every: "30000d", task: "outbox" });
+}
+
+export async function finishUsedOutbox(kron: Kron): Promise<void> {
+  kron.task("outbox", ({ payload }) => payload);
+  for (const [name, payload] of Object.entries({ single: order, 1: 1, 2: 2 }))
+    assert.deepEqual((await kron.jobs.finished(`outbox:${name}`)).result, payload);
+  assert.strictEqual((await kron.timers.get("outbox:timer"))?.state, "scheduled");
+}
+
+/** Returns what a user can see of everything that stays as it is until they act, as JSON. */
+export async function viewUsedState(kron: Kron, format: number): Promise<Shown["view"]> {
+  const view: Record<string, unknown> = { pauses: await kron.pauses() };
+
+  for (const generation of generations) {
+    for (const name of format >= firstFormatWithSteps ? [...plainJobs, ...jobsWithSteps] : plainJobs) {
+      const id = `${generation}:${name}`;
+      const job = await kron.jobs.get(id);
+      view[`job ${id}`] = job ?? null;
+      if (job !== undefined) view[`history ${id}`] = await kron.jobs.history(id);
+    }
+    for (const id of [`${generation}:cron`, `${generation}:every`]) {
+      view[`timer ${id}`] = await kron.timers.get(id);
+      view[`history ${id}`] = await kron.timers.history(id);
+    }
+    for (const name of [`${generation}:held`, `${generation}:grouped`]) {
+      const { pause, pausedGroups, override } = await kron.queue(name).status();
+      view[`queue ${name}`] = { pause, pausedGroups, override };
+    }
+    view[`tenant ${generation}`] = await kron.tenant(generation).jobs.get("own");
+  }
+
+  return JSON.parse(JSON.stringify(view, (_, value) => (typeof value === "bigint" ? `${value}n` : value)));
+}
+
+/** Lets every unfinished job finish, and asserts that it carries on from where it was, with the same keys. */
+export async function finishUsedState(instances: readonly Kron[], format: number, before: readonly Effect[]) {
+  const effects: Effect[] = [];
+  for (const each of instances) defineUsedTasks(each, { format, isOld: false, effects });
+
+  for (const generation of generations) {
+    const id = (name: string): string => `${generation}:${name}`;
+    for (const each of instances) for (const name of ["held", "grouped"]) each.task(id(name), ({ payload }) => payload);
+
+    const [kron] = instances as [Kron];
+    await finishJobs(kron, generation);
+    for (const name of ["dead", "retrying"])
+      assert.deepEqual(keysOf(effects, id(name), "attempt"), keysOf(before, id(name), "attempt"), `${id(name)}'s key`);
+    if (format < firstFormatWithSteps) continue;
+
+    await finishSteps(kron, generation, format);
+    assert.deepEqual(keysOf(effects, id("stuck"), "ship#1"), keysOf(before, id("stuck"), "ship#1"));
+    assert.deepEqual(keysOf(effects, id("uploading"), "send"), keysOf(before, id("uploading"), "send"));
+
+    const turnKeys = [...before, ...effects].filter(([jobId]) => jobId === id("agent")).map(([, , key]) => key);
+    const suffixes =
+      format === firstFormatWithSteps ? ["think", "think#2", "think#3"] : ["think-1", "think-2", "think-3"];
+    assert.deepEqual(
+      turnKeys.map((key) => key.split(":").at(-1)),
+      suffixes,
+    );
+  }
+}
+
+async function finishJobs(kron: Kron, generation: string): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+
+  for (const name of ["dead", "cursor"]) await kron.jobs.retry(id(name));
+  await kron.jobs.resume(id("paused"));
+  for (const name of ["later", "paused", "retrying"]) await kron.jobs.promote(id(name));
+  await kron.queue(id("held")).resume();
+  await kron.queue(id("grouped")).resume({ group: "ada" });
+  await assertResults(kron, generation, {
+    dead: "new",
+    cursor: { since: order.paidAt },
+    later: order,
+    blocked: [order, order],
+    paused: "paused",
+    retrying: "new",
+    held: 5,
+    grouped: 6,
+    running: { page: 3 },
+  });
+
+  assert.strictEqual((await kron.enqueue("echo", null, { id: id("done") })).isDuplicate, true);
+  assert.strictEqual(await (await kron.enqueue("echo", 9, { id: id("removed") })).result(), 9);
+  assert.deepEqual((await (await kron.timers.trigger(id("cron"))).finished()).result, order);
+
+  await kron.tenant(generation).resumeAll();
+  assert.strictEqual((await kron.tenant(generation).jobs.finished("own")).result, generation);
+}
+
+async function finishSteps(kron: Kron, generation: string, format: number): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+
+  for (const name of ["sleeping", "early", "pager"]) await kron.jobs.promote(id(name));
+  await kron.jobs.signal(id("waiting"), "approval", "ada");
+  for (const turn of [2, 3]) await kron.jobs.signal(id("agent"), `approval-${turn}`, turn);
+  await kron.jobs.retry(id("stuck"));
+
+  await assertResults(kron, generation, {
+    sleeping: ["old", order.paidAt, "new"],
+    waiting: ["old", "ada", "new"],
+    early: ["new", "bob", "new"],
+    stuck: ["old", "new"],
+    uploading: ["old", "new"],
+    agent: ["old", 1, "old", 2, "new", 3],
+    pager: [format === firstFormatWithSteps ? "old" : "new", { page: 1 }],
+  });
+}
+
+async function assertResults(kron: Kron, generation: string, expected: Record<string, unknown>): Promise<void> {
+  for (const [name, value] of Object.entries(expected)) {
+    const { state, result, error } = await kron.jobs.finished(`${generation}:${name}`);
+    assert.deepEqual({ name, state, result }, { name, state: "completed", result: value }, error?.message);
+  }
+}
+
+function untilWaiting(kron: Kron, id: string, wait: string): Promise<unknown> {
+  return until(async () => (await kron.jobs.get(id))?.waitingFor?.name === wait, `${id} waits for ${wait}`);
+}
+
+function keysOf(effects: readonly Effect[], jobId: string, name: string): string[] {
+  return effects.filter((effect) => effect[0] === jobId && effect[1] === name).map(([, , key]) => key);
+}
