@@ -22,6 +22,25 @@ test("a job is missed at its deadline, whatever is holding it up, and fails its 
   assert.strictEqual((await dependent.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
 });
 
+test("a task's new deadline reaches the jobs that it already has, whether or not they've started", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const before = kron.task("code", { expireAfter: "1d" }, () => {
+    throw new SnoozeError("1m");
+  });
+  const snoozed = await before.enqueue();
+  await kron.runJobs();
+  await before.queue.pause();
+  await before.enqueueMany(Array(50).fill({ payload: null }));
+  await before.stop();
+
+  kron.task("code", { expireAfter: "2m" }, noop);
+  await kron.clock.advance("2m");
+  assert.strictEqual(await kron.jobs.count({ state: "missed" }), 0);
+  await kron.clock.advance(1);
+  assert.strictEqual(await kron.jobs.count({ state: "missed" }), 50);
+  assert.strictEqual((await snoozed.get())?.error?.code, "KRON_JOB_EXPIRED");
+});
+
 test("a job dies as soon as its next attempt would be too late, and a retry restarts the clock", async () => {
   await using kron = await createTestKron({ logger: false });
   const startMs = kron.clock.nowMs();
