@@ -2,6 +2,7 @@ import type { Killer, Mutant } from "./mutant.ts";
 
 const calls = "src/runners/steps/children/child-calls.ts";
 const list = "src/runners/steps/children/child-list.ts";
+const tasks = "src/runners/steps/children/child-tasks.ts";
 const gate = "src/runners/steps/call-gate.ts";
 const routes = "src/server/http/timer-handlers.ts";
 const privileges = "src/core/policy/privileges.ts";
@@ -198,14 +199,14 @@ export const childCalls: readonly Mutant[] = [
   },
   {
     bug: "a child's payload skips the schema of a task that's given by name",
-    file: list,
-    from: "findTask?.(job.task)?.schema ?? ",
+    file: tasks,
+    from: "findTask(job.task as string)?.schema ?? ",
     to: "",
     killedBy: handler("given by its"),
   },
   {
     bug: "an async schema isn't awaited",
-    file: list,
+    file: tasks,
     from: "await parsed",
     to: "void Promise.resolve(parsed).catch(() => undefined)",
     killedBy: handler("given by its"),

@@ -5,8 +5,8 @@ export const stepLimits: readonly Mutant[] = [
   {
     bug: "small saves add up to too many steps",
     file: "src/core/apply/apply-run.ts",
-    from: "!isWithinLimits(after.entries, state.format, children && bytesToEnd(children[2].length))",
-    to: "false",
+    from: "isWithinLimits(after.entries, state.format, children && bytesToEnd(children[2].length))",
+    to: "true",
     killedBy: ["core/apply/apply-steps", "over its number of steps"],
   },
   {

@@ -17,7 +17,7 @@ const cases: readonly (readonly [name: string, options: TaskOptions, payload: Qu
 ];
 
 for (const [name, options, payload, expected] of cases) {
-  test.slow(`inline and in a module, ${name}`, async () => {
+  test(`inline and in a module, ${name}`, async () => {
     await using kron = createKron();
     const ask = kron.task("ask", { rate: "10000/1s", ...options }, noop);
     const parents = [kron.task("inline", handler), kron.task("isolated", { module, export: "handler" })];
