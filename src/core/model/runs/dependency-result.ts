@@ -10,7 +10,11 @@ export interface DependencyResult<Result = unknown> {
    * `cancelled`. One can only be `unfinished` if you forced the job to run with `trigger`.
    */
   readonly state: "completed" | "dead" | "cancelled" | "missed" | "unfinished";
-  /** Its handler's return value, if it completed. */
+  /**
+   * Its handler's return value, if it completed.
+   *
+   * @throws `KRON_RESULT_OMITTED` if you read it while `resultOmittedReason` is set. Unless you catch that, your job is dead.
+   */
   readonly result?: Result;
   /** Why there's no result, if it couldn't be stored or has been lost. */
   readonly resultOmittedReason?: string;
