@@ -10,7 +10,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { requireStorage, waitForRuntime, withStorage } from "../../connect/connect.ts";
 import { reportDamage, warnNotRunning } from "../../connect/notes.ts";
-import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
+import { type CommandContext, jsonVersion, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { eventJson, formatEventLine, type PrintableEvent } from "../../format/timer-text.ts";
 import { displayZone, formatLocalTime, parseTimeOption } from "../../format/times.ts";
@@ -41,10 +41,8 @@ export async function events(context: CommandContext, options: EventsOptions): P
   const filter = { types: expandTypes(options.type), timerId: options.timer };
 
   const zone = displayZone(context);
-  // Internal: `replayInChildProcess` sets this, so that results keep their types.
-  const isTagged = process.env.KRON_REPLAY_JSON === "tagged";
   const printEvent: PrintEvent = (event) => {
-    if (isTagged) output.jsonLine(toJsonValue(eventJson(event), "tagged") as object);
+    if (isForServer()) output.jsonLine(toJsonValue(eventJson(event), "tagged") as object);
     else if (output.options.isJson) output.jsonLine(eventJson(event));
     else output.line(formatEventLine(event, zone, output));
   };
@@ -57,6 +55,11 @@ export async function events(context: CommandContext, options: EventsOptions): P
 
   const includesPast = [options.limit, options.since, options.after].some((option) => option !== undefined);
   return follow(context, filter, includesPast ? past : undefined, printEvent);
+}
+
+/** `replayInChildProcess` needs results to keep their types, and has to count the hidden events to give the rest their IDs. */
+function isForServer(): boolean {
+  return process.env.KRON_REPLAY_JSON === "tagged";
 }
 
 /** Converts the options to a range of past events. Defaults to the last 20. */
@@ -99,8 +102,11 @@ async function printPast(context: CommandContext, query: ReplayQuery, printEvent
 async function replay(context: CommandContext, query: ReplayQuery, printEvent: PrintEvent) {
   const { replayEvents } = await import("../../../src/host/storage/replay-events.ts");
   const { output } = context;
+  const onHidden = (index: number): void => {
+    if (isForServer()) output.jsonLine({ version: jsonVersion, index, type: "HIDDEN" });
+  };
   const { readResult, pruned } = await withStorage(context, async (storage) => {
-    const result = await replayEvents((watch) => storage.replay(watch), query, printEvent);
+    const result = await replayEvents((watch) => storage.replay(watch), query, printEvent, onHidden);
     await result.readResult.close();
     return result;
   });

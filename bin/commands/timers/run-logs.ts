@@ -247,7 +247,7 @@ async function* readOutput(
   const clock = systemClock();
   const runtime = isShared(context) ? await findRuntime(context) : undefined;
   if (runtime === undefined) {
-    if (context.store !== undefined) return;
+    if (context.store !== undefined || !(await hasRun(context, run.timerId, run.runId))) return;
     const path = runLogPath(context.dataDir, run.timerId, run.runId);
     return yield* isComplete === undefined ? readRunLog(path) : followLog(path, { clock, isComplete });
   }
@@ -276,7 +276,17 @@ async function runsWithOutput(context: CommandContext, timerId: string): Promise
     ? await tryRuntime(context, ({ client }) => client.call("output.list", { timerId }))
     : undefined;
   if (listed !== undefined || context.store !== undefined) return listed ?? [];
-  return listRunLogs(context.dataDir, timerId).map(({ runId }) => runId);
+
+  const stored = listRunLogs(context.dataDir, timerId).map(({ runId }) => runId);
+  const recent = new Set((await findRuns(context, { id: timerId })).map(({ runId }) => runId));
+  const runIds: string[] = [];
+  for (const runId of stored) if (recent.has(runId) || (await hasRun(context, timerId, runId))) runIds.push(runId);
+  return runIds;
+}
+
+/** The files outlive a job that has been removed or has expired, but nothing may show them. */
+async function hasRun(context: CommandContext, id: string, runId: string): Promise<boolean> {
+  return (await findRuns(context, { id, runId })).length > 0;
 }
 
 async function parseRunOption(context: CommandContext, id: string, text: string): Promise<string> {

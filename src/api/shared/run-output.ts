@@ -4,6 +4,7 @@
  */
 
 import type { InputOf } from "../../contract/operations.ts";
+import { newestRun } from "../../core/model/runs/history.ts";
 import { formatRunId, parseRunId } from "../../core/model/runs/run.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import { runLogPath } from "../../output/run-log-paths.ts";
@@ -11,6 +12,7 @@ import { followLog, listRunLogs, readLastLines, readLogAt, readRunLog } from "..
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
+import { RemovedJobs } from "./removed-jobs.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
 type OutputContext = Pick<ServedRuntime, "dataDir" | "cluster">;
@@ -49,9 +51,21 @@ async function queryAllNodes<Response>(context: OutputContext, query: OutputQuer
 }
 
 /** Returns the IDs of a timer's runs that have output, newest first. */
-export async function listOutput(context: OutputContext, { timerId }: InputOf<"output.list">): Promise<string[]> {
-  const runIds = await queryAllNodes<string[]>(context, { kind: "list", timerId });
-  return [...new Set(runIds.flat())].sort().reverse();
+export async function listOutput(runtime: ServedRuntime, { timerId }: InputOf<"output.list">): Promise<string[]> {
+  const stored = await queryAllNodes<string[]>(runtime, { kind: "list", timerId });
+  const runIds: string[] = [];
+  for (const runId of [...new Set(stored.flat())].sort().reverse()) {
+    if (await hasRun(runtime, timerId, parseRunId(runId) ?? 0)) runIds.push(runId);
+  }
+  return runIds;
+}
+
+/** The files outlive a job that has been removed or has expired, but nothing may show them. */
+async function hasRun(runtime: ServedRuntime, timerId: string, run: number): Promise<boolean> {
+  if (runtime.engine.state.runs.has(run)) return true;
+
+  const row = await newestRun(runtime.history, { timerId, run });
+  return row !== undefined && !(await new RemovedJobs(runtime).hasRow(row));
 }
 
 /** Returns the last `lines` lines of a run's output. */
@@ -72,14 +86,15 @@ export async function tailOutput(
  * Yields a run's output. With `follow`, keeps going until the run finishes or `signal` is aborted. Throws
  * `KRON_RUN_NOT_FOUND`.
  */
-export function readOutput(
+export async function readOutput(
   runtime: ServedRuntime,
   { timerId, runId, follow = false }: InputOf<"run.output">,
   signal: AbortSignal,
-): Iterable<Uint8Array> | AsyncIterable<Uint8Array> {
+): Promise<Iterable<Uint8Array> | AsyncIterable<Uint8Array>> {
   const run = parseRunId(runId);
   if (run === undefined)
     throw new KronError("KRON_RUN_NOT_FOUND", `Expected a run ID such as ${formatRunId(1)}, got ${describe(runId)}`);
+  if (!(await hasRun(runtime, timerId, run))) return [];
 
   // An attempt's output reaches the file before its result is recorded.
   const isComplete = (): boolean => !follow || signal.aborted || runtime.engine.state.runs.get(run) === undefined;

@@ -1,5 +1,6 @@
 /**
- * Recreates past events from the journal: the same events, in the same order, that the runtime emitted.
+ * Recreates past events from the journal: the same events, in the same order, that the runtime emitted, apart from
+ * those of the jobs that have since been removed.
  *
  * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. A server
  * runs that command in a child process instead, so its jobs aren't delayed.
@@ -10,9 +11,11 @@ import { createInterface } from "node:readline";
 import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
 import { createPositionCounter, type EventPosition, isAfter } from "../../contract/events/event-position.ts";
 import type { EventType } from "../../contract/events/event-types.ts";
+import type { LogRecord } from "../../core/model/record.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
 import { storedIdOf, typeOfEvent } from "../../engine/events/event-hub.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
+import { Removals } from "../../engine/events/removals.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inheritableEnvironment } from "../../runners/environment.ts";
 import { bundledHint, packageFile } from "../../system/process/package-files.ts";
@@ -40,6 +43,8 @@ export interface ReplayedEvent {
   readonly index: number;
 }
 
+type ClosableResult = DirectoryReadResult & { close(): Promise<void> };
+
 /** A replay's result, apart from the events themselves. */
 export interface ReplayResult<ReadResult> {
   /** The caller must close its snapshot. */
@@ -48,12 +53,21 @@ export interface ReplayResult<ReadResult> {
   readonly pruned: Readonly<Record<"firstIndex" | "lastIndex" | "prunedUntilMs", number>> | undefined;
 }
 
-/** Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given. */
-export async function replayEvents<ReadResult extends DirectoryReadResult>(
+/**
+ * Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given.
+ * Without a limit, `onHidden` gets the entry of each event that's left out, for a caller that counts positions.
+ */
+export async function replayEvents<ReadResult extends ClosableResult>(
   read: (options: ReadDirectoryOptions) => Promise<ReadResult>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
   onEvent: (event: ReplayedEvent) => void,
+  onHidden?: (index: number) => void,
 ): Promise<ReplayResult<ReadResult>> {
+  // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't
+  // say so yet.
+  const withUncommitted = Number.isFinite(untilIndex);
+  const removals = await findRemovals(read, withUncommitted);
+
   let reportedUntil = after;
   let latest: ReplayedEvent[] = [];
   let firstIndex: number | undefined;
@@ -73,10 +87,13 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
 
         const position = nextPosition(index);
         if (!isAfter(position, reportedUntil)) return;
+
+        const isHidden = removals.hides(event, index);
         if (limit === undefined) {
           reportedUntil = position;
-          onEvent({ type, event, index });
-        } else if (latest.push({ type, event, index }) >= 2 * limit) latest = latest.slice(-limit);
+          if (isHidden) onHidden?.(index);
+          else onEvent({ type, event, index });
+        } else if (!isHidden && latest.push({ type, event, index }) >= 2 * limit) latest = latest.slice(-limit);
       },
     };
 
@@ -87,9 +104,7 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
     };
   };
 
-  // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't
-  // say so yet.
-  const readResult = await read({ onReplayStart, withUncommitted: Number.isFinite(untilIndex) });
+  const readResult = await read({ onReplayStart, withUncommitted });
   for (const event of latest.slice(-(limit ?? 0))) onEvent(event);
 
   const lastIndex = Math.min(firstIndex === undefined ? readResult.state.appliedIndex : firstIndex - 1, untilIndex);
@@ -97,6 +112,21 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
   const isPruned =
     lastIndex > after.index && prunedUntilMs >= sinceMs && (limit === undefined || latest.length < limit);
   return { readResult, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
+}
+
+/** A removal comes after the events that it hides, so finding them takes a pass of its own. */
+async function findRemovals(
+  read: (options: ReadDirectoryOptions) => Promise<ClosableResult>,
+  withUncommitted: boolean,
+): Promise<Removals> {
+  const removals = new Removals();
+  const onApplied: OnApplied = ({ appliedIndex }, entry, { outcomes }) => {
+    for (const [at, outcome] of outcomes.entries()) removals.add(appliedIndex, entry[at + 1] as LogRecord, outcome);
+  };
+
+  const result = await read({ onReplayStart: () => onApplied, withUncommitted });
+  await result.close();
+  return removals;
 }
 
 /** Matches a line from `kron events --jsonl`. Code that NODE_OPTIONS preloads may print too. */
@@ -139,6 +169,8 @@ function programPath(): string {
 function parseLine(line: string): JournalEvent {
   const { version: _, index, ...event } = JSON.parse(line);
   for (const name of Object.keys(event)) event[name] = fromTaggedJson(event[name]);
+
+  if (event.type === "HIDDEN") return { kind: "hidden", index };
 
   const { firstIndex, lastIndex } = event;
   return event.type === "DROPPED" ? { kind: "dropped", firstIndex, lastIndex } : { kind: "event", index, event };

@@ -1,8 +1,8 @@
 /** Tests `kron timer logs` against both stopped and live runtimes. */
 
 import { spawn } from "node:child_process";
-import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { appendFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { createLogRenderer } from "../../../bin/commands/process/app-logs.ts";
 import { Output } from "../../../bin/format/output.ts";
@@ -94,13 +94,10 @@ test("omits the context.log hint for a command with no output", async () => {
   assert.match(kron(["timer", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
 });
 
-test("still shows a removed timer's output", async () => {
-  const dataDir = await exampleDirectory();
-  const path = runLogPath(dataDir, "removed", "run_0000000001");
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(path, "kept\n");
-  assert.is(kron(["timer", "logs", "removed", "--data-dir", dataDir]).stdout, "kept\n");
-  rmSync(join(dataDir, "logs"), { recursive: true });
+test("still shows a removed timer's output, since its jobs outlive it", async () => {
+  const { dataDir } = await commandDirectory("echo kept");
+  assert.is(kron(["timer", "remove", "Sends:mail", "--data-dir", dataDir]).exitCode, 0);
+  assert.is(kron(["timer", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "kept\n");
 });
 
 test("-f follows every attempt until the run finishes", async () => {
@@ -248,15 +245,13 @@ test("--json splits long lines instead of buffering them, and includes every mar
 });
 
 test("shows a placeholder for a marker's out-of-range time", async () => {
-  const dataDir = await exampleDirectory();
-  const path = runLogPath(dataDir, "strange", "run_0000000001");
-  mkdirSync(dirname(path), { recursive: true });
+  const { dataDir, runIds } = await commandDirectory("echo");
+  const path = runLogPath(dataDir, "Sends:mail", runIds[1] ?? "");
   writeFileSync(path, encodeMarker({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
   appendFileSync(path, encodeMarker({ kind: "truncated", maxBytes: 9 }));
-  const { exitCode, stderr } = kron(["timer", "logs", "strange", "--data-dir", dataDir]);
+  const { exitCode, stderr } = kron(["timer", "logs", "Sends:mail", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
-  assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output truncated at 9 bytes\n");
-  rmSync(join(dataDir, "logs"), { recursive: true });
+  assert.is(stderr, `--- ${runIds[1]}, attempt 1, ?\n--- output truncated at 9 bytes\n`);
 });
 
 test.run();
