@@ -83,7 +83,7 @@ class TreeChecker {
       [20, () => this.#retry(failed)],
       [10, () => this.#retry(failed, random.pick(["keepProgress", "startOver", "from"] as const))],
       [20, () => this.#cancel(random.chance(0.6) ? waiting : random.pick(jobs))],
-      [6, () => this.#change("remove", random.chance(0.4) ? waiting : random.pick(jobs))],
+      [10, () => this.#change("remove", random.chance(0.4) ? waiting : random.pick(jobs))],
       [4, () => this.#change("dismiss", failed)],
       [17, () => this.#disturbWait(waiting)],
       [10, () => this.#injectFault(running)],

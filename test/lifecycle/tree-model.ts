@@ -100,10 +100,14 @@ export class TreeJob {
   }
 
   remove(): Verdict {
-    if (this.state === "running") return "KRON_JOB_STATE";
+    const tree = this.#jobs.filter((job) => job.#isOrDescendsFrom(this));
+    if (tree.some(({ state }) => state === "running")) return "KRON_JOB_STATE";
 
     this.cancel(false);
-    this.state = "removed";
+    for (const job of tree) {
+      job.cancel(false);
+      job.state = "removed";
+    }
     return "ok";
   }
 
@@ -132,6 +136,11 @@ export class TreeJob {
   restart(option: "from" | "startOver"): void {
     this.#forget(option);
     this.#start();
+  }
+
+  #isOrDescendsFrom(ancestor: TreeJob): boolean {
+    if (this === ancestor) return true;
+    return this.parent === undefined ? false : this.parent.#isOrDescendsFrom(ancestor);
   }
 
   /** Whether its parent may have acted on its failure, or no longer wants it done. */

@@ -18,6 +18,7 @@ import { commitBatch } from "../../engine/commands/enqueue/commit-batch.ts";
 import { parseJobRegistration } from "../../engine/commands/enqueue/parse-job.ts";
 import { planBatch } from "../../engine/commands/enqueue/plan-batch.ts";
 import { validateBatch } from "../../engine/commands/enqueue/validate-batch.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
@@ -100,15 +101,21 @@ function createChildren(engine: Engine, line: readonly Run[], input: Input, reco
   const nowMs = engine.clock.nowMs();
   const { tenant, name: prefix } = splitScopedId(fieldsOf(record).prefix);
   const traceparent = parseTraceparent(input.traceparent);
+  const inherited = line.map(({ timerIndex }) => engine.state.timers.groups.get(timerIndex)).find(Boolean);
   const jobs = parseJobs(input.jobs, systemRandom()).map(({ options }, index) => {
     const job = parseJobRegistration(prefix + index, options, engine.recurrences, nowMs);
-    return { ...job, id: scopedId(tenant, job.id), traceparent };
+    return withGroup(engine, { ...job, id: scopedId(tenant, job.id), traceparent }, inherited);
   });
 
   validateBatch(jobs);
   const groups = jobs.map((job) => orderedGroupOf(engine, job));
   rejectDeadlock(engine, line, groups);
   return commitBatch(engine, planBatch(engine, jobs, () => false).changes, undefined, record);
+}
+
+/** A customer's filter has to find the children of their jobs, but in an ordered queue, a group could deadlock them. */
+function withGroup(engine: Engine, child: Registration, group: string | undefined): Registration {
+  return child.group === undefined && orderedGroupOf(engine, child) === undefined ? { ...child, group } : child;
 }
 
 /** The job was accepted, so it waits for room instead of dying. */

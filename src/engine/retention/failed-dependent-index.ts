@@ -1,24 +1,18 @@
 /**
  * Finds the history rows of the jobs that died because of a dependency. The history can't be searched that way, and
- * scanning it for each retry would be quadratic. There may be millions, so this is a chained hash table in columns.
+ * scanning it for each retry would be quadratic.
  */
 
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { dependentFields } from "../../core/model/timers/dependent.ts";
 import { floatColumn } from "../../core/state/column.ts";
-import { stableHash } from "../../primitives/hash.ts";
+import { hashOfId, RowIndex } from "./row-index.ts";
 
-const bucketCount = 2 ** 17;
-
-/** Has one edge for each dependency of each such row. Edges are numbered from 1. */
+/** Has one edge for each dependency of each such row. */
 export class FailedDependentIndex {
-  readonly #firstEdgeByBucket = floatColumn();
-  readonly #nextEdge = floatColumn();
-  readonly #dependencyHash = floatColumn();
+  readonly #rows = new RowIndex();
   readonly #dependentHash = floatColumn();
-  readonly #row = floatColumn();
-  #edgeCount = 0;
   #indexedThroughRow = 0;
 
   /** Adds the rows that are new since the last call. Calls must not overlap. Rejects with a history read error. */
@@ -37,12 +31,11 @@ export class FailedDependentIndex {
     const rows = new Set<number>();
 
     // The set grows as dependents are found.
-    const reached = new Set(ids.map(hashOf));
+    const reached = new Set(ids.map(hashOfId));
     for (const hash of reached) {
-      for (let edge = this.#firstEdgeByBucket.get(hash % bucketCount); edge !== 0; edge = this.#nextEdge.get(edge)) {
-        if (this.#dependencyHash.get(edge) !== hash) continue;
+      for (const edge of this.#rows.edgesOf(hash)) {
         reached.add(this.#dependentHash.get(edge));
-        rows.add(this.#row.get(edge));
+        rows.add(this.#rows.rowOf(edge));
       }
     }
     return rows;
@@ -54,22 +47,9 @@ export class FailedDependentIndex {
     const { phase, dependencies } = dependentFields(row.detail.dependencies);
     if (phase !== "failed") return;
 
-    const dependentHash = hashOf(row.timerId);
+    const dependentHash = hashOfId(row.timerId);
     for (const [id, status] of dependencies) {
-      if (status === Status.COMPLETED) continue;
-
-      const hash = hashOf(id);
-      const edge = ++this.#edgeCount;
-      this.#dependencyHash.set(edge, hash);
-      this.#dependentHash.set(edge, dependentHash);
-      this.#row.set(edge, row.seq);
-      this.#nextEdge.set(edge, this.#firstEdgeByBucket.get(hash % bucketCount));
-      this.#firstEdgeByBucket.set(hash % bucketCount, edge);
+      if (status !== Status.COMPLETED) this.#dependentHash.set(this.#rows.add(hashOfId(id), row.seq), dependentHash);
     }
   }
-}
-
-/** A 52-bit hash. A collision only adds rows to a result. */
-function hashOf(id: string): number {
-  return (stableHash(id, 1) >>> 12) * 2 ** 32 + stableHash(id, 2);
 }

@@ -1,6 +1,7 @@
 /** The jobs that another job has invoked. See `apply-children.ts` for how they change. */
 
 import { ChurnMap } from "../../../primitives/churn-map.ts";
+import { getOrCreate } from "../../../primitives/maps.ts";
 import type { CancelMode } from "../../model/record.ts";
 
 /** A child's map entry and its string's header. */
@@ -13,6 +14,8 @@ export class ChildTable {
   /** Their approximate size, on the heap or in a snapshot. */
   bytes = 0;
   readonly #parentIds = new ChurnMap<number, string>();
+  /** Only removals need this, so it's built by the first `childrenOf`. */
+  #byParentId: Map<string, Set<number>> | undefined;
 
   get size(): number {
     return this.#parentIds.size;
@@ -27,10 +30,24 @@ export class ChildTable {
     return this.parentIdOf(timerIndex) !== undefined;
   }
 
+  /** Returns the children of the jobs that have this ID, in every tenant. */
+  childrenOf(parentId: string): number[] {
+    if (this.#byParentId === undefined) {
+      this.#byParentId = new Map();
+      for (const [timerIndex, id] of this.#parentIds) this.#link(timerIndex, id);
+    }
+    return [...(this.#byParentId.get(parentId) ?? [])];
+  }
+
   /** The job mustn't be a child already. */
   add(timerIndex: number, parentId: string): void {
     this.#parentIds.set(timerIndex, parentId);
     this.bytes += childOverheadBytes + parentId.length;
+    this.#link(timerIndex, parentId);
+  }
+
+  #link(timerIndex: number, parentId: string): void {
+    if (this.#byParentId !== undefined) getOrCreate(this.#byParentId, parentId, () => new Set()).add(timerIndex);
   }
 
   delete(timerIndex: number): void {
@@ -40,5 +57,11 @@ export class ChildTable {
     this.#parentIds.delete(timerIndex);
     this.abandoned.delete(timerIndex);
     this.bytes -= childOverheadBytes + parentId.length;
+
+    const siblings = this.#byParentId?.get(parentId);
+    siblings?.delete(timerIndex);
+    // Without children, there's nothing to keep up to date.
+    if (this.size === 0) this.#byParentId = undefined;
+    else if (siblings?.size === 0) this.#byParentId?.delete(parentId);
   }
 }

@@ -1,0 +1,119 @@
+/**
+ * Finds every child that a job has ever had. Its ledger won't do, because a restart forgets calls, so this goes by each
+ * child's `parentId`. The history can't be searched that way, and scanning it for each removal would be quadratic, so
+ * the first one that needs to builds an index.
+ */
+
+import { lookupId, splitScopedId, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
+import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
+import type { State } from "../../core/state/state.ts";
+import { asBuffer } from "../../core/values/built-ins.ts";
+import { hashOfId, RowIndex } from "./row-index.ts";
+
+/** Pruned rows stay in the index, so it starts over once it has doubled, and grown by this much. */
+const maxStaleEdges = 100_000;
+const parentIdKey = new TextEncoder().encode("parentId");
+
+export class ChildFinder {
+  readonly #state: State;
+  readonly #history: () => HistorySource;
+  #index = new RowIndex();
+  #indexedThroughRow = 0;
+  #maxEdges = Number.POSITIVE_INFINITY;
+  #lastUpdate: Promise<unknown> = Promise.resolve();
+
+  constructor(state: State, history: () => HistorySource) {
+    this.#state = state;
+    this.#history = history;
+  }
+
+  /** Whether `childrenOf` is worth calling. It's false for a job that has never run. */
+  mayHaveChildren(id: string): boolean {
+    const { timers, tombstones, runs } = this.#state;
+    const timerIndex = timers.indexOf(id);
+    if (timerIdOfJob(id) !== undefined || tombstones.get(id) !== undefined) return true;
+    if (timerIndex === undefined || !this.#state.isJob(timerIndex)) return false;
+
+    const hasLedger = runs.ofTimer(timerIndex).some(({ metadata }) => metadata?.ledger !== undefined);
+    return hasLedger || timers.lastFinishedAtMs.get(timerIndex) !== 0;
+  }
+
+  /** Returns the IDs of a job's children, whether or not they've been evicted. Rejects with a history read error. */
+  async childrenOf(id: string): Promise<string[]> {
+    const { timers } = this.#state;
+    const { tenant, name } = splitScopedId(id);
+    const inMemory = timers.children.childrenOf(name).filter((timerIndex) => timers.tenantOf(timerIndex) === tenant);
+    const ids = new Set(inMemory.map((timerIndex) => timers.ids.read(timerIndex)));
+    if (ids.size === 0 && !(await this.#mayHaveInvoked(id))) return [];
+
+    const index = await this.#updateIndex();
+    for (const edge of index.edgesOf(hashOfId(id))) {
+      const row = await this.#readRow(index.rowOf(edge));
+      if (row !== undefined && parentIdOf(row) === id && this.#isStillChild(row)) ids.add(row.timerId);
+    }
+    return [...ids];
+  }
+
+  /** Most jobs have one row, which shows that they made no call. That spares them the index. */
+  async #mayHaveInvoked(id: string): Promise<boolean> {
+    if (!this.mayHaveChildren(id)) return false;
+
+    const { timers, tombstones } = this.#state;
+    const timerIndex = timers.indexOf(id);
+    const evicted = tombstones.get(id);
+    const isOnlyRow =
+      timerIndex === undefined
+        ? evicted?.rowCount === 1
+        : evicted === undefined && timers.historyCount.get(timerIndex) === 1 && timers.liveRuns.get(timerIndex) === 0;
+    if (!isOnlyRow) return true;
+
+    const row = await this.#readRow(evicted?.lastRow ?? timers.lastRow.get(timerIndex as number));
+    return row === undefined || (row.detail?.calls ?? row.detail?.ledger ?? row.detail?.keyRun) !== undefined;
+  }
+
+  /** A request may have reused its ID. */
+  #isStillChild({ timerId, seq, detail }: FinishedRun): boolean {
+    const { timers, tombstones } = this.#state;
+    const timerIndex = timers.indexOf(timerId);
+    if (timerIndex === undefined) return tombstones.get(timerId)?.lastRow === seq;
+    return timers.children.parentIdOf(timerIndex) === detail?.parentId;
+  }
+
+  #readRow(seq: number): Promise<FinishedRun | undefined> {
+    return newestRun(this.#history(), { above: seq - 1, below: seq + 1, includesExpired: true });
+  }
+
+  #updateIndex(): Promise<RowIndex> {
+    const updated = this.#lastUpdate.then(() => this.#indexNewRows());
+    // The caller handles the error.
+    this.#lastUpdate = updated.catch(() => undefined);
+    return updated;
+  }
+
+  async #indexNewRows(): Promise<RowIndex> {
+    if (this.#index.size > this.#maxEdges) {
+      this.#index = new RowIndex();
+      this.#indexedThroughRow = 0;
+    }
+
+    const history = this.#history();
+    const range = { above: this.#indexedThroughRow, below: history.count + 1 };
+    const mayContain = (bytes: Uint8Array): boolean => asBuffer(bytes).includes(parentIdKey);
+    for await (const { rows } of history.read({ ...range, mayContain, includesExpired: true })) {
+      for (const row of rows) {
+        const parentId = parentIdOf(row);
+        if (parentId !== undefined) this.#index.add(hashOfId(parentId), row.seq);
+      }
+    }
+
+    if (range.above === 0) this.#maxEdges = 2 * this.#index.size + maxStaleEdges;
+    this.#indexedThroughRow = range.below - 1;
+    return this.#index;
+  }
+}
+
+/** Includes the tenant. */
+function parentIdOf(row: FinishedRun): string | undefined {
+  const name = row.detail?.parentId;
+  return name === undefined ? undefined : lookupId(tenantOf(row.timerId), name);
+}
