@@ -26,6 +26,13 @@ export function hasReference(text: string): boolean {
   return [...text.matchAll(referencePattern)].some(([reference]) => !reference.startsWith("$$"));
 }
 
+/** Returns the values of the variables that `text` refers to. */
+export function referencedValues(text: string, environment: Environment): string[] {
+  return [...text.matchAll(referencePattern)].flatMap(([reference, name = ""]) =>
+    reference.startsWith("$$") ? [] : (environment[name] ?? []),
+  );
+}
+
 /** Returns the variables that `text` refers to but that aren't available in `environment`. */
 export function missingVariables(text: string, environment: Environment): string[] {
   return [...text.matchAll(referencePattern)].flatMap(([reference, name = ""]) =>

@@ -88,7 +88,10 @@ export interface TargetOptions {
 
 /** The full form of the `http` option. */
 export interface HttpOptions {
-  /** An `http:` or `https:` URL. Put credentials in the `authorization` header, not in the URL. */
+  /**
+   * An `http:` or `https:` URL. Write `${env:NAME}` to read all or part of it from an environment variable. Put a
+   * username and password in the `authorization` header, not in the URL.
+   */
   readonly url: string;
   /** GET, HEAD, POST, PUT, PATCH, DELETE, or OPTIONS. Defaults to GET, or to POST if there's a body. */
   readonly method?: string | undefined;
@@ -301,7 +304,7 @@ function parseShellCommand(value: unknown): string {
 
 function parseArguments(value: unknown): string[] {
   if (!Array.isArray(value) || value.length === 0 || value.length > maxArguments) {
-    const got = Array.isArray(value) ? `an array of length ${value.length}` : describe(value);
+    const got = Array.isArray(value) ? `an array of length ${value.length}` : describeSecret(value);
     throw optionError(
       "command",
       `Expected command to be an array of 1 to ${maxArguments} strings, got ${got}`,
@@ -328,20 +331,34 @@ function parseArgument(value: unknown, label: string): string {
   throw optionError(label, `${label} can't contain NUL characters or lone surrogates`);
 }
 
+/** Like `describe`, for a value that may hold a secret. Errors end up in logs. */
+function describeSecret(value: unknown): string {
+  return typeof value === "string" ? "a string" : describe(value);
+}
+
+/** An invalid name is often a whole `NAME=value` or `Name: value`. */
+function describeName(name: string): string {
+  return describe(name.replace(/([=:]).+/s, "$1…"));
+}
+
+function notAnObjectError(value: unknown, label: string): Error {
+  return optionError(label, `Expected ${label} to be a plain object, got ${describeSecret(value)}`);
+}
+
 function parseName(value: unknown, label: string): string {
   return parseArgument(parseNonEmptyString(value, label), label);
 }
 
 /** Sorted by name, so that the same variables always produce the same definition. */
 function parseEnv(value: unknown, label: string): Record<string, string> {
-  if (!isPlainObject(value)) throw optionError(label, `Expected ${label} to be a plain object, got ${describe(value)}`);
+  if (!isPlainObject(value)) throw notAnObjectError(value, label);
   const names = Object.keys(value).sort();
   if (names.length > maxEnvVariables)
     throw optionError(label, `Expected at most ${maxEnvVariables} variables in ${label}, got ${names.length}`);
 
   const variables = names.map((name): [string, string] => {
     if (!/^[A-Za-z_][A-Za-z0-9_]{0,255}$/.test(name) || name === "__proto__")
-      throw optionError(label, `Invalid environment variable name in ${label}: ${describe(name)}`);
+      throw optionError(label, `Invalid environment variable name in ${label}: ${describeName(name)}`);
     return [name, parseArgument(value[name], `${label}.${name}`)];
   });
   return Object.fromEntries(variables);
@@ -356,7 +373,7 @@ export function parseHttp(value: unknown, labelFor = identityLabel): HttpTarget 
   return {
     kind: "http",
     method: parseMethod(raw.method, body, labelFor),
-    url: parseUrl(raw.url, labelFor("http.url")),
+    url: parseUrlTemplate(raw.url, labelFor("http.url")),
     headers: parseHeaders(headers, labelFor("http.headers")),
     body,
     success: parseSuccess(success, labelFor("http.success")),
@@ -393,6 +410,14 @@ export function parseUrl(value: unknown, label: string): string {
   return text;
 }
 
+/** Like `parseUrl`, but any part may be a reference to an environment variable, which each attempt resolves. */
+function parseUrlTemplate(value: unknown, label: string): string {
+  const text = parseNonEmptyString(value, label);
+  const standInFor = (_: string, at: number): string => (at === 0 ? "http://host/" : "0");
+  parseUrl(text.replace(/\$\{env:[A-Za-z_]\w*\}/g, standInFor), label);
+  return text;
+}
+
 /** Validates a webhook URL, or a reference to an environment variable that holds one. Throws `KRON_OPTION_INVALID`. */
 export function parseWebhookUrl(value: unknown, label: string): string {
   return typeof value === "string" && isEnvReference(value) ? value : parseUrl(value, label);
@@ -400,7 +425,7 @@ export function parseWebhookUrl(value: unknown, label: string): string {
 
 /** Validates headers and returns them with lowercase names. Throws `KRON_OPTION_INVALID`. */
 export function parseHeaders(value: unknown, label: string): [string, string][] {
-  if (!isPlainObject(value)) throw optionError(label, `Expected ${label} to be a plain object, got ${describe(value)}`);
+  if (!isPlainObject(value)) throw notAnObjectError(value, label);
   const provided = Object.entries(value);
   if (provided.length > maxHeaders)
     throw optionError(label, `Expected at most ${maxHeaders} headers in ${label}, got ${provided.length}`);
@@ -409,7 +434,7 @@ export function parseHeaders(value: unknown, label: string): [string, string][] 
   for (const [name, text] of provided) {
     const key = name.toLowerCase();
     if (!/^[!#$%&'*+.^_`|~0-9a-z-]{1,200}$/.test(key) || key === "__proto__")
-      throw optionError(label, `Invalid header name in ${label}: ${describe(name)}`);
+      throw optionError(label, `Invalid header name in ${label}: ${describeName(name)}`);
     if (reservedHeaders.test(key))
       throw optionError(label, `${label} can't include ${key}, because Kron manages that header`);
     if (headers.has(key)) throw optionError(label, `Duplicate header: ${key}`);

@@ -6,6 +6,8 @@
  * text can come from anyone.
  */
 
+import { mapPathSecrets } from "./url-secrets.ts";
+
 export const redactedPlaceholder = "[redacted]";
 
 const secretName =
@@ -78,12 +80,14 @@ function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp
 /** `NAME=value` in a shell command. The value runs to the first unquoted space or operator. */
 const variableAssignment = /(?<![^\s;&|("'])([A-Z_][A-Z\d_]*)=((?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])+)/g;
 
-/** Like `redactText`, but also hides the value of every uppercase variable that the command line sets. */
+/** Like `redactText`, but also hides every uppercase variable that the command line sets, and tokens in URL paths. */
 export function redactCommandLine(text: string): string {
   const redacted = text.replace(variableAssignment, (match, name: string, value: string) =>
     isVariableReference(value) ? match : `${name}=${redactedPlaceholder}`,
   );
-  return redactText(redacted);
+  return redactText(redacted).replace(/https?:\/\/[^\s?"'<>|;&()]+/gi, (url) =>
+    mapPathSecrets(url, () => redactedPlaceholder),
+  );
 }
 
 /**

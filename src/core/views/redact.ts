@@ -10,6 +10,7 @@ import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } 
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
+import { mapUrlSecrets } from "./url-secrets.ts";
 
 /** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
 export function redactDefinition(definition: TimerDefinition): TimerDefinition {
@@ -21,8 +22,8 @@ export function redactDefinition(definition: TimerDefinition): TimerDefinition {
 }
 
 /**
- * Hides environment, header and query values, and arguments that look like secrets. Variable references outside the URL
- * stay visible.
+ * Hides environment, header and query values, and the arguments and path segments that look like secrets. Variable
+ * references stay visible.
  */
 export function redactTarget(target: TargetSpec): TargetSpec {
   const args = target.kind === "command" ? redactArguments(target) : [];
@@ -30,6 +31,11 @@ export function redactTarget(target: TargetSpec): TargetSpec {
     if (index !== undefined) return args[index] as string;
     return option === "http.url" ? redactUrl(text) : hide(text);
   });
+}
+
+/** Hides a URL's query values, and the parts of its path that look like tokens. */
+export function redactUrl(url: string): string {
+  return mapUrlSecrets(url, () => redactedPlaceholder);
 }
 
 /** Lists the options that contain `[redacted]`, such as `env.TOKEN`, `command[2]`, `http.url`, or `heartbeat`. */
@@ -66,21 +72,6 @@ export function redactValue(value: unknown, name = ""): unknown {
 
 function hide(value: string): string {
   return value === "" || isEnvReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedPlaceholder;
-}
-
-function redactUrl(url: string): string {
-  const at = url.indexOf("?");
-  if (at < 0) return url;
-  // A parameter without `=` is treated as a bare value.
-  const hideValue = (parameter: string): string => {
-    const start = parameter.indexOf("=") + 1;
-    return start === parameter.length ? parameter : parameter.slice(0, start) + redactedPlaceholder;
-  };
-  return `${url.slice(0, at)}?${url
-    .slice(at + 1)
-    .split("&")
-    .map(hideValue)
-    .join("&")}`;
 }
 
 function redactArguments({ command, shell }: CommandTarget): string[] {
