@@ -7,7 +7,7 @@ import type { PgPool } from "../../src/ports.ts";
  */
 export function poolWith(option: "password" | "stream", url: string): PgPool {
   const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
-  const { hostname, port, username, password } = new URL(url);
+  const { hostname, port, username, password, pathname } = new URL(url);
   const functions = { password: async () => password, stream: () => new Socket() };
-  return new Pool({ host: hostname, port, user: username, database: "postgres", [option]: functions[option] });
+  return new Pool({ host: hostname, port, user: username, database: pathname.slice(1), [option]: functions[option] });
 }

@@ -442,6 +442,19 @@ test("the documented autoscaling query counts the work that comes due or arrives
   equal(await runSample("select coalesce"), [{ jobs: "7" }]);
 });
 
+test("a queue's name that a LATIN1 database can't hold doesn't stop queue_counts", async () => {
+  await sql("create database latin template template0 encoding 'LATIN1' lc_collate 'C' lc_ctype 'C'");
+  const url = stores.url.replace(/[^/]*$/, "latin");
+  const worker = createKron({ dataDir: undefined, store: url });
+  await worker.start();
+  await worker.enqueueMany([{ task: "Büro" }, { task: "東京" }]);
+  await worker.shutdown();
+
+  const pool = poolWith("password", url) as PgPool & { end(): Promise<void> };
+  const { rows } = await pool.query("select name from kron.queue_counts order by name").finally(() => pool.end());
+  equal(rows, [{ name: "Büro" }, { name: "\\u6771\\u4eac" }]);
+});
+
 test("a script exits by itself, and its job is picked up while the leader's app is blocked", async () => {
   const worker = stores.createFactory()();
   await worker.start();

@@ -79,7 +79,7 @@ const sequelize = new Sequelize(url, { logging: false });
 await commitAndRollBack("sequelize $1 :name ?", (work) => sequelize.transaction((tx) => work(kron.within(tx))));
 await commitAndRollBack("a function", (work) => sql.begin((tx) => work(kron.within((statement) => tx.unsafe(statement)))));
 
-for (const notTransaction of [pool, sql, knex, kysely, db, source, sequelize]) {
+for (const notTransaction of [pool, sql, knex, kysely, db, source, source.manager, source.createQueryRunner(), sequelize]) {
   const isAccepted = await (async () => kron.within(notTransaction))().then(() => true, () => false);
   if (isAccepted) throw new Error("within() accepted a pool");
 }

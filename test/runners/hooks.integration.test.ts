@@ -15,9 +15,18 @@ const test = suite("webhooks and heartbeats");
 const text = "Kron: a_b has failed\n<!channel> & [x](y) @everyone";
 const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1, lastAtMs: 2, subjects: [] };
 
-async function send(rule: NotifyOptions, onStart?: (handle: AttemptHandle) => void): Promise<AttemptResult> {
+async function send(
+  rule: NotifyOptions,
+  onStart?: (handle: AttemptHandle) => void,
+  attempt = 1,
+): Promise<AttemptResult> {
   const definition = decodeDefinition(parseNotify([rule])[0]?.[0]);
-  const spec = { ...definition, payload: encodePayload(notification), idempotencyKey: "key" } as unknown as AttemptSpec;
+  const spec = {
+    ...definition,
+    payload: encodePayload(notification),
+    idempotencyKey: "key",
+    attempt,
+  } as unknown as AttemptSpec;
   const runner = new HookRunner();
   const result = await new Promise<AttemptResult>((resolve) => {
     const handle = runner.start(spec, resolve);
@@ -84,6 +93,35 @@ test("posts the notification, with the URL and headers taken from environment va
   const [{ line, headers } = assert.unreachable() as never] = hook.calls;
   assert.equal([line, headers["x-from"], headers["idempotency-key"]], ["POST /s3cret", hook.url, "key"]);
   assert.equal(hook.notifications, [notification]);
+});
+
+test("a Teams card fits its size limit, and keeps every line", () => {
+  for (const character of ["x", "東", "\u0001"]) {
+    const text = Array.from({ length: 22 }, (_, n) => `timer${n}: ${character.repeat(2_000)}`).join("\n");
+    const card = JSON.stringify(createBody("teams", { ...notification, text }));
+    assert.equal([Buffer.byteLength(card) <= 28_000, card.match(/timer\d+: /g)?.length], [true, 22]);
+  }
+});
+
+test("asks Discord to confirm that it saved the message", async () => {
+  const hook = await HookServer.start();
+  await send({ http: `${hook.url}?thread_id=7`, format: "discord" });
+  assert.is(hook.calls[0]?.line, "POST /s3cret?thread_id=7&wait=true");
+});
+
+test("stops retrying a webhook that's gone", async () => {
+  const hook = await HookServer.start();
+  for (const [status, format, attempt, noRetry] of [
+    [404, "discord", 1, true],
+    [410, "json", 1, true],
+    [404, "json", 1, undefined],
+    [404, "json", 8, true],
+    [500, "slack", 8, undefined],
+  ] as const) {
+    hook.respond = (response) => void response.writeHead(status).end();
+    const result = (await send({ http: hook.url, format }, undefined, attempt)) as { error: { details: object } };
+    assert.equal(result.error.details, { status, ...(noRetry && { noRetry }) });
+  }
 });
 
 test("a failure never includes the URL or the response body", async () => {

@@ -6,7 +6,7 @@
  * while no runtime is running.
  */
 
-import { type CallToolResult, Server, type Tool } from "@modelcontextprotocol/server";
+import { type CallToolResult, ProtocolError, ProtocolErrorCode, Server, type Tool } from "@modelcontextprotocol/server";
 import { serveStdio } from "@modelcontextprotocol/server/stdio";
 import { filterFields } from "../../../src/contract/operations/fields.ts";
 import type { Operation } from "../../../src/contract/operations/operation.ts";
@@ -102,7 +102,7 @@ export async function mcp(
   let lastChange: Promise<unknown> = Promise.resolve();
   const call = (name: string, args: unknown, signal: AbortSignal): Promise<CallToolResult> => {
     const exposed = exposedTools.find(({ tool }) => tool.name === name);
-    if (exposed === undefined) return Promise.resolve(errorResult(unknownToolError(name, exposedTools)));
+    if (exposed === undefined) throw unknownToolError(name, exposedTools);
 
     const execute = () => callTool(context, exposed, args, signal).then(successResult).catch(errorResult);
     if (exposed.tool.annotations?.readOnlyHint === true) return execute();
@@ -196,7 +196,8 @@ function unknownToolError(name: string, exposedTools: readonly ExposedTool[]): E
           name,
           exposedTools.map(({ tool }) => tool.name),
         );
-  return optionError("name", `Unknown tool: ${quote(name)}`, hint);
+  const message = `Unknown tool: ${quote(name)}`;
+  return new ProtocolError(ProtocolErrorCode.InvalidParams, hint === undefined ? message : `${message}. ${hint}`);
 }
 
 async function callTool(

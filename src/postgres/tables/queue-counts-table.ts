@@ -3,6 +3,7 @@
  * never reads it.
  */
 
+import { codeOf } from "../../primitives/errors.ts";
 import type { Database } from "../database.ts";
 
 /** One queue's row. The counts are those of `QueueCounts`. */
@@ -36,6 +37,7 @@ export async function replaceQueueRows(
   epoch: number,
   rows: readonly QueueRow[],
 ): Promise<void> {
+  const names = await findStoredNames(database, rows);
   const table = `"${schema}".queue_counts`;
   const isLeader = `(select epoch = $2 from "${schema}".head)`;
   await database.query(
@@ -46,6 +48,32 @@ export async function replaceQueueRows(
      ), removed as (delete from ${table} where ${isLeader} and name not in (select name from latest))
      insert into ${table} select * from latest where ${isLeader} except select * from ${table}
      on conflict (name) do update set ${valueColumns.map((column) => `${column} = excluded.${column}`).join(", ")}`,
-    [JSON.stringify(rows), epoch],
+    [JSON.stringify(rows.map((row) => ({ ...row, name: names.get(row.name) }))), epoch],
   );
+}
+
+const untranslatableCharacter = "22P05";
+const nonAscii = /[^ -~]/g;
+const storedNames = new WeakMap<Database, ReadonlyMap<string, string>>();
+
+/** A name that the database's encoding can't hold would fail every row's update, so it's stored with `\uXXXX` escapes. */
+async function findStoredNames(database: Database, rows: readonly QueueRow[]): Promise<ReadonlyMap<string, string>> {
+  const known = storedNames.get(database);
+  const names = new Map<string, string>();
+  for (const { name } of rows) names.set(name, known?.get(name) ?? (await toStoredName(database, name)));
+  storedNames.set(database, names);
+  return names;
+}
+
+async function toStoredName(database: Database, name: string): Promise<string> {
+  const escaped = name.replace(nonAscii, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  if (escaped === name) return name;
+
+  try {
+    await database.query("select $1::text", [name]);
+    return name;
+  } catch (error) {
+    if (codeOf(error) !== untranslatableCharacter) throw error;
+    return escaped;
+  }
 }

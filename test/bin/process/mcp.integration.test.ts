@@ -62,7 +62,9 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
   match((await call("run_output", { timerId: "a", runId })).output, /^42$/m);
   is((await call("timer_get", { id: "c" })).error.code, "KRON_TIMER_NOT_FOUND");
 
-  is((await call("timer_pause", { id: "a" })).error.hint, "To make changes, start kron mcp with --allow-changes");
+  const unknownTool = await call("timer_pause", { id: "a" }).catch((error) => error);
+  is(unknownTool.code, -32_602);
+  match(unknownTool.message, "To make changes, start kron mcp with --allow-changes");
   const cancel = { action: "cancel", all: true };
   is((await call("timer_change_dry_run", cancel)).changedCount, 2);
   is((await call("timer_change_dry_run", { action: "cancel", prefix: "" })).error.code, "KRON_OPTION_INVALID");
