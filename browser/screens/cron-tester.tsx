@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { type CronSpec, dstPolicies } from "../../src/core/model/timers/definition.ts";
 import { describeEffect } from "../../src/core/time/clock-changes.ts";
 import type { Cron } from "../../src/core/time/cron.ts";
-import { rejectOpenWeekdayStep } from "../../src/core/time/cron-parse.ts";
+import { rejectAmbiguousCron } from "../../src/core/time/cron-parse.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import {
@@ -155,7 +155,7 @@ export function CronField({
 export function tryParseCron(schedule: CronSpec, id: string): { readonly cron?: Cron; readonly problem?: VNode } {
   const { expression } = schedule;
   try {
-    rejectOpenWeekdayStep(expression);
+    rejectAmbiguousCron(expression);
     return { cron: parseSchedule(schedule, id) };
   } catch (error) {
     if (!isKronError(error)) throw error;

@@ -1,5 +1,6 @@
 /** Loads and validates the configuration, merging flags, environment variables, and the config file. */
 
+import { isUtf8 } from "node:buffer";
 import { readFileSync, realpathSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, extname, join, resolve } from "node:path";
@@ -14,17 +15,19 @@ import {
   toNumberIfNumeric,
 } from "../core/options/option-parser.ts";
 import type { Zones } from "../core/time/zone.ts";
+import { rejectZoneAbbreviation } from "../core/time/zone-abbreviations.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { dataDirectory } from "../journal/fs/ownership.ts";
 import type { Clock } from "../ports.ts";
 import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
-import { parseExactJson } from "../primitives/exact-json.ts";
 import { isPlainObject } from "../primitives/guards.ts";
 import type { Environment } from "../runners/environment.ts";
+import { decodeText, undecodable } from "../system/decode-text.ts";
 import { installSpecifier } from "../system/version.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { type ConfigProblem, type ConfiguredTimer, parseConfigTimers } from "./config-timers.ts";
+import { parseJsonConfig } from "./json-config.ts";
 import { type KronOptions, kronOptionNames, parseKronOptions, type RuntimeOptions } from "./kron-options.ts";
 
 /** Where a value came from. */
@@ -164,7 +167,11 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
     const layer = layers.get(name);
     return layer === undefined ? undefined : attempt(layer.location, () => parse(layer.value, layer.location));
   };
-  const timezone = parseOption("timezone", (value, label) => zones.get(parseNonEmptyString(value, label), label).name);
+  const timezone = parseOption("timezone", (value, label) => {
+    const { name } = zones.get(parseNonEmptyString(value, label), label);
+    rejectZoneAbbreviation(name, label);
+    return name;
+  });
   const config = {
     file,
     layers,
@@ -293,7 +300,7 @@ function checkConfigFile(path: string): string {
     });
   }
 
-  const extension = extname(path);
+  const extension = extname(path).toLowerCase();
   if (![".ts", ".js", ".mjs", ".cjs", ".json", ".mts"].includes(extension)) {
     throw configFileError(path, `Expected a .ts, .js, .mjs, or .json config file, got ${extension || "no extension"}`);
   }
@@ -302,7 +309,9 @@ function checkConfigFile(path: string): string {
 }
 
 async function importConfig(file: string, clock: Clock): Promise<unknown> {
-  if (file.endsWith(".json")) return readJsonConfig(file);
+  if (/\.json$/i.test(file)) return readJsonConfig(file);
+  // Node.js reads a module as UTF-8, and silently replaces whatever isn't.
+  if (!isUtf8(readFileSync(file))) throw configFileError(file, `${file} ${undecodable}`);
   if (/\.m?ts$/.test(file) && !canStripTypes()) {
     throw configFileError(
       file,
@@ -328,9 +337,11 @@ async function importConfig(file: string, clock: Clock): Promise<unknown> {
 }
 
 function readJsonConfig(file: string): unknown {
-  const text = readFileSync(file, "utf8");
+  const text = decodeText(readFileSync(file));
+  if (text === undefined) throw configFileError(file, `${file} ${undecodable}`);
+
   try {
-    return parseExactJson(text.replace(/^\uFEFF/, ""));
+    return parseJsonConfig(text);
   } catch (cause) {
     throw configFileError(file, `Invalid JSON in ${file}: ${(cause as Error).message}`, { cause });
   }

@@ -10,6 +10,8 @@
  * A variable applies to the entries below it. Values aren't expanded.
  */
 
+import { undecodable } from "../../../src/system/decode-text.ts";
+
 /** An error in a crontab. `line` and `column` are 1-based, and columns count UTF-16 code units. */
 export interface CrontabProblem {
   readonly line: number;
@@ -70,7 +72,7 @@ const namePattern = /^[A-Za-z_][A-Za-z0-9_]*$/;
 /** Parses a crontab, collecting every error. With `isSystem`, each entry has a user field before the command. */
 export function parseCrontab(text: string, isSystem: boolean): Crontab {
   const parser = new CrontabParser(isSystem);
-  const lines = text.split("\n");
+  const lines = text.split(/\n|\r(?!\r*(?:\n|$))/);
   // A trailing newline doesn't start another line.
   if (lines.at(-1) === "") lines.pop();
   lines.forEach((line, index) => {
@@ -92,15 +94,20 @@ class CrontabParser implements Crontab {
   }
 
   parseLine(raw: string, line: number): void {
-    const text = raw.endsWith("\r") ? raw.slice(0, -1) : raw;
+    const text = raw.slice(0, raw.search(/\r|$/));
     if (text !== raw) this.carriageReturnLines.push(line);
-    const start = text.search(/[^ \t]/);
+    const start = text.search(/[^ \t\u00a0]/);
     if (start < 0 || text[start] === "#") return;
 
     if (text.length > maxLineLength) {
       this.#addProblem(line, maxLineLength + 1, `Line is too long (limit: ${maxLineLength} characters)`);
     } else if (text.includes("\0")) {
       this.#addProblem(line, text.indexOf("\0") + 1, "Line contains a NUL character");
+    } else if (text.includes("\ufffd")) {
+      this.#addProblem(line, text.indexOf("\ufffd") + 1, `Line ${undecodable}`);
+    } else if (findNoBreakSpace(text) >= 0) {
+      const hint = "Copying from a web page can add them. Replace it with a plain space";
+      this.#addProblem(line, findNoBreakSpace(text) + 1, "Line contains a no-break space (U+00A0)", hint);
     } else if (!this.#parseVariable(text, line)) {
       this.#parseEntry(text, text[start] === "-" ? start + 1 : start, line);
     }
@@ -168,6 +175,11 @@ class CrontabParser implements Crontab {
   #addProblem(line: number, column: number, message: string, hint?: string): void {
     this.problems.push({ line, column, message, ...(hint !== undefined && { hint }) });
   }
+}
+
+/** Neither cron nor a shell takes one for a space, so it's only intended inside quotes. */
+function findNoBreakSpace(text: string): number {
+  return text.replace(/"[^"]*"|'[^']*'/g, (quoted) => " ".repeat(quoted.length)).indexOf("\u00a0");
 }
 
 /** Trims a value and strips one pair of matching quotes. */

@@ -12,6 +12,7 @@ import { parseRegistration } from "../../../src/engine/commands/registration.ts"
 import type { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { voteName } from "../../../src/journal/fs/files.ts";
 import { ignoreErrors, isKronError } from "../../../src/primitives/errors.ts";
+import { createDecoder } from "../../../src/system/decode-text.ts";
 import { hostPath } from "../../../src/system/process/host-path.ts";
 import { localZoneName } from "../../../src/system/zone-source.ts";
 import { pluralize } from "../../../src/text/format.ts";
@@ -391,12 +392,8 @@ function decodeCrontab(bytes: Uint8Array, name: string): string {
       `${printable(name)} is too large (limit: ${pluralize(maxCrontabBytes, "byte")})`,
     );
   }
-  try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-  } catch {
-    // The decoder's error has no useful detail.
-    throw new CommandError(ExitCode.USAGE, `${printable(name)} isn't valid UTF-8`);
-  }
+  // Cron runs a crontab with any bytes in its comments. The parser rejects them elsewhere.
+  return createDecoder(bytes, { fatal: false }).decode(bytes);
 }
 
 /** A note on how Kron's behavior compares with cron's. `lines` is empty if it applies to the whole crontab. */

@@ -22,6 +22,7 @@ import { isPlainObject } from "../../../src/primitives/guards.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import type { Middleware } from "../../../src/runners/middleware.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
+import { decodeText, undecodable } from "../../../src/system/decode-text.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { sleep } from "../../../src/system/waiting.ts";
 import type { CommandContext, Options } from "../../context.ts";
@@ -185,7 +186,9 @@ function createTokenReader(path: string, clock: Clock): () => string {
 
 function readTrimmed(path: string): string | undefined {
   try {
-    return readFileSync(path, "utf8").trim() || undefined;
+    const text = decodeText(readFileSync(path));
+    if (text === undefined) throw new KronError("KRON_TOKEN_INVALID", `Token file ${path} ${undecodable}`);
+    return text.trim() || undefined;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
     throw error;

@@ -65,11 +65,33 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
 }
 
 /**
- * Rejects an open-ended day-of-week step such as `1/2` in new schedules, because it's ambiguous: cron-parser includes
- * Sunday, and Kron doesn't. Throws `KRON_CRON_INVALID`.
+ * Rejects a new expression that other schedulers would read differently. Stored ones keep their meaning. Throws
+ * `KRON_CRON_INVALID`.
  */
-export function rejectOpenWeekdayStep(expression: string): void {
+export function rejectAmbiguousCron(expression: string): void {
   const words = splitWords(expression);
+  rejectMisplacedQuestionMark(expression, words);
+  rejectOpenWeekdayStep(expression, words);
+}
+
+/** AWS's six fields end with the year, and one of its day fields is always `?`, which lands on our hour or month. */
+function rejectMisplacedQuestionMark(expression: string, words: readonly Word[]): void {
+  const fields = words.length === 5 ? parserFields.slice(1) : parserFields;
+  for (const [at, field] of fields.entries()) {
+    const { text = "", offset = 0 } = words[at] ?? {};
+    if (field === "dayOfMonth" || field === "dayOfWeek" || !text.includes("?")) continue;
+
+    const hint =
+      words.length === 6 && (field === "hour" || field === "month")
+        ? "With six fields, the first is the second. For an AWS expression, remove the year, and write weekdays by name"
+        : "Use * for every value";
+    const location = { field, offset: offset + text.indexOf("?"), length: 1 };
+    throw cronError(expression, location, `Invalid ${field} field: only the day fields accept "?"`, hint);
+  }
+}
+
+/** In a step such as `1/2`, cron-parser includes Sunday, and Kron doesn't. */
+function rejectOpenWeekdayStep(expression: string, words: readonly Word[]): void {
   const { text, offset } = words[words.length === 5 ? 4 : 5] ?? { text: "", offset: 0 };
   const open = /(?<![\w/-])(?!0+\/|SUN\/)(\w+)\/(\d+)/i.exec(text);
   if (open === null || /^H/i.test(open[0])) return;

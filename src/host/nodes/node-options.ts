@@ -25,6 +25,7 @@ import { tokenFileName } from "../../server/auth/token-file.ts";
 import { isLoopback } from "../../server/http/addresses.ts";
 import { httpLimits } from "../../server/http/http-limits.ts";
 import type { CredentialFiles } from "../../server/http/tls-credentials.ts";
+import { decodeText, undecodable } from "../../system/decode-text.ts";
 import { randomId } from "../../system/system.ts";
 import { clusterTokenName } from "../storage/service-files.ts";
 
@@ -270,9 +271,12 @@ function readTokenFile(path: string): string {
     );
 
   const bytes = path === "-" ? readFileSync(0) : readPrivateFile(path, maxTokenFileBytes, fileError);
-  const token = bytes?.toString("utf8").trim() ?? "";
-  if (token !== "") return token;
-  throw fileError(bytes === undefined ? "it doesn't exist" : "it's empty");
+  if (bytes === undefined) throw fileError("it doesn't exist");
+
+  const token = decodeText(bytes)?.trim();
+  if (token === undefined) throw fileError(`it ${undecodable}`);
+  if (token === "") throw fileError("it's empty");
+  return token;
 }
 
 /**
@@ -294,8 +298,9 @@ export function resolveClusterToken(
     new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
       hint: "Delete the file, and the next start will generate a new one",
     });
-  const stored = readPrivateFile(path, maxTokenFileBytes, fileError)?.toString("latin1").trim();
-  if (stored !== undefined) {
+  const bytes = readPrivateFile(path, maxTokenFileBytes, fileError);
+  if (bytes !== undefined) {
+    const stored = decodeText(bytes)?.trim() ?? "";
     if (/^[\x21-\x7e]{16,}$/.test(stored)) return { token: stored, path };
     throw fileError("it doesn't contain a valid token");
   }

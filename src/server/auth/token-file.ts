@@ -18,6 +18,7 @@ import type { Disk } from "../../ports.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { ignoreErrors, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { isPlainObject } from "../../primitives/guards.ts";
+import { decodeText, undecodable } from "../../system/decode-text.ts";
 import { hashToken } from "./secrets.ts";
 
 /** A parsed token entry. Only the secret's digest is retained. */
@@ -191,7 +192,8 @@ function readTokenText(
   if (hasModes && (stats.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
   if (stats.bytes > maxTokenFileBytes) return { reason: `it's too large (${stats.bytes} bytes)` };
 
-  const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
+  const text = decodeText(readSmallFile(disk, path) ?? new Uint8Array());
+  if (text === undefined) return { reason: `it ${undecodable}` };
   return { text, isReadableByOthers: hasModes && (stats.mode & readableByOthers) !== 0 };
 }
 

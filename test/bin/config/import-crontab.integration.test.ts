@@ -199,8 +199,8 @@ test("rejects conflicting or invalid options", () => {
   }
   const plain = ["import", "crontab", "--data-dir", fixture.dataDir, fixture.file];
   assert.match(kron(plain, { TZ: "GMT+2" }, " ").stderr, /This machine's time zone .*: TZ=GMT\+2\n.*--tz/);
-  writeFileSync(fixture.file, Buffer.from([0xff, 0xfe]));
-  assert.match(kron(importArgs(fixture, fixture.file)).stderr, /isn't valid UTF-8/);
+  writeFileSync(fixture.file, Buffer.from("0 3 * * * echo Büro\n", "latin1"));
+  assert.match(kron(importArgs(fixture, fixture.file)).stdout, /line 1, .*isn't valid UTF-8/);
 });
 
 test("kron import still accepts JSON Lines files", () => {
