@@ -3,8 +3,6 @@
 import { decodeTenant, decodeTenantScope, lookupId, tenantOf, timerIdOfJob } from "../core/model/ids.ts";
 import type { ParsedDependsOn } from "../core/options/depends-on.ts";
 import type { Scope } from "../primitives/admission-queue.ts";
-import { KronError } from "../primitives/errors.ts";
-import { systemClock } from "../system/system.ts";
 
 /** The input fields that narrow down what an operation changes. */
 interface Selection {
@@ -14,8 +12,6 @@ interface Selection {
   /** The empty string selects the timers that have no tenant. */
   readonly tenant?: string | undefined;
 }
-
-const validationTimeoutMs = 30_000;
 
 /** Returns the scope of a change with this input. One that selects nothing in particular conflicts with every other. */
 export function scopeOf(input: object): Scope {
@@ -37,16 +33,4 @@ export function dependencyKeysOf({
   readonly dependsOn?: ParsedDependsOn | undefined;
 }): readonly string[] {
   return dependsOn?.jobs.flatMap((name) => lookupId(tenantOf(id), name) ?? []) ?? [];
-}
-
-/** Rejects with `KRON_PAYLOAD_INVALID` if an async schema hangs, because later calls may be waiting behind its call. */
-export function withValidationTimeout(validation: Promise<unknown>): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    const cancel = systemClock().wakeAfter(validationTimeoutMs, () => {
-      const message = `The task's schema didn't finish validating within ${validationTimeoutMs} ms`;
-      const hint = "Move slow checks into the handler, and don't make changes through Kron from a schema";
-      reject(new KronError("KRON_PAYLOAD_INVALID", message, { hint }));
-    });
-    void validation.then(resolve, reject).then(cancel);
-  });
 }

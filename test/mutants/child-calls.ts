@@ -207,7 +207,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "an async schema isn't awaited",
     file: tasks,
-    from: "await parsed",
+    from: "await withValidationTimeout(Promise.resolve(parsed))",
     to: "void Promise.resolve(parsed).catch(() => undefined)",
     killedBy: handler("given by its"),
   },

@@ -18,6 +18,7 @@ import { definitionOf, resolveTask } from "../../../core/options/job-options.ts"
 import { copyValue } from "../../../core/values/encoded-value.ts";
 import type { RawOptions } from "../../../primitives/guards.ts";
 import { isThenable } from "../../../system/waiting.ts";
+import { withValidationTimeout } from "../../validation-timeout.ts";
 
 /** What one of a definition's functions returned or threw. */
 type Answer = { readonly option: DerivedOption } & ({ readonly value: unknown } | { readonly error: LoggedError });
@@ -71,6 +72,6 @@ async function withValidation(job: RawOptions, schema: StandardSchema | undefine
   if (schema === undefined) return job;
 
   const parsed = parsePayload(schema, copyPayload(job.payload), job.task as string);
-  if (isThenable(parsed)) await parsed;
+  if (isThenable(parsed)) await withValidationTimeout(Promise.resolve(parsed));
   return { ...job, isValidated: true };
 }
