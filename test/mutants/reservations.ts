@@ -89,13 +89,13 @@ export const reservations: readonly Mutant[] = [
   {
     bug: "a start keeps its reservation of the queue's rate",
     file: "src/engine/scheduling/slots.ts",
-    from: "queueWindow?.settle(isLogged, this.#deps.clock.monotonicMs(), cost)",
+    from: "queueWindow?.settle(isLogged, this.#deps.clock.monotonicMs(), cost, sharesTurn)",
     killedBy: ["engine/scheduling/task-limits", "a rate limit holds in every sliding window, across restarts and"],
   },
   {
     bug: "a start keeps its reservation of the group's rate",
     file: "src/engine/scheduling/slots.ts",
-    from: "this.#deps.groupRates.settle(groupWindow, isLogged, cost)",
+    from: "this.#deps.groupRates.settle(groupWindow, isLogged, cost, sharesTurn)",
     killedBy: ["engine/scheduling/group-limits", "a start has to fit in both rates, and an override applies"],
   },
   {
