@@ -4,6 +4,8 @@
  * `commands/` and are loaded on demand.
  */
 
+import { leaveSupervision } from "./connect/leave-supervision.ts";
 import { main } from "./main.ts";
 
+leaveSupervision();
 await main(process.argv.slice(2));

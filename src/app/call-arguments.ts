@@ -18,6 +18,7 @@ import { isPlainObject } from "../primitives/guards.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { moduleEnqueue } from "../runners/module/module-enqueue.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
+import { findAppHome } from "../system/process/app-home.ts";
 
 /** Options for `start`. */
 export interface StartOptions {
@@ -89,7 +90,9 @@ export function parseStartOptions(
   ) {
     return { dataDir: supervision.dataDir, shouldAttach: true, signals, setup };
   }
-  return { dataDir: dataDirectory(requestedDir), shouldAttach, signals, setup };
+
+  const inheritedDir = process.env.KRON_HOME ? undefined : findAppHome();
+  return { dataDir: dataDirectory(requestedDir ?? inheritedDir), shouldAttach, signals, setup };
 }
 
 function parseSetup(value: unknown): StartSettings["setup"] {

@@ -347,6 +347,10 @@ class FakeProcesses implements ChildProcesses {
   drain(): Promise<void> {
     return Promise.resolve();
   }
+
+  interrupt(): Promise<void> {
+    return Promise.resolve();
+  }
 }
 
 class Rig {

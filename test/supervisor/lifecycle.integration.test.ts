@@ -114,13 +114,13 @@ test("an app with its own data directory runs an independent scheduler there", a
   const body = `import { Kron } from ${JSON.stringify(libraryPath)};
     const kron = new Kron({ dataDir: ${JSON.stringify(join(directory, "own"))}, snapshot: "file" });
     await kron.start();
-    console.log("own", (await kron.runtime()).dataDir, process.env.KRON_HOME);
+    console.log("own", (await kron.runtime()).dataDir);
     process.send("ready");
     process.once("SIGTERM", () => kron.shutdown());`;
   writeFileSync(script, body);
   const supervised = Supervised.start("x", [], { directory, script });
-  const [, ownDataDir, home] = await supervised.line(/\| own (\S+) (\S+)/);
-  assert.equal([ownDataDir, home], [join(directory, "own"), supervised.dataDir]);
+  const [, ownDataDir] = await supervised.line(/\| own (\S+)/);
+  assert.is(ownDataDir, join(directory, "own"));
   await supervised.line(/is ready/);
   await supervised.stop();
 });

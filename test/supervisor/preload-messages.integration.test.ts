@@ -80,6 +80,14 @@ test("doesn't ask to share an ephemeral port, a handle, or a descriptor", async 
   equal(await run(source), ["listening", "listening", "listening"]);
 });
 
+test("a socket that's named after the process marks a launcher, which may still load Kron itself", async () => {
+  const path = `${JSON.stringify(join(scratchDirectory(), "/"))} + process.pid + ".pipe"`;
+  for (const lacksSocketPassing of [false, true]) {
+    const source = `const server = net.createServer().listen(${path}, () => { loadKron(); server.close(); });`;
+    equal(await run(source, { lacksSocketPassing }), ["launcher", "main"]);
+  }
+});
+
 test("binds its own socket if the supervisor goes away before sending one", async () => {
   const port = await freePort();
   const replies: Replies = {

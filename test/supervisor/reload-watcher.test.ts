@@ -82,7 +82,7 @@ class Rig {
     };
 
     this.instances = new AppInstances({
-      processes: [{ spawn, drain: async () => undefined }],
+      processes: [{ spawn, drain: async () => undefined, interrupt: async () => undefined }],
       policy: app.policy,
       clock: new VirtualClock(),
       report: noop,

@@ -74,6 +74,7 @@ const noProcess = {
   memoryHigh: ignore,
   ready: ignore,
   exited: ignore,
+  drained: ignore,
   nextReady: ignore,
   nextExited: ignore,
   readyTimeout: ignore,
@@ -100,6 +101,7 @@ const starting: Row = {
   memoryHigh: ignore,
   ready: becomeReady,
   exited: onExited,
+  drained: ignore,
   nextReady: ignore,
   nextExited: ignore,
   readyTimeout: (context) => {
@@ -122,6 +124,7 @@ const ready: Row = {
     reloading(context, [report({ kind: "memory-high", bytes })]),
   ready: ignore,
   exited: onExited,
+  drained: ignore,
   nextReady: ignore,
   nextExited: ignore,
   readyTimeout: ignore,
@@ -143,6 +146,7 @@ const reloadingRow: Row = {
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
     actions: [report({ kind: "exited", exit }), { kind: "promote" }],
   }),
+  drained: ignore,
   nextReady: ({ child, nowMs }) => ({
     child: { ...child, state: { kind: "ready" }, readyAtMs: nowMs },
     actions: [disarm, { kind: "promote" }, report({ kind: "reloaded" })],
@@ -166,13 +170,14 @@ const stoppingRow: Row = {
   // It was asked to exit before it became ready.
   ready: ignore,
   exited: onStopped,
+  drained: ({ child, policy }) => ({ child, actions: [term, armStop(policy)] }),
   nextReady: ignore,
   nextExited: ignore,
   readyTimeout: ignore,
   // Re-arm, so that we try again if even SIGKILL doesn't work, as with a process stuck on a failed disk.
   stopTimeout: ({ child, policy }) => ({
     child,
-    actions: [report({ kind: "killed" }), kill, { kind: "arm", timer: "stopTimeout", delayMs: policy.stopTimeoutMs }],
+    actions: [report({ kind: "killed" }), kill, armStop(policy)],
   }),
   restartDue: ignore,
 };
@@ -244,6 +249,10 @@ function armReady(policy: ChildPolicy): ChildAction {
   return { kind: "arm", timer: "readyTimeout", delayMs: policy.readyTimeoutMs };
 }
 
+function armStop(policy: ChildPolicy): ChildAction {
+  return { kind: "arm", timer: "stopTimeout", delayMs: policy.stopTimeoutMs };
+}
+
 function reloadFailed(
   { child }: StepContext,
   reason: ReloadFailure,
@@ -260,11 +269,10 @@ function stopping(
   goal: "stop" | "start" | "fail",
   actions: readonly ChildAction[],
 ): ChildStep {
-  // Draining and exiting each get a full stop timeout.
-  const delayMs = actions.includes(finish) ? 2 * policy.stopTimeoutMs : policy.stopTimeoutMs;
   return {
     child: { ...child, state: { kind: "stopping", goal }, readyAtMs: undefined },
-    actions: [...actions, { kind: "arm", timer: "stopTimeout", delayMs }],
+    // The time to exit only starts once the process has drained.
+    actions: [...actions, actions.includes(finish) ? disarm : armStop(policy)],
   };
 }
 

@@ -105,10 +105,13 @@ test("a replaced process gets one stop timeout to drain and another to exit", as
   rig.last.listener.ready();
   await reloaded;
   await rig.clock.advance(9_999);
-  assert.equal(old.signals, []);
+  assert.equal([old.signals, rig.interrupted], [[], []]);
   await rig.clock.advance(1);
+  assert.equal([old.signals, rig.interrupted.length], [[], 1], "its runs are cleaning up");
+  await rig.finishInterrupt();
+  await rig.clock.advance(9_999);
   assert.equal(old.signals, ["term"]);
-  await rig.clock.advance(10_000);
+  await rig.clock.advance(1);
   assert.equal(old.signals, ["term", "kill"]);
   const stopped = rig.driver.stop();
   rig.last.exit();
@@ -130,7 +133,10 @@ test("a failed reload() rejects with the reason and keeps the old process", asyn
   await rig.clock.advance(30_000);
   await late;
   assert.is(rig.driver.current, old);
-  assert.equal(slow.signals, ["term"]);
+  assert.equal(slow.signals, [], "it may have taken runs or connections");
+  rig.drained[0]?.();
+  await rig.clock.advance(0);
+  assert.equal([slow.signals, rig.interrupted], [["term"], []]);
   await rig.clock.advance(10_000);
   assert.equal(slow.signals, ["term", "kill"]);
   assert.is(rig.driver.state, "ready");
@@ -186,10 +192,13 @@ test("restart() gives the process one stop timeout to drain and another to exit"
   const rig = await ready();
   const restarted = rig.driver.restart();
   await rig.clock.advance(9_999);
-  assert.equal(rig.last.signals, []);
+  assert.equal([rig.last.signals, rig.interrupted], [[], []]);
   await rig.clock.advance(1);
+  assert.equal([rig.last.signals, rig.interrupted.length], [[], 1], "its runs are cleaning up");
+  await rig.finishInterrupt();
+  await rig.clock.advance(9_999);
   assert.equal(rig.last.signals, ["term"]);
-  await rig.clock.advance(10_000);
+  await rig.clock.advance(1);
   assert.equal(rig.last.signals, ["term", "kill"]);
   rig.last.exit(crash);
   rig.last.listener.ready();
@@ -304,6 +313,7 @@ class Rig implements ChildProcesses {
   readonly clock = new VirtualClock();
   readonly processes: FakeProcess[] = [];
   readonly drained: (() => void)[] = [];
+  readonly interrupted: (() => void)[] = [];
   readonly reports: ChildReport["kind"][] = [];
   readonly driver: ChildDriver;
 
@@ -328,6 +338,17 @@ class Rig implements ChildProcesses {
 
   drain(): Promise<void> {
     return new Promise((resolve) => this.drained.push(resolve));
+  }
+
+  interrupt(): Promise<void> {
+    return new Promise((resolve) => this.interrupted.push(resolve));
+  }
+
+  /** Lets the interrupted runs take two seconds to stop. */
+  async finishInterrupt(): Promise<void> {
+    await this.clock.advance(2_000);
+    this.interrupted.shift()?.();
+    await this.clock.advance(0);
   }
 }
 
