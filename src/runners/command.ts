@@ -1,14 +1,12 @@
 /** Runs command targets. Each attempt is a child process in its own process group. */
 
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { encodeResult } from "../core/model/payload.ts";
 import { isInterruption } from "../core/model/runs/abort-reasons.ts";
 import type { CommandTarget } from "../core/model/timers/definition.ts";
-import { formatInstant } from "../core/time/instant.ts";
-import { decodeValue } from "../core/values/encoded-value.ts";
 import { commandName } from "../core/views/command-name.ts";
 import { redactCommandLine, redactedPlaceholder } from "../core/views/redact-text.ts";
 import { RunLogWriter } from "../output/run-log-writer.ts";
@@ -25,11 +23,12 @@ import type {
 import { assert } from "../primitives/assert.ts";
 import { quote } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
+import { spawnWithPipes } from "../system/process/real-pipes.ts";
 import { ownProcessGroup, type PendingChild, type Reaper, signalTree } from "../system/process/reaper.ts";
 import { Conditions, resolvesWithin } from "../system/waiting.ts";
-import { type Environment, inheritableEnvironment, resolveReferences } from "./environment.ts";
+import { commandEnvironment, commandInput } from "./command-input.ts";
+import type { Environment } from "./environment.ts";
 import { findFailureReason } from "./failure-reason.ts";
-import { serializePayload } from "./serialize-payload.ts";
 
 /** How long `close` waits for killed processes to exit. */
 const closeTimeoutMs = 2_000;
@@ -112,6 +111,7 @@ class CommandAttempt implements AttemptHandle {
   readonly #stderr = new TailBuffer(maxStderrBytes);
   readonly #longStderr = new TailBuffer(maxSearchedBytes);
   readonly #directory: string;
+  readonly #openStreams = new Set<Readable>();
   #child: ChildProcess | undefined;
   #release: (() => void) | undefined;
   #exit: { readonly exitCode: number | null; readonly signal: string | null } | undefined;
@@ -172,21 +172,8 @@ class CommandAttempt implements AttemptHandle {
   #spawn(env: Record<string, string>): ChildProcess {
     const { command: argv, shell } = this.#target;
     const [program = "", ...args] = argv;
-    const input = serializePayload(decodeValue(this.#spec.payload));
-
-    const child = spawn(program, args, {
-      cwd: this.#directory,
-      env,
-      shell,
-      ...ownProcessGroup,
-      stdio: [input.kind === "none" ? "ignore" : "pipe", "pipe", "pipe"],
-    });
-
-    // The program may exit without reading all of its input.
-    child.stdin?.on("error", () => undefined);
-    if (input.kind === "json") child.stdin?.write(input.bytes);
-    if (input.kind !== "none") child.stdin?.end(input.kind === "json" ? "\n" : input.bytes);
-    return child;
+    const input = commandInput(this.#target, this.#spec);
+    return spawnWithPipes(program, args, { cwd: this.#directory, env, shell, input, ...ownProcessGroup });
   }
 
   #listen(child: ChildProcess): void {
@@ -203,8 +190,8 @@ class CommandAttempt implements AttemptHandle {
     child.once("exit", (exitCode, signal) => {
       this.#exit = { exitCode, signal };
       this.#cancelDrain = this.#deps.clock.wakeAfter(drainMs, () => this.#onClosed());
+      if (this.#openStreams.size === 0) this.#onClosed();
     });
-    child.once("close", () => this.#onClosed());
   }
 
   /**
@@ -212,12 +199,20 @@ class CommandAttempt implements AttemptHandle {
    * prints.
    */
   #read(stream: Readable | null, ...tails: TailBuffer[]): void {
-    stream?.on("data", (bytes: Buffer) => {
+    // The streams may be missing if the process failed to start.
+    if (!stream) return;
+
+    this.#openStreams.add(stream);
+    stream.once("close", () => {
+      this.#openStreams.delete(stream);
+      if (this.#openStreams.size === 0) this.#onClosed();
+    });
+    stream.on("data", (bytes: Buffer) => {
       for (const tail of tails) tail.add(bytes);
       this.#log.write(bytes);
     });
     // Only the process's exit determines the outcome.
-    stream?.on("error", () => undefined);
+    stream.on("error", () => undefined);
   }
 
   #onClosed(): void {
@@ -278,39 +273,6 @@ class CommandAttempt implements AttemptHandle {
 /** Whether `path` is usable as a working directory. `path/.` only resolves if we have permission to enter it. */
 function canEnter(path: string): boolean {
   return isAbsolute(path) && existsSync(`${path}/.`);
-}
-
-/**
- * Merges Kron's environment (minus its secrets), the target's `env`, and the variables that describe the run, in that
- * order.
- */
-function commandEnvironment(
-  target: CommandTarget,
-  spec: AttemptSpec,
-  environment: Environment,
-): Record<string, string> {
-  const variables = inheritableEnvironment(environment);
-  for (const [name, text] of Object.entries(target.env)) {
-    variables[name] = resolveReferences(text, environment, `env.${name}`);
-  }
-  return { ...variables, ...runVariables(spec) };
-}
-
-function runVariables(spec: AttemptSpec): Record<string, string> {
-  return {
-    KRON_TIMER_ID: spec.timerId,
-    KRON_RUN_ID: spec.runId,
-    KRON_ATTEMPT: String(spec.attempt),
-    KRON_MAX_ATTEMPTS: String(spec.maxAttempts),
-    KRON_IS_MANUAL: spec.isManual ? "1" : "0",
-    KRON_SCHEDULED_AT: formatInstant(spec.scheduledAtMs),
-    KRON_DUE_AT: formatInstant(spec.dueAtMs),
-    KRON_STARTED_AT: formatInstant(spec.startedAtMs),
-    KRON_MISSED_COUNT: String(spec.missedCount),
-    KRON_IDEMPOTENCY_KEY: spec.idempotencyKey,
-    KRON_FENCING_TOKEN: String(spec.fencingToken),
-    ...(spec.span?.traceparent !== undefined && { TRACEPARENT: spec.span.traceparent }),
-  };
 }
 
 interface CommandExit {

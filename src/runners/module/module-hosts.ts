@@ -7,7 +7,7 @@
  * limit.
  */
 
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";
 import type { Socket } from "node:net";
 import type { ModuleTarget } from "../../core/model/timers/definition.ts";
@@ -16,7 +16,9 @@ import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunne
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import { checkExecutable } from "../../system/process/executable.ts";
+import { withAbsolutePreloads } from "../../system/process/node-options.ts";
 import { packageFile } from "../../system/process/package-files.ts";
+import { spawnWithPipes } from "../../system/process/real-pipes.ts";
 import { ownProcessGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
 import { IdleTimeout } from "../../system/waiting.ts";
 import { inheritableEnvironment } from "../environment.ts";
@@ -281,15 +283,15 @@ class Host implements ExecutionPool {
     const [name, value] = pending.variable;
 
     try {
-      this.#child = spawn(
+      this.#child = spawnWithPipes(
         process.execPath,
         [...hostArguments(process.execArgv), entryPath(entryName, initialEntryPath), String(threads)],
         {
           cwd: baseDir,
           ...ownProcessGroup,
-          stdio: ["ignore", "pipe", "pipe", "ipc"],
+          hasIpc: true,
           serialization: "advanced",
-          env: { ...inheritableEnvironment(process.env), [name]: value },
+          env: { ...withAbsolutePreloads(inheritableEnvironment(process.env)), [name]: value },
         },
       );
     } catch (error) {
