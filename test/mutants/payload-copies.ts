@@ -65,15 +65,8 @@ export const payloadCopies: readonly Mutant[] = [
   },
   {
     bug: "an export has jobs without their payloads",
-    file: "src/admin/export.ts",
+    file: "src/admin/export/export.ts",
     from: "isLostValue(timers.payloads.peek(timerIndex))",
-    to: "false",
-    killedBy: ["bin/data/payload-files.integration", "an export fails"],
-  },
-  {
-    bug: "an export has blocked jobs without their payloads",
-    file: "src/admin/export.ts",
-    from: "lost.has(dependent.timerIndex)",
     to: "false",
     killedBy: ["bin/data/payload-files.integration", "an export fails"],
   },

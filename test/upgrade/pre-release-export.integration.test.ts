@@ -67,7 +67,7 @@ function writeExport(lines: readonly Line[]): string {
 function runsOf(lines: readonly Line[]): Line[] {
   return lines
     .filter(({ kind }) => kind === "history")
-    .map(({ steps, timeline, jobStatus, canRetry, timer, ...run }) => run);
+    .map(({ steps, timeline, jobStatus, canRetry, timer, stored, ...run }) => run);
 }
 
 /** The fixture's history, as if these jobs had been evicted, which leaves them without a line of their own. */
@@ -145,14 +145,13 @@ test("a job that has only history lines is no task's, and keeps its ID until it'
   assert.strictEqual(await (await receipt.enqueue({}, { id: "receipt-1" })).result(), "sent again");
 });
 
-test("resumes an interrupted import, and skips a history that would follow another", async () => {
+test("resumes an interrupted import, and adds no row twice", async () => {
   const dataDir = freshDirectory();
   await importFile(writeExport(exported.toSpliced(-9, 4)), "--data-dir", dataDir);
   assert.strictEqual((await importFile(`${source}/export.jsonl`, "--data-dir", dataDir)).historyImported, 9);
 
   const other = writeExport(exported.slice(0, -1));
-  const { stderr } = await kronAsync(["import", other, "--on-conflict", "skip", "--data-dir", dataDir]);
-  assert.match(stderr, /skipped 8 lines of history/);
+  assert.strictEqual((await importFile(other, "--on-conflict", "skip", "--data-dir", dataDir)).historyImported, 8);
   assert.deepEqual(runsOf(parseLines(await runCli("export", "--history", "--data-dir", dataDir))), runsOf(exported));
 });
 

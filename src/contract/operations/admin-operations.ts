@@ -1,7 +1,9 @@
 /** The operations that check on Kron and keep it in order. */
 
+import { maxSkippedRecordNumber } from "../../core/model/record.ts";
 import type { ImportedRow } from "../../core/model/runs/imported-row.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
+import { maxInstantMs } from "../../core/time/instant.ts";
 import type { Metric, TestNotification } from "../results/results.ts";
 import { health } from "../schemas/health-schemas.ts";
 import { array, integer, object, optional, string, typed } from "../schemas/schema.ts";
@@ -89,14 +91,32 @@ export const adminOperations = {
     input: changeInput({ marks: array(loggedMark, "As in `sync.marks`", maxMarksPerCall) }),
     output: typed<null>("null"),
   },
+  "state.import": {
+    ...change,
+    ...serverAdmin,
+    summary: "Prepare for an export's jobs, by raising these numbers to at least its own, for `kron import`",
+    input: changeInput({
+      recordCount: integer("How many records its log had", 0, maxSkippedRecordNumber),
+      usedThroughMs: integer("The latest due time that a forgotten job's idempotency key has", 0, maxInstantMs),
+      retention: array(integer("", 0), "Its retention limits, as in `RETENTION_SET`", 100),
+    }),
+    output: typed<null>("null"),
+  },
   "history.import": {
     ...change,
     ...serverAdmin,
-    summary: "Add an export's finished runs to a history that has no others, for `kron import`",
+    summary: "Add the finished runs from an export that the history doesn't have yet, for `kron import`",
     input: changeInput({
-      after: integer("How many of the export's rows come before these", 0),
       rows: array(typed<ImportedRow>("A history row"), "Oldest first", maxRowsPerCall),
+      sourceRows: array(integer("", 1), "The number by which the export refers to each row", maxRowsPerCall),
+      knownRows: optional(
+        array(typed<readonly [number, number]>(), "`[source row, row]` for the earlier rows that these refer to"),
+      ),
+      findOnly: optional(array(integer("", 0), "The positions of the rows to leave out if they're missing")),
+      below: optional(integer("The first row that this import added, since no later one needs checking", 1)),
     }),
-    output: typed<{ readonly added: number }>("`{ added }`, which leaves out the rows that were already there"),
+    output: typed<{ readonly rows: readonly number[]; readonly addedCount: number }>(
+      "`{ rows, addedCount }`, where `rows` has each one's number in the history, or 0 if it was left out",
+    ),
   },
 } as const satisfies Operations;

@@ -1,5 +1,6 @@
 /** The operations on timers. */
 
+import type { ImportedState } from "../../core/model/timers/imported-state.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../results/change-results.ts";
@@ -82,6 +83,7 @@ export const timerOperations = {
           signals: optional(string("For a job that has no run yet, its ledger")),
           requestedAtMs: optional(integer("For a job, when `expireAfter` last started over", 0, maxInstantMs)),
           dependsOn: optional(openObject("For a blocked job, `{ jobs, on }`")),
+          state: optional(typed<ImportedState>("Everything else that an export has. Only a new timer gets it")),
         }),
       ),
     }),

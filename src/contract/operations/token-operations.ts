@@ -6,7 +6,7 @@ import { changeInput } from "./fields.ts";
 import { change, type Operations, read, serverAdmin } from "./operation.ts";
 
 /** A century, which keeps the resulting expiry within the range of a timestamp. */
-const maxKeepOldMs = 36_500 * 86_400_000;
+export const maxKeepOldMs = 36_500 * 86_400_000;
 const loggedToken = typed<LoggedToken>("`[name, digest, role, tenant, notBeforeMs, expiresAtMs, invoke?]`");
 
 export const tokenOperations = {

@@ -28,6 +28,8 @@ export interface Accepted {
   readonly kind: "accepted";
   /** For `TIMER_REMOVED`, whether users knew it as a timer. The state can no longer tell. */
   readonly wasPublicTimer?: boolean;
+  /** For `HISTORY_IMPORTED`, the row that its own follow. */
+  readonly afterRow?: number;
 }
 
 /** The outcome of applying one record. Most run records return the updated run. */

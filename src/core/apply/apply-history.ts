@@ -5,8 +5,9 @@
 
 import { taskHashOf } from "../../primitives/hash.ts";
 import { fieldsOf, type RecordOf } from "../model/record.ts";
-import type { ImportedRow } from "../model/runs/imported-row.ts";
+import { type ImportedRow, wholeImportsSinceFormat } from "../model/runs/imported-row.ts";
 import { outcomeCode, Status, statusAfter } from "../model/runs/outcome.ts";
+import { withRows } from "../model/runs/row-references.ts";
 import { keyRunOf } from "../model/runs/run.ts";
 import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
 import { decodeDefinition } from "../model/timers/definition-codec.ts";
@@ -14,14 +15,18 @@ import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone } from "../state/timers/tombstones.ts";
-import { type Rejection, rejected } from "./applied.ts";
+import { type Accepted, type Rejection, rejected } from "./applied.ts";
 
-/** Applies `HISTORY_IMPORTED`. Returns a rejection if it doesn't apply. */
-export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">): Rejection | undefined {
+/** Applies `HISTORY_IMPORTED`. */
+export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">): Accepted | Rejection {
   const { after, rows } = fieldsOf(record);
-  if (after !== state.historyCount) return rejected("KRON_CONFLICT", "the history has other rows");
+  const shift = state.historyCount - after;
+  if (shift < 0 || (shift > 0 && state.format < wholeImportsSinceFormat))
+    return rejected("KRON_CONFLICT", "the history has other rows");
 
-  for (const row of rows) {
+  for (const proposed of rows) {
+    // Other runs may have finished since the record was proposed, which moves the rows that these refer to among themselves.
+    const row = { ...proposed, detail: withRows(proposed.detail, (seq) => (seq > after ? seq + shift : seq)) };
     const definition = decodeDefinition(row.definition);
     state.historyCount += 1;
     state.historySink?.addImported(row, definition);
@@ -31,7 +36,7 @@ export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">
     const tombstone = tombstoneOf(row, definition, state.historyCount);
     if (tombstone !== undefined) state.tombstones.add([tombstone], state.runtimeId);
   }
-  return undefined;
+  return { kind: "accepted", afterRow: after + shift };
 }
 
 function tombstoneOf(row: ImportedRow, definition: TimerDefinition, lastRow: number): NamedTombstone | undefined {

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { defineBook, finishedBook, startBook } from "../../support/book-tasks.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import type { Kron } from "../../support/shipped.ts";
@@ -66,36 +65,30 @@ test("doctor names a parent whose child's outcome has left the history", async (
   );
 });
 
-test("an export names the unfinished jobs of a tree, and its dead ones can't be retried", async () => {
+test("a tree carries on after an export, and a dead one can be repaired", async () => {
   const [source, dataDir, file] = [freshDirectory(), freshDirectory(), freshDirectory()];
   await using old = await open(source);
-  old.task("patient", ({ invoke }) => invoke("page", "page", "plain", { after: "1d" }));
-  const { chapter, late, plain, torn } = await startBook(old, "atlas");
-  await old.enqueue("patient", null, { id: "patient" });
-  await until(async () => (await old.jobs.get("patient"))?.waitingFor !== undefined, "the parent waits");
-  const [delayed] = (await old.jobs.list({ prefix: "patient:" })).items;
+  const { late } = await startBook(old, "atlas");
   await (await old.enqueue("strict", null, { id: "strict" })).finished();
   await old.enqueue("cover", null, { id: "reprint", dependsOn: [late] });
-  await old.enqueue("cover", null, { id: "other", after: "1d" });
   await old.shutdown();
 
-  const { stdout, stderr } = await kronAsync(["export", "--history", "--data-dir", source]);
-  assert.match(stderr, /omits 6 jobs/);
-  for (const id of ["atlas", "patient", "reprint", chapter, delayed?.id]) assert.ok(stderr.includes(`"${id}"`), id);
+  const { exitCode, stdout } = await kronAsync(["export", "--data-dir", source]);
   writeFileSync(file, stdout);
-  assert.equal((await kronAsync(["import", file, "--data-dir", dataDir])).exitCode, 0);
+  assert.deepEqual([exitCode, (await kronAsync(["import", file, "--data-dir", dataDir])).exitCode], [0, 0]);
+  assert.deepEqual(await findProblems(dataDir), []);
 
-  await using kron = await open(dataDir);
-  const { items } = await kron.jobs.list();
-  assert.deepEqual(
-    items.filter(({ state }) => state !== "completed" && state !== "dead").map(({ id }) => id),
-    ["other"],
-  );
-  assert.equal((await kron.jobs.get(plain))?.result, "a plain page");
-  for (const id of [torn, "strict"]) {
-    for (const restart of [{}, { keepProgress: true }, { startOver: true }])
-      await assert.rejects(kron.jobs.retry(id, restart), { message: /imported/ });
-  }
+  await using kron = createKron({ dataDir });
+  const rendered = defineBook(kron);
+  kron.task("strict", ({ invoke }) => invoke("page", "page", "torn"));
+  await kron.start();
+  await kron.jobs.signal(late, "go");
+  assert.deepEqual((await kron.jobs.finished("atlas")).result, finishedBook);
+  assert.equal((await kron.jobs.finished("reprint")).state, "completed");
+
+  await kron.jobs.retry("strict");
+  await kron.jobs.finished("strict");
+  assert.deepEqual(rendered, ["late", "cover", "torn"]);
 });
 
 test.run();

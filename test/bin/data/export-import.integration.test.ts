@@ -1,4 +1,3 @@
-import { rejects } from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,6 +24,7 @@ const linesOf = (text: string): Line[] =>
     .split("\n")
     .map((line) => JSON.parse(line) as Line);
 const timersOf = (text: string): Line[] => linesOf(text).filter(({ kind }) => kind === "timer");
+const runsOf = (line?: Line) => (line?.state as { runs: { scheduledAtMs: number }[] } | undefined)?.runs ?? [];
 const exportOf = (dataDir: string, ...extra: string[]): string =>
   kron(["export", "--data-dir", dataDir, ...extra]).stdout;
 
@@ -62,17 +62,17 @@ test("a timer's waiting job survives an import and an export", () => {
   assert.is(importText(dataDir, `${header()}\n${line}\n`).exitCode, 0);
 
   const [imported] = timersOf(exportOf(dataDir));
-  assert.equal([imported?.status, imported?.waitingAtMs], ["paused", waitingAtMs]);
+  assert.equal([imported?.status, runsOf(imported).map((run) => run.scheduledAtMs)], ["paused", waitingAtMs]);
 });
 
-test("a dead job can be retried after an import, unless that needs more than the export has", async () => {
+test("a dead job can be retried after an import, with its steps and its key", async () => {
   const [source, dataDir] = [fresh(), fresh()];
   const dead = { maxAttempts: 1 };
   {
     await using old = new Kron({ dataDir: source, logger: quiet });
     old.task("sync", async ({ payload, idempotencyKey, step, saveCursor }) => {
-      if (payload === "steps") await step("load", noop);
-      await saveCursor(idempotencyKey);
+      if (payload === "steps") await step("load", () => "loaded");
+      else await saveCursor(idempotencyKey);
       throw new Error("Declined");
     });
     await old.start();
@@ -85,30 +85,37 @@ test("a dead job can be retried after an import, unless that needs more than the
     await until(async () => (await old.timers.history("switched")).length > 0, "the timer's job is dead");
     await old.schedule("switched", { task: "purge", every: "30d" });
   }
-  assert.is(importText(dataDir, exportOf(source, "--history")).exitCode, 0);
+  assert.is(importText(dataDir, exportOf(source)).exitCode, 0);
 
   await using moved = new Kron({ dataDir, logger: quiet });
-  moved.task("sync", ({ payload, idempotencyKey, cursor }) => [payload, cursor === idempotencyKey]);
+  moved.task("sync", async ({ payload, idempotencyKey, cursor, step }) =>
+    payload === "steps" ? step("load", () => "loaded again") : [payload, cursor === idempotencyKey],
+  );
   await moved.start();
   const [switched] = await moved.timers.history("switched");
-  for (const id of ["steps", "dependent", String(switched?.jobId)])
-    await rejects(moved.jobs.retry(id), { message: /imported/ });
-  await moved.jobs.retry("plain");
-  assert.equal((await moved.jobs.finished("plain")).result, ["plain", true]);
+  assert.is((await moved.jobs.get(String(switched?.jobId)))?.task, "sync");
+
+  const results: unknown[] = [];
+  for (const id of ["plain", "steps", "dependent"]) {
+    await moved.jobs.retry(id);
+    results.push((await moved.jobs.finished(id)).result);
+  }
+  assert.equal(results, [["plain", true], "loaded", [null, true]]);
 });
 
 test("export prints a header and the timers sorted by ID, without modifying the directory", () => {
   const before = fingerprint(example);
   const { exitCode, stdout, stderr } = kron(["export", "--jsonl", "--data-dir", example, "--now", exampleNow]);
-  assert.equal([exitCode, stderr], [0, ""]);
-  const [first, ...rest] = linesOf(stdout);
+  assert.is(exitCode, 0);
+  assert.match(stderr, /^note: the export omits \d finished jobs?; .*--history\n$/);
+  const [{ stored, ...first }, rest] = [linesOf(stdout)[0] as Line, timersOf(stdout)];
   assert.match(String(first?.source), /^[0-9a-f]{32}$/);
   assert.equal(
     { ...first, source: "" },
     {
       kind: "export",
       version: 1,
-      format: 2,
+      format: 3,
       source: "",
       asOfEntry: 34,
       asOfMs: 1_774_834_200_000,
@@ -128,7 +135,8 @@ test("export prints a header and the timers sorted by ID, without modifying the 
       ["paused", "paused"],
     ],
   );
-  assert.equal(rest[3], {
+  const { state, ...nightly } = rest[3] as Line;
+  assert.equal(nightly, {
     kind: "timer",
     id: "nightly",
     status: "active",
@@ -301,7 +309,7 @@ test("import reports every error with its line number and changes nothing", () =
   const invalidLines: [string, RegExp][] = [
     ["{", /Invalid JSON: /],
     ["[]", /a JSON object/],
-    [JSON.stringify({ kind: "run" }), /kind to be "timer", "queue", or "history", got "run"/],
+    [JSON.stringify({ kind: "run" }), /kind to be "timer", "history", .* got "run"/],
     [timer("a", {}), /exactly one of cron, every, after, or at, got none/],
     [timer("b", { every: "1h", evry: 1 }), /Unknown option: "evry" .*Did you mean every/],
     [timer("c", { every: "1h" }, { colour: 1 }), /Unknown option: "colour"/],
@@ -346,8 +354,8 @@ test("import rejects an incomplete or malformed export", () => {
   const cases: [string, RegExp][] = [
     ["", /The file is empty; expected a header line of kind "export"/],
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
-    [JSON.stringify({ kind: "export", format: 3 }), /format 2/],
-    [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /the header lists 6 timers, but the file has 5/],
+    [JSON.stringify({ kind: "export", format: 4 }), /format 1 to 3/],
+    [exported.split("\n").toSpliced(1, 1).join("\n"), /the header lists 6 timers, but the file has 5/],
     [`${header()}\n${"x".repeat(32 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 33,554,432 bytes\)/],
   ];
   for (const [text, expected] of cases) {
@@ -387,7 +395,8 @@ test("--on-conflict fails, skips, or replaces existing timers", () => {
   assert.is(skipped.stdout, "imported: 1 created, 0 replaced, 3 skipped\n");
   const replaced = importText(dataDir, extra, "--on-conflict", "replace");
   assert.is(replaced.stdout, "imported: 0 created, 3 replaced, 1 skipped\n");
-  const [fixed, , , nightly, paused] = timersOf(exportOf(dataDir));
+  const after = timersOf(exportOf(dataDir));
+  const [fixed, nightly, paused] = ["fixed", "nightly", "paused"].map((name) => after.find(({ id }) => id === name));
   assert.equal((fixed?.options as ScheduleOptions | undefined)?.cron, "0 0 * * *");
   assert.ok((fixed?.nextAtMs as number) > Date.now());
   // The schedule hasn't changed, so the due time is preserved.

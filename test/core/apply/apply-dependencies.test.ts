@@ -2,7 +2,6 @@
 
 import { fail, throws } from "node:assert/strict";
 import { equal, is, match, ok } from "uvu/assert";
-import { selectTimers } from "../../../src/admin/export.ts";
 import { lateAtMs } from "../../../src/core/apply/apply-alerts.ts";
 import { checkDependencies } from "../../../src/core/apply/apply-dependencies.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
@@ -93,19 +92,6 @@ test("stored dependents are validated", () => {
   const entry = ["a", 1, 0];
   for (const list of [null, [7], [["a"]], [entry, entry]])
     is(isStoredDependent(["blocked", "finished", 0, list]), false);
-});
-
-test("an export leaves out blocked jobs once a dependency has started", () => {
-  const { lab, state, head } = createChain();
-  lab.create("last", onceOf(), dueMs);
-  lab.do([Kind.TIMER_BLOCKED, "last", 0, ["tail"]]);
-  equal(selectTimers(state).omittedIds, []);
-
-  const run = lab.due(head, dueMs, 0);
-  equal(selectTimers(state).omittedIds, ["head", "tail", "last"]);
-
-  lab.succeed(run);
-  equal(selectTimers(state).omittedIds, ["tail", "last"]);
 });
 
 test("the limit on dependencies includes those of a job's earlier requests", () => {

@@ -3,8 +3,10 @@ import { apply } from "../../../src/core/apply/apply.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { isImportedRow } from "../../../src/core/model/record-shape.ts";
 import { findInvalidField, lostLedger } from "../../../src/core/model/runs/imported-row.ts";
+import { encodeLedger } from "../../../src/core/model/runs/ledger.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import type { StoredDependent } from "../../../src/core/model/timers/dependent.ts";
 import { rejectLostProgress } from "../../../src/core/plan/restart-plans.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { importedRowOf } from "../../support/imported-rows.ts";
@@ -34,12 +36,40 @@ test("leaves a tombstone at each job's last row, and counts nothing toward healt
   assert.equal(lab.history("receipt").length, 2);
 });
 
-test("only appends where the record says, and never reuses an imported run's ID", () => {
+test("before format 8, only appends where the record says", () => {
+  const lab = new StateLab();
+  lab.state.format = 7;
+  const rows = [importedRowOf()];
+  lab.do([Kind.HISTORY_IMPORTED, 0, rows]);
+  lab.rejected([Kind.HISTORY_IMPORTED, 0, rows], "KRON_CONFLICT");
+
+  const steps = encodeLedger({ entries: [] });
+  for (const newer of [{ ownPayload: encodeTrusted(1) }, { detail: { ledger: steps } }, { detail: { parentId: "a" } }])
+    assert.deepEqual([isImportedRow(importedRowOf(newer), 7), isImportedRow(importedRowOf(newer), 8)], [false, true]);
+  assert.ok(isImportedRow(importedRowOf({ detail: { ledger: lostLedger } }), 7));
+});
+
+test("rows that arrive late still refer to each other, and a new run never gets an imported one's ID", () => {
   const lab = new StateLab();
   const rows = [importedRowOf({ run: 900 })];
   lab.rejected([Kind.HISTORY_IMPORTED, 1, rows], "KRON_CONFLICT");
-  lab.do([Kind.HISTORY_IMPORTED, 0, rows]);
-  lab.rejected([Kind.HISTORY_IMPORTED, 0, rows], "KRON_CONFLICT");
+  lab.do([Kind.HISTORY_IMPORTED, 0, [...rows, ...rows]]);
+
+  const dependentOf = (row: number): StoredDependent => [
+    "finished",
+    "completed",
+    0,
+    [
+      ["a", Status.COMPLETED, 1],
+      ["b", Status.COMPLETED, row],
+    ],
+  ];
+  lab.do([
+    Kind.HISTORY_IMPORTED,
+    1,
+    [...rows, importedRowOf({ timerId: "last", detail: { dependencies: dependentOf(2) } })],
+  ]);
+  assert.deepEqual(lab.history("last")[0]?.detail?.dependencies, dependentOf(3));
 
   assert.ok(lab.due(lab.create("new", onceOf(), 10_000), 10_000, 0).id > 900);
 });

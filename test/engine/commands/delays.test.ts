@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { timerLine } from "../../../src/admin/export.ts";
+import { timerLine } from "../../../src/admin/export/timer-line.ts";
 import { SnoozeError } from "../../../src/core/model/timers/retry.ts";
 import { parseDependsOn } from "../../../src/core/options/depends-on.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";

@@ -1,12 +1,15 @@
 /** A timer's job that's held up by a pause or a limit waits its turn, rather than misfiring. */
 
 import assert from "node:assert/strict";
-import { selectTimers, timerLine } from "../../../src/admin/export.ts";
-import { ImportParser } from "../../../src/admin/import.ts";
+import { executeOperation } from "../../../src/api/handlers.ts";
+import { apply } from "../../../src/core/apply/apply.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
+import { State } from "../../../src/core/state/state.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { DeadJob } from "../../../src/index.ts";
 import { createTestKron, VirtualClock } from "../../../src/testing.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { exportLines, importLines } from "../../support/in-process-export.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";
 
@@ -220,27 +223,38 @@ test("jobs keep their IDs and order through an export, and a repeated import doe
   await source.clock.advance("3h20m");
   await source.add("edited", { cron: "30 9 * * *" }, expected.run);
 
-  const { state, recurrences } = source.engine;
-  const parser = new ImportParser(recurrences);
-  const lines = selectTimers(state).timerIndexes.map((timerIndex) => timerLine(state, timerIndex, true));
-  for (const [number, line] of [{ kind: "export", format: 2 }, ...lines].entries())
-    parser.addLine({ number, text: JSON.stringify(line) });
-  assert.deepEqual(parser.problems, []);
+  const state = new State();
+  for (const [at, entry] of source.store.entries().entries()) apply(state, at + 1, 0, entry);
+  const lines = await exportLines(
+    { state, history: source.runHistory, recurrences: source.engine.recurrences },
+    { hasHistory: false },
+  );
 
   const target = new EngineRig({ concurrency: 1, start: new Date(source.clock.nowMs()).toISOString() });
   const actual = new Work(target, 1);
-  const importAll = async (): Promise<void> => {
-    for (const imported of parser.timers) {
-      const options = parser.readOptions(imported) as unknown as ScheduleOptions;
-      await target.settle(target.schedule(imported.id, options, actual.run, { isDeclared: true, imported }));
-    }
-    await target.clock.advance("10m");
+  const context = {
+    engine: target.engine,
+    commands: target.commands,
+    history: target.runHistory,
+    events: new EventHub({ has: () => false, emit: () => undefined }),
   };
+  const call = (name: never, input: never) => executeOperation(context, name, input, null);
 
   await target.clock.settle();
-  await importAll();
-  await importAll();
-  parser.close();
+  for (const onConflict of ["fail", "replace"] as const) {
+    await target.settle(
+      importLines(
+        lines
+          .filter((line) => !line.includes('"hog"'))
+          .with(0, lines[0]?.replace('"timers":6', '"timers":5') as string),
+        call,
+        { nowMs: target.clock.nowMs(), onConflict },
+      ),
+    );
+    for (const [id, options] of Object.entries({ ...timers, edited: { cron: "30 9 * * *" } }))
+      await target.add(id, options, actual.run);
+    await target.clock.advance("10m");
+  }
 
   await source.clock.advance("20m");
   const keysOf = ({ contexts }: Work) => contexts.map(({ idempotencyKey }) => idempotencyKey);

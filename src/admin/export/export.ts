@@ -1,0 +1,242 @@
+/**
+ * Writes an export: a header, the settings, the timers, the history, and a closing line. It has the state as the next
+ * start would find it, and `Omissions` accounts for everything else. See docs/reference/file-formats.md.
+ */
+
+import type { QueryContext } from "../../api/shared/query-context.ts";
+import { RemovedJobs } from "../../api/shared/removed-jobs.ts";
+import { apply } from "../../core/apply/apply.ts";
+import { Kind } from "../../core/model/record.ts";
+import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { isEncodedState } from "../../core/model/timers/imported-state.ts";
+import type { State } from "../../core/state/state.ts";
+import { encodeTrusted, isLostValue } from "../../core/values/encoded-value.ts";
+import { toJsonValue } from "../../core/values/json.ts";
+import { createOfflineContext } from "../../host/storage/offline-engine.ts";
+import { hex } from "../../journal/format/base.ts";
+import type { Progress } from "../../ports.ts";
+import { isKronError } from "../../primitives/errors.ts";
+import { systemClock } from "../../system/system.ts";
+import type { Offline } from "../offline.ts";
+import { checkLineStructure, exportFormat, maxLineBytes } from "./export-format.ts";
+import { historyLine, inputLine, jobStatusOf, subjectOf } from "./history-line.ts";
+import { Selection } from "./selection.ts";
+import { settingsLines } from "./settings-lines.ts";
+import { exportedStateOf, timerLine } from "./timer-line.ts";
+
+export interface ExportOptions {
+  /** The version of the CLI's JSON output. */
+  readonly version: number;
+  /** The journal's ID. */
+  readonly uuid: Uint8Array | undefined;
+  readonly nowMs: number;
+  readonly hasHistory: boolean;
+  readonly withSecrets: boolean;
+  readonly progress: Progress;
+  /** Serializes a line, without its newline. */
+  readonly format: (line: object) => string;
+  readonly write: (text: string) => void;
+}
+
+/** What an export doesn't have, or doesn't have as it was. */
+export interface Omissions {
+  /** Jobs and timers that have lost their payloads. Once imported, they'd run without them. */
+  readonly lostIds: string[];
+  /** Jobs and timers that have a line that an import would refuse. */
+  readonly oversizedIds: string[];
+  /** Whether some of the history that it needs can't be read. */
+  isHistoryDamaged: boolean;
+  /** Attempts that were running. */
+  interrupted: number;
+  /** Completed and cancelled jobs, without the history. */
+  finishedJobs: number;
+  /** Notifications that haven't been delivered. They belong to this runtime's rules. */
+  notifications: number;
+  tokens: number;
+  /** Timers whose secrets were redacted, and evicted jobs whose options were left out because of theirs. */
+  redactedTimers: number;
+  redactedJobs: number;
+}
+
+/** Changes `source.state`, which must be a private copy. Rejects with a history read error, or whatever `write` throws. */
+export async function writeExport(
+  source: Pick<Offline, "state" | "history" | "recurrences">,
+  options: ExportOptions,
+): Promise<Omissions> {
+  const { state, history } = source;
+  const { version, uuid, nowMs, hasHistory } = options;
+  const origin = { source: uuid === undefined ? null : hex(uuid), asOfEntry: state.appliedIndex, asOfMs: state.atMs };
+
+  const context = createOfflineContext(source, { ...systemClock(), nowMs: () => state.atMs });
+  const interrupted = interruptAttempts(context);
+  const writer = new ExportWriter(context, await Selection.of(state, history, hasHistory), options);
+  const timerIndexes = writer.listTimers();
+
+  const { recordCount, tombstones, retention } = state;
+  writer.write({
+    ...{ kind: "export", version, format: exportFormat, ...origin, exportedAtMs: nowMs },
+    ...{ timers: timerIndexes.length, history: hasHistory },
+    stored: { recordCount, usedThroughMs: tombstones.usedThroughMs, retention: retention ?? [] },
+  });
+  for (const line of settingsLines(state, options.withSecrets)) writer.write(line);
+  writer.writeTimers(timerIndexes);
+  writer.write({ kind: "end", historyLines: await writer.writeHistory() });
+
+  return { ...writer.omissions, interrupted };
+}
+
+/** Ends the running attempts as a crash would, since the copy can't wait for their results. Returns how many there were. */
+function interruptAttempts({ engine }: QueryContext): number {
+  const { state, results } = engine;
+  const error: LoggedError = ["Error", "The job was exported during this attempt", "", null];
+  const records = [...state.runs.values()]
+    .filter((run) => run.state === "running")
+    .map((run) => results.failure(run, { kind: Kind.RUN_LOST, token: run.token, durationUs: 0, error }));
+
+  apply(state, state.appliedIndex + 1, state.appliedTerm, [state.atMs, ...records]);
+  return records.length;
+}
+
+class ExportWriter {
+  readonly omissions: Omissions;
+  readonly #context: QueryContext;
+  readonly #state: State;
+  readonly #selection: Selection;
+  readonly #options: ExportOptions;
+
+  constructor(context: QueryContext, selection: Selection, options: ExportOptions) {
+    this.#context = context;
+    this.#state = context.engine.state;
+    this.#selection = selection;
+    this.#options = options;
+
+    const { tokens = [], tombstones } = this.#state;
+    const { completed, cancelled } = tombstones.counts;
+    this.omissions = {
+      ...{ lostIds: [], oversizedIds: [], isHistoryDamaged: false },
+      ...{ interrupted: 0, notifications: 0, redactedTimers: 0, redactedJobs: 0 },
+      finishedJobs: options.hasHistory ? 0 : completed + cancelled,
+      tokens: options.withSecrets ? 0 : tokens.length,
+    };
+  }
+
+  /** Lists timers by ID, and then tasks' jobs and anything with a run in queue order. An import numbers runs in this order. */
+  listTimers(): number[] {
+    const state = this.#state;
+    const { timers, evictable } = state;
+    const listed: { readonly id: string; readonly timerIndex: number; readonly place: number }[] = [];
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      const id = timers.idOf(timerIndex);
+      if (id === undefined) continue;
+
+      const runs = state.runs.ofTimer(timerIndex);
+      const { notification, target } = state.definitionOf(timerIndex);
+      if (notification !== undefined) {
+        if (!evictable.has(timerIndex)) this.omissions.notifications += 1;
+      } else if (isLostValue(timers.payloads.peek(timerIndex)) || runs.some(({ payload }) => isLostValue(payload))) {
+        this.omissions.lostIds.push(id);
+      } else {
+        const isQueued = state.isJob(timerIndex) && target.kind === "task";
+        listed.push({ id, timerIndex, place: runs[0]?.id ?? (isQueued ? timers.rank.get(timerIndex) : 0) });
+      }
+    }
+
+    return listed.sort((a, b) => a.place - b.place || (a.id < b.id ? -1 : 1)).map(({ timerIndex }) => timerIndex);
+  }
+
+  writeTimers(timerIndexes: readonly number[]): void {
+    const { progress, withSecrets } = this.#options;
+    progress.begin("writing timers", "timers", timerIndexes.length);
+
+    for (const timerIndex of timerIndexes) {
+      const line = timerLine(this.#state, timerIndex, withSecrets);
+      const id = this.#state.timers.ids.read(timerIndex);
+      if (line.redacted !== undefined) this.omissions.redactedTimers += 1;
+
+      if (this.#selection.hasTimer(timerIndex)) {
+        const state = exportedStateOf(this.#state, timerIndex);
+        const isOversized = state.runs !== undefined && !isEncodedState(encodeTrusted(state));
+        this.write({ ...line, state: toJsonValue(state, "tagged") }, id, isOversized);
+      } else {
+        this.omissions.finishedJobs += 1;
+        this.write(line, id);
+      }
+      progress.add(1, "timers");
+    }
+  }
+
+  /** Writes the selected rows, newest first, and then the other ones that jobs need. Resolves to how many it wrote. */
+  async writeHistory(): Promise<number> {
+    const { history } = this.#context;
+    const { progress } = this.#options;
+    const selection = this.#selection;
+    if (!selection.hasRows && selection.inputRows.size === 0) return 0;
+
+    progress.begin("writing history", "runs");
+    const removed = new RemovedJobs(this.#context);
+    const missing = new Set(selection.inputRows);
+    // The jobs whose last run was superseded, until the scan reaches the row that has their payload.
+    const undescribed = new Set<string>();
+    let count = 0;
+
+    for await (const { rows } of history.read({})) {
+      for (const row of rows) {
+        if (!selection.hasRow(row) || row.definition?.notification !== undefined || (await removed.hasRow(row)))
+          continue;
+
+        this.write(historyLine(this.#state, row, this.#describe(row, undescribed)), row.timerId);
+        missing.delete(row.seq);
+        count += 1;
+      }
+      progress.add(rows.length, "runs");
+    }
+
+    for (const seq of [...missing].sort((a, b) => b - a)) {
+      const row = await newestRun(history, { above: seq - 1, below: seq + 1, includesExpired: true });
+      if (row === undefined) continue;
+
+      this.write(inputLine(row), row.timerId);
+      count += 1;
+    }
+
+    this.omissions.isHistoryDamaged = (await history.gaps()).isDamaged === true;
+    return count;
+  }
+
+  /** Returns the options of a job that has no line of its own, on the rows that a retry would take them from. */
+  #describe(row: FinishedRun, undescribed: Set<string>): object | undefined {
+    const { timerId, isOneShot, hasOwnPayload } = row;
+    if (!isOneShot || this.#state.timers.indexOf(timerId) !== undefined) return undefined;
+
+    const status = jobStatusOf(this.#state, row);
+    if (status === undefined && !undescribed.delete(timerId)) return undefined;
+    if (hasOwnPayload) undescribed.add(timerId);
+
+    const { omissions } = this;
+    const isCounted = !this.#options.hasHistory && (status === Status.COMPLETED || status === Status.CANCELLED);
+    if (isCounted) omissions.finishedJobs -= 1;
+
+    const subject = subjectOf(row, this.#options.withSecrets);
+    if (subject === undefined && status !== undefined && !isLostValue(row.payload)) omissions.redactedJobs += 1;
+    return subject;
+  }
+
+  /** A line that an import would refuse is written anyway, so that nothing takes the file for a whole one. */
+  write(line: object, id = "", isOversized = false): void {
+    const text = this.#options.format(line);
+    if (isOversized || !fitsInLine(text)) this.omissions.oversizedIds.push(id);
+    this.#options.write(text);
+  }
+}
+
+function fitsInLine(text: string): boolean {
+  try {
+    checkLineStructure(text);
+    return Buffer.byteLength(text) <= maxLineBytes;
+  } catch (error) {
+    if (isKronError(error)) return false;
+    throw error;
+  }
+}

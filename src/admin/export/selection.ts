@@ -1,0 +1,140 @@
+/**
+ * Decides which finished jobs an export has. With the history, that's all of them. Without it, it's those that someone
+ * may still retry, and those whose outcomes the other jobs will read.
+ */
+
+import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { type RowReferrer, referencesOf } from "../../core/model/runs/row-references.ts";
+import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
+import type { State } from "../../core/state/state.ts";
+import { jobStatusOf } from "./history-line.ts";
+
+const failedStatuses: readonly (number | undefined)[] = [Status.DEAD, Status.MISSED, Status.DISMISSED];
+
+export class Selection {
+  /** The rows that the selected jobs may yet read, some of which belong to jobs that were removed. */
+  readonly inputRows = new Set<number>();
+  readonly #state: State;
+  readonly #hasHistory: boolean;
+  /** The selected jobs that may have rows, and the timers of selected jobs. */
+  readonly #ids = new Set<string>();
+  /** The evicted jobs of which a scan has only seen superseded runs so far. */
+  readonly #superseded = new Set<string>();
+
+  private constructor(state: State, hasHistory: boolean) {
+    this.#state = state;
+    this.#hasHistory = hasHistory;
+  }
+
+  /** Rejects like `HistorySource.read`. */
+  static async of(state: State, history: HistorySource, hasHistory: boolean): Promise<Selection> {
+    const selection = new Selection(state, hasHistory);
+    selection.#addResident();
+
+    // A job that's found late may have rows that the scan has passed.
+    for (let size = -1; selection.#hasEvictedFailures && size < selection.#ids.size; ) {
+      size = selection.#ids.size;
+      for await (const { rows } of history.read({ outcomes: ["DEAD", "MISSED", "CANCELLED"] }))
+        for (const row of rows) selection.#addEvicted(row);
+    }
+    return selection;
+  }
+
+  /** Whether the export needs anything from the history. */
+  get hasRows(): boolean {
+    return this.#hasHistory || this.#ids.size > 0 || this.#hasEvictedFailures;
+  }
+
+  /** Whether a timer in the state is exported whole. Any other has finished, and only gets a line for people to read. */
+  hasTimer(timerIndex: number): boolean {
+    const { evictable, timers } = this.#state;
+    return this.#hasHistory || !evictable.has(timerIndex) || this.#ids.has(timers.ids.read(timerIndex));
+  }
+
+  hasRow(row: FinishedRun): boolean {
+    return this.#hasHistory || this.#ids.has(jobIdOfRow(row));
+  }
+
+  get #hasEvictedFailures(): boolean {
+    const { counts, timerJobCounts } = this.#state.tombstones;
+    const hasCancelled = counts.cancelled > 0 && (this.#hasHistory || this.#ids.size > 0);
+    return (
+      hasCancelled ||
+      counts.dead + counts.missed + counts.dismissed + timerJobCounts.dead + timerJobCounts.dismissed > 0
+    );
+  }
+
+  #addResident(): void {
+    const state = this.#state;
+    const { timers, evictable, tombstones } = state;
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      const id = timers.idOf(timerIndex);
+      if (id === undefined || state.definitionOf(timerIndex).notification !== undefined) continue;
+
+      if (!evictable.has(timerIndex)) {
+        const hasRows = timers.historyCount.get(timerIndex) > 0 || tombstones.get(id) !== undefined;
+        if (hasRows && state.isJob(timerIndex)) this.#ids.add(id);
+        this.#add(this.#readReferences(this.#referrersOf(timerIndex)));
+      } else if (
+        this.#hasHistory ||
+        failedStatuses.includes(timers.status.get(timerIndex)) ||
+        state.mustRetain(timerIndex)
+      )
+        this.#add([id]);
+    }
+  }
+
+  #addEvicted(row: FinishedRun): void {
+    const { timers, tombstones } = this.#state;
+    if (row.definition?.notification !== undefined) return;
+
+    if (!row.isOneShot) {
+      if (row.outcome !== "DEAD" || jobStatusOf(this.#state, row) === undefined) return;
+      this.#add([jobIdOfRow(row), row.timerId, ...this.#readReferences([{ ...row.detail }])]);
+      return;
+    }
+
+    const tombstone = timers.indexOf(row.timerId) === undefined ? tombstones.get(row.timerId) : undefined;
+    if (tombstone === undefined || tombstone.status === Status.COMPLETED) return;
+    if (!this.hasRow(row) && !failedStatuses.includes(tombstone.status)) return;
+
+    // A retry uses the first row from the end that wasn't superseded. Any before that may be a removed job's.
+    const isCurrent = row.seq === tombstone.lastRow || this.#superseded.has(row.timerId);
+    if (!isCurrent) return;
+
+    if (row.hasOwnPayload) this.#superseded.add(row.timerId);
+    else this.#superseded.delete(row.timerId);
+    this.#add([row.timerId, ...this.#readReferences([{ ...row.detail }])]);
+  }
+
+  /** Selects jobs, along with the ones that they refer to. */
+  #add(ids: readonly string[]): void {
+    const { timers, evictable } = this.#state;
+    const remaining = [...ids];
+    for (let id = remaining.pop(); id !== undefined; id = remaining.pop()) {
+      const timerIndex = timers.indexOf(id);
+      // An unfinished job is selected anyway.
+      if (this.#ids.has(id) || (timerIndex !== undefined && !evictable.has(timerIndex))) continue;
+
+      this.#ids.add(id);
+      if (timerIndex === undefined || timers.status.get(timerIndex) === Status.COMPLETED) continue;
+      for (const other of this.#readReferences(this.#referrersOf(timerIndex))) remaining.push(other);
+    }
+  }
+
+  #referrersOf(timerIndex: number): RowReferrer[] {
+    const { timers, dependencies, runs } = this.#state;
+    const ledger = timers.reopenLedgers.get(timerIndex);
+    const dependent = dependencies.stored(timerIndex);
+    const own = { ...(ledger && { ledger }), ...(dependent && { dependencies: dependent }) };
+    return [own, ...runs.ofTimer(timerIndex).map(({ metadata }) => ({ ...metadata }))];
+  }
+
+  /** Notes the rows that they refer to, and returns those jobs' IDs. */
+  #readReferences(referrers: readonly RowReferrer[]): string[] {
+    const references = referrers.flatMap(referencesOf);
+    for (const { row } of references) if (row !== 0) this.inputRows.add(row);
+    return references.map(({ id }) => id);
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Parents and dependents find other jobs' outcomes by history row. Those numbers differ in every log, so an export has
+ * to bring the rows along, and an import has to renumber the references.
+ */
+
+import { type EncodedValue, encodeTrusted } from "../../values/encoded-value.ts";
+import { dependentFields, type StoredDependency, type StoredDependent } from "../timers/dependent.ts";
+import { type Children, childrenOf, packOutcome, unpackOutcome } from "./children.ts";
+import { decodeLedger, encodeLedger, type LedgerEntry } from "./ledger.ts";
+import type { RunMetadata } from "./run-details.ts";
+
+/** What can refer to a row: a run's metadata, a row's detail, or a timer's imported state. */
+export type RowReferrer = Pick<RunMetadata, "ledger" | "dependencies" | "children">;
+
+export interface RowReference {
+  /** The child's or dependency's ID, with its tenant. */
+  readonly id: string;
+  /** 0 if it has yet to finish. */
+  readonly row: number;
+}
+
+/** Returns the referrer's children and dependencies. A job can be listed more than once. */
+export function referencesOf(referrer: RowReferrer): RowReference[] {
+  const references: RowReference[] = [];
+  withRows(referrer, (row, id) => {
+    references.push({ id, row });
+    return row;
+  });
+  return references;
+}
+
+/** Returns a copy in which every reference has the row that `rowOf` gives it. */
+export function withRows<Referrer extends RowReferrer>(
+  referrer: Referrer,
+  rowOf: (row: number, id: string) => number,
+): Referrer {
+  const renumber = (prefix: string, outcomes: readonly number[]): number[] =>
+    outcomes.map(unpackOutcome).map(({ status, row }, index) => packOutcome(status, rowOf(row, prefix + index)));
+
+  const { ledger, dependencies, children } = referrer;
+  return {
+    ...referrer,
+    ...(ledger && { ledger: mapCalls(ledger, (call) => [call[0], call[1], renumber(call[0], call[2]), call[3]]) }),
+    ...(children && { children: children.with(2, renumber(children[1], children[2])) }),
+    ...(dependencies && {
+      dependencies: mapDependencies(dependencies, ([id, status, row, ...rest]) => [
+        id,
+        status,
+        rowOf(row, id),
+        ...rest,
+      ]),
+    }),
+  };
+}
+
+/** Returns `ledger` with each call's children replaced. */
+export function mapCalls(ledger: EncodedValue, map: (children: Children) => Children): EncodedValue {
+  const { cursor, entries } = decodeLedger(ledger);
+  const mapped = entries.map((entry) => {
+    const children = childrenOf(entry);
+    return children === undefined ? entry : (entry.with(2, encodeTrusted(map(children))) as unknown as LedgerEntry);
+  });
+  return mapped.some((entry, at) => entry !== entries[at]) ? encodeLedger({ cursor, entries: mapped }) : ledger;
+}
+
+export function mapDependencies(
+  dependent: StoredDependent,
+  map: (dependency: StoredDependency) => StoredDependency,
+): StoredDependent {
+  const { phase, on, dueMs, dependencies } = dependentFields(dependent);
+  return [phase, on, dueMs, dependencies.map(map)];
+}
