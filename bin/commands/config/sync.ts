@@ -52,19 +52,27 @@ export async function sync(
   baseContext: CommandContext,
   options: ConfigOptions & SyncOptions & Options<never, "allowEmpty">,
 ): Promise<ExitCodeValue> {
-  const { prune = false, allowEmpty = false } = options;
+  const { prune = true, allowEmpty = false } = options;
   const config = await loadCommandConfig(baseContext, options);
 
   if (config.file === undefined) {
     const hint = "Create a kron.config.{ts,js,mjs,json} file, or pass --config";
     throw new CommandError(ExitCode.USAGE, "No config file found in the working directory", hint);
   }
-  if (prune && config.timers.length === 0 && !allowEmpty) {
-    const message = `${config.file} declares no timers, so --prune would cancel all of its existing ones`;
+
+  const context = withConfiguredDirectory(baseContext, config);
+  if (prune && config.timers.length === 0 && !allowEmpty && (await wouldPrune(context, config.source))) {
+    const message = `${config.file} declares no timers, so syncing it would cancel all of its existing ones`;
     throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
   }
 
-  return await syncConfig(withConfiguredDirectory(baseContext, config), config, options);
+  return await syncConfig(context, config, { ...options, prune });
+}
+
+async function wouldPrune(context: CommandContext, source: string): Promise<boolean> {
+  const request = { source, timers: [], prune: true, adopt: false, isDryRun: true, onRejected: "stop" } as const;
+  const { steps } = await withTimerStore(context, request, (store) => syncTimers(request, store));
+  return steps.some(({ kind }) => kind === "prune");
 }
 
 /** Syncs the timers with a configuration and prints the steps. `extraFields` are added to the JSON output. */

@@ -237,7 +237,7 @@ class RuntimeService {
     for (const { id, definition, options } of timers)
       guard?.declare({ id, definition, payload: encodePayload(options.payload) });
 
-    const request = { source, timers, prune: false, adopt: false, isDryRun: false, onRejected: "skip" } as const;
+    const request = { source, timers, prune: true, adopt: false, isDryRun: false, onRejected: "skip" } as const;
     const result = await syncTimers(request, this.#store);
 
     for (const step of result.steps) {
@@ -246,11 +246,12 @@ class RuntimeService {
           { timerId: step.id, reason: step.reason },
           "Cannot create a declared timer, because its ID is already in use",
         );
-      if (step.kind === "keep") {
-        // --prune leaves a timer alone if it has been modified elsewhere.
-        const command = step.reason === "prune-disabled" ? "kron sync --prune" : "kron timer cancel";
-        logger.info({ timerId: step.id }, `Timer is no longer declared; run \`${command}\` to cancel it`);
-      }
+      if (step.kind === "prune") logger.info({ timerId: step.id }, "Cancelled a timer that's no longer declared");
+      if (step.kind === "keep")
+        logger.warn(
+          { timerId: step.id },
+          "Timer is no longer declared, but has been modified elsewhere; run `kron timer cancel` to cancel it",
+        );
     }
     return result;
   }

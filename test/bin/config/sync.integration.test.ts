@@ -96,11 +96,11 @@ test("creates, updates, and prunes timers", () => {
   assert.match(sync(fixture).stdout, /done: 2 unchanged/);
   const changed = { ...backup, cron: "0 4 * * *", env: { PGPASSWORD: "sesame" } };
   writeFileSync(fixture.file, JSON.stringify({ timers: { backup: changed } }));
-  const update = sync(fixture);
+  const update = sync(fixture, "--no-prune");
   assert.match(update.stdout, /update\s+backup\s+cron: "0 3 \* \* \*" → "0 4 \* \* \*"; env\.PGPASSWORD: /);
   assert.match(update.stdout, /keep\s+poll\s+no longer declared; use --prune/);
   assert.not.match(update.stdout, /hunter2|sesame/);
-  const json = kronJson(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir, "--prune"]);
+  const json = kronJson(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir]);
   assert.equal(json.steps, [
     { kind: "unchanged", id: "backup", adopts: false, isUncertain: false },
     { kind: "prune", id: "poll" },
@@ -113,7 +113,7 @@ test("an empty config prunes only with --allow-empty", () => {
   const fixture = createFixture({ timers: { backup } });
   sync(fixture);
   writeFileSync(fixture.file, "{}");
-  const rejected = sync(fixture, "--prune");
+  const rejected = sync(fixture);
   assert.is(rejected.exitCode, 2);
   assert.match(rejected.stderr, /--allow-empty/);
   writeFileSync(fixture.file, "{");
@@ -122,6 +122,28 @@ test("an empty config prunes only with --allow-empty", () => {
   writeFileSync(fixture.file, "{}");
   assert.is(sync(fixture, "--prune", "--allow-empty").exitCode, 0);
   assert.equal(states(fixture), ["backup cancelled"]);
+  assert.is(sync(fixture).exitCode, 0, "there's nothing left to cancel");
+});
+
+test("a timer that moves between the file and an app's code keeps running", async () => {
+  const nightly = { cron: "0 3 * * *", task: "mail" };
+  const fixture = createFixture({ timers: { toCode: nightly, toFile: nightly } });
+  const boot = async (id: string): Promise<Kron> => {
+    const kron = new Kron({ dataDir: fixture.dataDir, logger: quiet });
+    await kron.schedule(id, nightly);
+    await kron.start();
+    return kron;
+  };
+  await (await boot("toFile")).shutdown();
+  sync(fixture);
+
+  await using kron = await boot("toCode");
+  assert.is((await kron.timers.nextRuns("toFile", 1)).length, 1);
+  await kron.shutdown();
+
+  writeFileSync(fixture.file, JSON.stringify({ timers: { toFile: nightly } }));
+  sync(fixture);
+  assert.equal(states(fixture), ["toCode scheduled", "toFile scheduled"]);
 });
 
 test("never changes an app's timers, or a directory whose runtime is unreachable", async () => {

@@ -65,7 +65,7 @@ test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", a
   run.child.kill("SIGHUP");
   await run.waitForStderr(/"timerId":"other".*"RUN_SUCCEEDED"/);
   assert.match(run.stderr, /"options":\["concurrency"\].*won't take effect until Kron restarts/);
-  assert.match(run.stderr, /"timerId":"say".*no longer declared/);
+  assert.match(run.stderr, /"timerId":"say".*Cancelled a timer/);
 
   writeFileSync(fixture.file, '{"timers":{"bad":{"cron":"nonsense","command":["true"]}}}');
   run.child.kill("SIGHUP");
