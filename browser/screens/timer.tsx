@@ -236,7 +236,8 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
 
   if (state === "paused") return link("warn", undefined, "Paused.");
   if (state === "cancelled") return link("", undefined, "Cancelled.");
-  if (state === "orphaned") return link("warn", undefined, "Waiting: no running process has a handler for it.");
+  if (state === "orphaned")
+    return link("warn", undefined, sentence(`Waiting: ${delayedBy ?? "no running process has a handler for it"}`));
   if (run?.state === "running")
     return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
   if (run?.state === "scheduled" && run.waitingFor !== undefined)

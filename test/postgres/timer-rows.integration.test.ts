@@ -2,6 +2,7 @@
 
 import { deepStrictEqual } from "node:assert";
 import { equal, is } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Kron } from "../../src/index.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
@@ -35,6 +36,20 @@ for (const isStarted of [false, true]) {
     is((await worker.tenant("acme").timers.get("trial"))?.state, "scheduled");
   });
 }
+
+test("what comes due while a recurring timer's row waits for a worker still runs", async () => {
+  await using producer = createProducer();
+  const starts = Date.now() + 1_500;
+  await producer.schedule("bill", { task: "bill", every: "30d", starts });
+  await until(() => Date.now() > starts + 100, "the first bill is overdue");
+
+  await using worker = stores.createFactory()();
+  const billed: number[] = [];
+  worker.task("bill", ({ scheduledAt }) => void billed.push(scheduledAt.getTime()));
+  await worker.start();
+  await until(() => billed.length > 0, "it has run");
+  equal(billed, [starts]);
+});
 
 test("a declaration doesn't touch the database before start(), so a build can import it", async () => {
   await using producer = createProducer("postgres://127.0.0.1:1/none");

@@ -41,7 +41,8 @@ export function definitionOf(overrides: Partial<TimerDefinition> = {}): TimerDef
     target: { kind: "callback" },
     overlap: "skip",
     retry: defaultRetry,
-    misfire: defaultMisfire,
+    // Golden files contain this definition.
+    misfire: { ...defaultMisfire, withinMs: 86_400_000 },
     timeoutMs: 0,
     graceMs: 5_000,
     jitterMs: 0,

@@ -4,6 +4,7 @@ import type { JobHistoryEntry } from "../../../src/contract/results/job-views.ts
 import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
+import { undeclaredDelay } from "../../../src/core/views/timer-status.ts";
 import type { RunView, TimerRow } from "../../../src/core/views/views.ts";
 import { callOperation, fetchTimer } from "../../../src/ipc/call-operation.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -200,7 +201,8 @@ function statusLines(
   if (timer.runningCount > 0 && provenance.runtime.state === "crashed") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process exited)`;
   }
-  if (timer.state === "orphaned") note = ` (no running process has registered its ${definition.target.kind})`;
+  if (timer.state === "orphaned")
+    note = ` (${delayedBy === undeclaredDelay ? delayedBy : `no running process has registered its ${definition.target.kind}`})`;
 
   const target = formatTarget(definition.target);
   const isDue = timer.nextRunAtMs !== undefined && timer.state !== "paused";

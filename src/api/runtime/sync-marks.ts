@@ -15,6 +15,7 @@ export async function setMarks({ engine, call }: QueryContext, { marks }: InputO
   engine.requireWritable();
 
   const outcome = await engine.logWriter.submit([Kind.SYNC_MARKED, marks], roughBytes(marks), call?.receipt(null));
+  for (const [id] of marks) engine.declaredTimers.recheck(id);
   if (outcome.kind !== "rejected") return null;
   throw new KronError(outcome.code, `Config files declare too many timers (limit: ${maxMarkBytes} bytes of marks)`, {
     hint: "Give each config a short `name`, or create the timers with `kron import`",

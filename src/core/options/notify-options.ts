@@ -4,7 +4,7 @@ import { describe } from "../../primitives/describe.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { defaultNotifyEvents, maxRuleIntervalMs, type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
-import { oneShotMisfire, type TargetSpec } from "../model/timers/definition.ts";
+import { defaultMisfire, type TargetSpec } from "../model/timers/definition.ts";
 import { encodeDefinition } from "../model/timers/definition-codec.ts";
 import type { RetryPolicy } from "../model/timers/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
@@ -87,7 +87,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
     target,
     overlap: "delay",
     retry,
-    misfire: oneShotMisfire,
+    misfire: defaultMisfire,
     timeoutMs: target.kind === "http" ? 10_000 : 30_000,
     graceMs: 1_000,
     jitterMs: 0,

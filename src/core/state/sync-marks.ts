@@ -27,6 +27,10 @@ export class SyncMarks {
     return this.#byId.has(id);
   }
 
+  sourceOf(id: string): string | undefined {
+    return this.#byId.get(id)?.[1];
+  }
+
   /** Whether setting these marks would stay within `maxMarkBytes`. */
   hasRoomFor(marks: readonly LoggedMark[]): boolean {
     const growth = marks.reduce((sum, mark) => sum + Math.max(0, bytesOf(mark) - bytesOf(this.#byId.get(mark[0]))), 0);

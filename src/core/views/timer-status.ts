@@ -21,6 +21,9 @@ import type { RunView, TimerState } from "./views.ts";
  */
 export type TimerStatus = readonly [state: Exclude<TimerState, "orphaned">, atMs: number];
 
+/** The `delayedBy` of a timer that a worker's code once declared, and that starts no jobs without it. */
+export const undeclaredDelay = "no running process declares this timer";
+
 /** Returns a job's or timer's status at `nowMs`, according to the log. */
 export function statusOf(state: State, timerIndex: number, nowMs: number): TimerStatus {
   const { timers } = state;
@@ -77,6 +80,7 @@ export function occurrenceStatusOf(
 export function isOccurrenceOpen(state: State, timerIndex: number): boolean {
   const { nextAtMs, status, liveRuns } = state.timers;
   if (nextAtMs.get(timerIndex) === 0 || status.get(timerIndex) !== Status.ACTIVE) return false;
+  if (state.isLeftOver?.(timerIndex)) return false;
   return liveRuns.get(timerIndex) === 0 || state.definitionOf(timerIndex).overlap === "allow";
 }
 

@@ -9,6 +9,7 @@ import {
   ownRunOf,
   progressOfJob,
 } from "../../core/apply/apply-restart.ts";
+import { formerTaskSinceFormat } from "../../core/apply/former-task.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { fieldsOf, Kind, keepDueTime, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";
@@ -72,11 +73,11 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
 }
 
 /**
- * A timer's unfinished jobs resume in its current task, so a call can't change that under their steps. A declaration can,
- * because it's a deploy, which may only have renamed the task.
+ * A call can't change the task of a timer whose job is under way. A declaration can, because the app has to start, and then
+ * costs that job its next attempt (see `former-task.ts`).
  */
 function withTaskChange(
-  { state, logger }: Engine,
+  { logWriter, state }: Engine,
   timerIndex: number,
   request: Registration,
   change: TimerUpdated,
@@ -89,14 +90,9 @@ function withTaskChange(
   if (!hasRunUnderWay(state, timerIndex))
     return isOneShot(definition) ? change : timerUpdatedWith(change, request, [RestartMode.NO_PROGRESS]);
 
+  if (isDeclared && logWriter.formatToWrite() >= formerTaskSinceFormat) return change;
+
   const name = quote(splitScopedId(id).name);
-  if (isDeclared) {
-    logger.warn(
-      { timerId: id },
-      `Timer ${name} has a new task, which takes over its unfinished job and any stored steps`,
-    );
-    return change;
-  }
   throw new KronError("KRON_TIMER_STATE", `Cannot change the task of ${name}: it has a job that's under way`, {
     hint: "Wait for that job to finish or cancel it, then try again",
   });

@@ -26,7 +26,7 @@ test("omits policy settings that have no effect", () => {
   const text = (options: object) =>
     formatPolicies(parseScheduleOptions("t", { task: "remind", ...options }, () => undefined).definition);
   assert.is(text({ after: "1h" }), "overlap delay; misfire once, no time limit; 3 attempts, exponential from 30s");
-  assert.is(text({ every: "1h" }), "overlap delay; misfire once within 1d; 3 attempts, exponential from 30s");
+  assert.is(text({ every: "1h" }), "overlap delay; misfire once, no time limit; 3 attempts, exponential from 30s");
   assert.is(text({ every: "1h", misfire: "skip", retry: false }), "overlap delay; misfire skip; 1 attempt");
 });
 

@@ -90,7 +90,7 @@ test("timer status shows a timer's details and escapes control characters", () =
       "timer:        flaky",
       "state:        scheduled",
       "schedule:     every 10h",
-      "policies:     overlap skip; misfire once within 1d; 2 attempts, exponential from 30s",
+      "policies:     overlap skip; misfire once, no time limit; 2 attempts, exponential from 30s",
       "created:      2026-03-29 00:00:00 EET  1d 4h ago",
       "last_run:     2026-03-29 21:00:30 EEST  7h 59m ago",
       "duration:     0.0ms",

@@ -79,7 +79,7 @@ test("no timer is orphaned while orphaning is suspended, and each gets the full 
   assert.equal([rig.view("gone").state, rig.view("gone").missedCount > 0], ["orphaned", true]);
 });
 
-test("records occurrences as missed once they're a minute old, and catches up when the handler is back", async () => {
+test("records superseded occurrences as missed once a minute, and catches up when the handler is back", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   const once = new Work(rig, 0);
@@ -90,12 +90,12 @@ test("records occurrences as missed once they're a minute old, and catches up wh
   await rig.clock.advance("64s");
   assert.equal([rig.clock.monotonicMs(), rig.historySummary("t")], [79_000, ["SUCCEEDED @10"]]);
   await rig.clock.advance("1s");
-  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "MISSED(orphaned) @20"]);
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "MISSED(orphaned) 6x@20"]);
   await rig.clock.advance("15s");
-  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "MISSED(orphaned) @20", "MISSED(orphaned) @30"]);
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "MISSED(orphaned) 6x@20"]);
   rig.rejoin("t", "once");
   await rig.clock.advance("4s");
-  assert.equal(rig.historySummary("t").slice(3), ["MISSED(late) 5x@40", "SUCCEEDED @90"]);
+  assert.equal(rig.historySummary("t").slice(2), ["MISSED(late) @80", "SUCCEEDED @90"]);
   assert.equal(once.startedAt, [95], "a one-time job waits indefinitely");
 });
 
@@ -217,7 +217,7 @@ test("a handler that disappears without notice doesn't cause early misses", asyn
   await rig.clock.advance("69s");
   assert.equal(rig.historySummary("t"), []);
   await rig.clock.advance("1s");
-  assert.equal(rig.historySummary("t"), ["MISSED(orphaned) @10"]);
+  assert.equal(rig.historySummary("t"), ["MISSED(orphaned) 6x@10"]);
 });
 
 test("a handler change notification ignores runnable timers and unused indexes", async () => {

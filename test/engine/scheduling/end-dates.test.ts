@@ -130,8 +130,8 @@ for (const [name, schedule] of Object.entries(schedules)) {
       await rig.clock.advance("10m");
       rig.clock.stepWallClock(`-${step}`);
       await rig.clock.advance("4d");
-      // The shorter step looks like downtime, so the last occurrence runs early, and only then.
-      rig.expect("completed", step === "80h" && !isDelay ? [3, 1, 2] : [1, 2, 3]);
+      // The step looks like downtime, so the latest due time runs early, and only then.
+      rig.expect("completed", isDelay ? [1, 1, 2, 3] : [3, 1, 2]);
     }
   });
 

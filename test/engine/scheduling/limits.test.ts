@@ -219,8 +219,8 @@ test("after `orphanAfter`, a timer is orphaned and its occurrences are recorded 
   assert.is(rig.view("paused").state, "paused");
   await rig.clock.advance("114s");
   assert.is(rig.view("t").missedCount, 6);
-  assert.equal(rig.historySummary("t").at(-1), "MISSED(orphaned) @60");
-  assert.is(rig.view("delay").missedCount, 1, "a fixed delay has one occurrence at a time");
+  assert.equal(rig.historySummary("t").at(-1), "MISSED(orphaned) 6x@10");
+  assert.is(rig.view("delay").missedCount, 0, "a fixed delay has no later occurrence to take this one's place");
   assert.is(rig.view("once").missedCount, 0, "a one-time job waits for its handler");
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);

@@ -168,7 +168,7 @@ test("logs missed runs, and a manual run then decides a missed job's state", asy
   const rig = new EngineRig();
   const timers = {
     once: { after: "1h", misfire: "skip", retry: false },
-    "new year": { cron: "0 0 12 1 1 ? 2026" },
+    "new year": { cron: "0 0 12 1 1 ? 2026", misfire: { within: "1d" } },
     hourly: { cron: "0 * * * *" },
   } as const;
   const failOnRequest = ({ payload }: { readonly payload: unknown }): void => assert.is.not(payload, "fail");

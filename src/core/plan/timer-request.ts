@@ -1,0 +1,60 @@
+/** What planning a change to a timer starts from. */
+
+import type { RecurrenceOf } from "../checks/verify-timers.ts";
+import type { ExportedRun } from "../model/runs/exported-run.ts";
+import type { Restart } from "../model/runs/restart.ts";
+import type { ImportedState } from "../model/timers/imported-state.ts";
+import type { ParsedScheduleOptions } from "../options/options.ts";
+import type { Pacing } from "../options/pacing.ts";
+import type { State } from "../state/state.ts";
+import type { Recurrence } from "./recurrence.ts";
+
+/** A timer as the caller requested it. */
+export interface TimerRequest extends ParsedScheduleOptions {
+  /** What an update does with the job's progress. */
+  readonly restart?: Restart | undefined;
+  /** The definition's `definitionKey`. */
+  readonly key: string;
+  /** The caller's trace context. A one-time timer's run is linked to it. */
+  readonly traceparent?: string | undefined;
+  /** When the call was made. `after` counts from this time. */
+  readonly requestedAtMs: number;
+  /** Whether the call is a declaration rather than a request. Defaults to false. */
+  readonly isDeclared?: boolean | undefined;
+  /** Whether an app makes this call on every boot: it's a declaration, or brings back a callback that was missing. */
+  readonly isRepeated?: boolean | undefined;
+  /** Set for an outbox row, which may have waited a long time for a worker. */
+  readonly row?: object | undefined;
+  /** Whether a `Kron` instance made the call, in an app or a service. */
+  readonly isFromInstance?: boolean | undefined;
+  /**
+   * Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`.
+   */
+  readonly intent?: "edit" | "move" | "coalesce" | undefined;
+  /** Set by `enqueue` with `debounce` or `throttle`, which also coalesces. */
+  readonly pacing?: Pacing | undefined;
+  /**
+   * Set for an imported timer. Its schedule counts from `fromMs`, and the one-day cutoff for a declared `at` doesn't
+   * apply.
+   */
+  readonly imported?:
+    | {
+        readonly fromMs?: number | undefined;
+        readonly isPaused: boolean;
+        readonly runCount?: number | undefined;
+        readonly runs?: readonly ExportedRun[] | undefined;
+        readonly signals?: string | undefined;
+        readonly state?: ImportedState | undefined;
+        readonly waitingAtMs?: readonly number[] | undefined;
+        readonly requestedAtMs?: number | undefined;
+        readonly isScheduled?: boolean | undefined;
+      }
+    | undefined;
+}
+
+/** The state to plan against, and the time of the change. */
+export interface PlanContext {
+  readonly state: State;
+  readonly recurrences: { readonly create: RecurrenceOf; of(state: State, timerIndex: number): Recurrence };
+  readonly nowMs: number;
+}
