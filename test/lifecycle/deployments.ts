@@ -132,6 +132,7 @@ export class App {
   async start(options: { readonly attach?: boolean } = {}): Promise<void> {
     this.#kron = new Kron({ logger: quiet, snapshot: "file", ...this.#options });
     if (this.#handlers !== undefined) this.#kron.task(task, this.#handlers.handler);
+    await this.#handlers?.declare?.(this.#kron, this.#options.clock?.nowMs() ?? Date.now());
     await this.#kron.start(options);
   }
 

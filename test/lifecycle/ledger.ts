@@ -4,7 +4,7 @@
  */
 
 import { once } from "node:events";
-import { NonRetriableError, type RunContext, SnoozeError } from "../../src/index.ts";
+import { type Kron, NonRetriableError, type RunContext, SnoozeError } from "../../src/index.ts";
 import type { Ending, Mishap } from "./sequence.ts";
 import type { Attempt, Observation } from "./timer-model.ts";
 import { Workflow } from "./workflow.ts";
@@ -15,6 +15,8 @@ export const tickMs = 1_800_000;
 /** What a deployment needs to run a test's jobs. */
 export interface Handlers {
   readonly handler: (context: RunContext) => Promise<unknown>;
+  /** Called before each of an app's starts. A server's workers declare nothing. */
+  declare?(kron: Kron, nowMs: number): Promise<void>;
   reportProgress(): void;
   whileStopping(stop: () => Promise<void>): Promise<void>;
 }

@@ -7,6 +7,7 @@ import { suite } from "../support/suite.ts";
 import { checkSequence } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
+import { checkReleases } from "./check-releases.ts";
 import { checkTrees } from "./check-trees.ts";
 import type { Deployment } from "./deployments.ts";
 import { Attached, Replicas, Servers } from "./distributed.ts";
@@ -15,7 +16,7 @@ import { generateRepairs, generateSequence } from "./sequence.ts";
 const test = suite("lifecycle model");
 const stores = new Stores(test);
 
-function testMode(name: string, create: () => Deployment): void {
+function testMode(name: string, create: () => Deployment, { hasApps = true } = {}): void {
   for (let round = 0; round < roundsOf(5); round++) {
     const seed = seedFromEnvironment() + round;
     test(`${name} follows the lifecycle (seed ${seed})`, () => checkSequence(generateSequence(seed, 100), create()));
@@ -23,12 +24,13 @@ function testMode(name: string, create: () => Deployment): void {
     test(`${name} starts jobs in order, within limits (seed ${seed})`, () => checkQueue(seed, 50, create()));
     test(`${name} releases dependents once (seed ${seed})`, () => checkDependencies(seed, 60, create()));
     test(`${name} grows, stops, and repairs trees (seed ${seed})`, () => checkTrees(seed, 80, create()));
+    if (hasApps) test(`${name} follows its releases' timers (seed ${seed})`, () => checkReleases(seed, 60, create()));
   }
 }
 
 testMode("an attached app", () => new Attached());
-testMode("a server", () => new Servers(1));
-testMode("a cluster", () => new Servers(3));
+testMode("a server", () => new Servers(1), { hasApps: false });
+testMode("a cluster", () => new Servers(3), { hasApps: false });
 
 test.skipRest(postgresMissing);
 

@@ -5,6 +5,7 @@ import { suite } from "../support/suite.ts";
 import { checkSequence, shrink } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
+import { checkReleases } from "./check-releases.ts";
 import { checkTrees } from "./check-trees.ts";
 import { Embedded } from "./deployments.ts";
 import { type Call, type Ending, generateRepairs, generateSequence, type Step } from "./sequence.ts";
@@ -24,6 +25,7 @@ test("a short sequence of each kind agrees with its model", async () => {
   await checkQueue(seedFromEnvironment(), stepCount, new Embedded());
   await checkDependencies(seedFromEnvironment(), stepCount, new Embedded());
   await checkTrees(seedFromEnvironment(), stepCount, new Embedded());
+  await checkReleases(seedFromEnvironment(), stepCount, new Embedded());
 });
 
 /** Each seed is a test of its own, so that a full run doesn't have to fit in one deadline. */
@@ -48,6 +50,10 @@ testSeeds("embedded jobs wait for their dependencies, and are released once", 20
 
 testSeeds("embedded trees grow, stop, and are repaired as the model's do", 30, (seed) =>
   checkTrees(seed, 100, new Embedded()),
+);
+
+testSeeds("embedded timers follow their code through deploys and outages", 10, (seed) =>
+  checkReleases(seed, 60, new Embedded()),
 );
 
 // Sequences that once failed.
