@@ -50,7 +50,7 @@ try {
 
   const { Kron }: Library = await import(pathToFileURL(join(build, "index.js")).href);
   const producer = new Kron({ store: server.url, role: "producer" });
-  await writeUsedOutbox(producer);
+  await writeUsedOutbox(producer, Number(format));
   await producer.shutdown();
 
   await saveSchema(server, join(target, "postgres.sql"));

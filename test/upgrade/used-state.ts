@@ -1,6 +1,7 @@
 /**
  * A small state that has seen some use, as each format's release writes it: jobs in every state, some in the middle of
- * their steps, along with timers, limits, and pauses. It only uses what format 3's release could do, apart from steps.
+ * their steps, along with timers, limits, and pauses. It only uses what format 3's release could do, apart from steps
+ * and a timer in the outbox.
  *
  * There are two generations with the same contents. The first is in a snapshot, and the second only in the log. Nothing
  * in them is due for decades, so they read the same whenever they're opened.
@@ -15,7 +16,8 @@ import type { Kron, KronOptions, RunContext } from "../../src/index.ts";
 
 /** Has a subdirectory for each format. */
 export const usedStatesPath = repositoryPath("test/golden/used");
-export const firstFormatWithSteps = 6;
+const firstFormatWithTimerRows = 4;
+const firstFormatWithSteps = 6;
 
 export const usedOptions = { logger: false, history: { age: "36500d" }, segmentSize: "64KiB" } as const;
 
@@ -25,7 +27,14 @@ export type Effect = readonly [jobId: string, name: string, key: string];
 /** What the release itself reported, just before it was killed. */
 export interface Shown {
   readonly view: Readonly<Record<string, unknown>>;
+  /** A store has none. */
   readonly tokens: unknown;
+  readonly effects: readonly Effect[];
+}
+
+interface Effects {
+  readonly before: readonly Effect[];
+  /** The new handlers add to these. */
   readonly effects: readonly Effect[];
 }
 
@@ -79,6 +88,8 @@ export function defineUsedTasks(kron: Kron, { format, isOld, effects }: Handlers
     return payload;
   });
   kron.task("collect", async ({ dependencies }) => (await dependencies()).map(({ result }) => result));
+  for (const generation of isOld ? [] : generations)
+    for (const name of ["held", "grouped"]) kron.task(`${generation}:${name}`, ({ payload }) => payload);
   kron.task("fail", lastTry, attempt);
   kron.task("backoff", { retry: { base: "30000d", maxDelay: "30000d", jitter: false } }, attempt);
   kron.task("hang", async ({ cursor, saveCursor, signal }) => {
@@ -202,30 +213,39 @@ async function writeSteps(kron: Kron, generation: string, effects: readonly Effe
   await until(() => keysOf(effects, id("uploading"), "send").length > 0, "the last step starts");
 }
 
-/** Leaves rows in a store's outbox, as long as no worker is running. */
-export async function writeUsedOutbox(producer: Kron): Promise<void> {
-  await producer.enqueue("outbox", order, { id: "outbox:single" });
-  await producer.enqueueMany([1, 2].map((payload) => ({ task: "outbox", payload, id: `outbox:${payload}` })));
-  await producer.schedule("outbox:timer", { every: "30000d", task: "outbox" });
+/** The jobs that were running when the release was killed, and so resume by themselves. */
+export function interruptedJobsOf(format: number): string[] {
+  const names = format >= firstFormatWithSteps ? ["running", "uploading"] : ["running"];
+  return generations.flatMap((generation) => names.map((name) => `${generation}:${name}`));
 }
 
-export async function finishUsedOutbox(kron: Kron): Promise<void> {
+/** Leaves rows in a store's outbox, as long as no worker is running. */
+export async function writeUsedOutbox(producer: Kron, format: number): Promise<void> {
+  await producer.enqueue("outbox", order, { id: "outbox:single" });
+  await producer.enqueueMany([1, 2].map((payload) => ({ task: "outbox", payload, id: `outbox:${payload}` })));
+  if (format >= firstFormatWithTimerRows) await producer.schedule("outbox:timer", { every: "30000d", task: "outbox" });
+}
+
+export async function finishUsedOutbox(kron: Kron, format: number): Promise<void> {
   kron.task("outbox", ({ payload }) => payload);
   for (const [name, payload] of Object.entries({ single: order, 1: 1, 2: 2 }))
     assert.deepEqual((await kron.jobs.finished(`outbox:${name}`)).result, payload);
-  assert.strictEqual((await kron.timers.get("outbox:timer"))?.state, "scheduled");
+  if (format >= firstFormatWithTimerRows)
+    assert.strictEqual((await kron.timers.get("outbox:timer"))?.options.every, "30000d");
 }
 
 /** Returns what a user can see of everything that stays as it is until they act, as JSON. */
 export async function viewUsedState(kron: Kron, format: number): Promise<Shown["view"]> {
   const view: Record<string, unknown> = { pauses: await kron.pauses() };
+  // Format 3's release kept a job's history with its timers.
+  const jobHistory = kron.jobs.history ?? kron.timers.history;
 
   for (const generation of generations) {
     for (const name of format >= firstFormatWithSteps ? [...plainJobs, ...jobsWithSteps] : plainJobs) {
       const id = `${generation}:${name}`;
       const job = await kron.jobs.get(id);
       view[`job ${id}`] = job ?? null;
-      if (job !== undefined) view[`history ${id}`] = await kron.jobs.history(id);
+      if (job !== undefined) view[`history ${id}`] = await jobHistory(id);
     }
     for (const id of [`${generation}:cron`, `${generation}:every`]) {
       view[`timer ${id}`] = await kron.timers.get(id);
@@ -242,15 +262,10 @@ export async function viewUsedState(kron: Kron, format: number): Promise<Shown["
 }
 
 /** Lets every unfinished job finish, and asserts that it carries on from where it was, with the same keys. */
-export async function finishUsedState(instances: readonly Kron[], format: number, before: readonly Effect[]) {
-  const effects: Effect[] = [];
-  for (const each of instances) defineUsedTasks(each, { format, isOld: false, effects });
-
+export async function finishUsedState(kron: Kron, format: number, { before, effects }: Effects): Promise<void> {
   for (const generation of generations) {
     const id = (name: string): string => `${generation}:${name}`;
-    for (const each of instances) for (const name of ["held", "grouped"]) each.task(id(name), ({ payload }) => payload);
 
-    const [kron] = instances as [Kron];
     await finishJobs(kron, generation);
     for (const name of ["dead", "retrying"])
       assert.deepEqual(keysOf(effects, id(name), "attempt"), keysOf(before, id(name), "attempt"), `${id(name)}'s key`);

@@ -23,14 +23,14 @@ const instances = deployment.map((own) => new library.Kron({ ...usedOptions, ...
 for (const kron of instances) defineUsedTasks(kron, { format, isOld: true, effects });
 await Promise.all(instances.map((kron) => kron.start()));
 
-const [{ dataDir, store }] = deployment;
-const location = dataDir === undefined ? ["--store", String(store)] : ["--data-dir", dataDir];
-const runTokenCommand = (...args: readonly string[]) => runPatchedCli(build, "token", ...args, ...location);
+const [{ dataDir }] = deployment;
+const runTokenCommand = async (...args: readonly string[]): Promise<string | undefined> =>
+  dataDir && (await runPatchedCli(build, "token", ...args, "--data-dir", dataDir));
 
 await runTokenCommand("create", "admin", "--role", "admin");
 await writeUsedState(instances[0] as Kron, format, effects);
 await runTokenCommand("create", "shop", "--role", "worker", "--tenant", "shop", "--expires", "2100-01-01T00:00Z");
 
-const { tokens } = JSON.parse(await runTokenCommand("list", "--json"));
+const { tokens } = JSON.parse((await runTokenCommand("list", "--json")) ?? "{}");
 const shown: Shown = { view: await viewUsedState(instances[0] as Kron, format), tokens, effects };
 process.send?.(shown, () => process.kill(process.pid, "SIGKILL"));

@@ -1,0 +1,82 @@
+/** A process from before format 7 can't run beside this version, so that upgrade takes a full stop. */
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { allocatePeers } from "../support/modes.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+import type { Library } from "./frozen-backlog.ts";
+import { frozenOptions, runCli } from "./frozen-data.ts";
+import { createPatchedBuild, runPatchedCli } from "./patched-build.ts";
+
+const test = suite("processes from older releases");
+
+/** This build, with the version numbers of format 6's release. */
+const oldBuild = createPatchedBuild([
+  [/var maxFormat = \d+;/, "var maxFormat = 6;"],
+  [/var minWritableFormat = \d+;/, "var minWritableFormat = 6;"],
+  [/var minPeerFormat = \d+;/, "var minPeerFormat = 6;"],
+  [/var minProtocol = \d+;/, "var minProtocol = 2;"],
+  [/var maxProtocol = \d+;/, "var maxProtocol = 2;"],
+  [/var schemaVersion = \d+;/, "var schemaVersion = 2;"],
+]);
+const { Kron: OldKron }: Library = await import(pathToFileURL(join(oldBuild, "index.js")).href);
+
+for (const [name, Leader, Other] of [
+  ["an old app can't attach to this version", Kron, OldKron],
+  ["this version can't attach to an old app", OldKron, Kron],
+] as const) {
+  test(name, async () => {
+    const options = { ...frozenOptions, dataDir: freshDirectory() };
+    await using leader = new Leader(options);
+    await leader.start();
+
+    await using other = new Other(options);
+    await assert.rejects(other.start({ attach: true }), { code: "KRON_IPC_VERSION" });
+  });
+}
+
+for (const [name, Member, Newcomer] of [
+  ["a node doesn't join a cluster whose format is too new for it", Kron, OldKron],
+  ["this version doesn't join an old cluster", OldKron, Kron],
+] as const) {
+  test(name, async () => {
+    const [first = "", second = ""] = Object.values(await allocatePeers("n1", "n2"));
+    const secret = "the-secret-of-a-cluster-with-two-builds";
+    const dataDir = freshDirectory();
+    await using member = new Member({ ...frozenOptions, dataDir, cluster: { id: "n1", peers: { n1: first }, secret } });
+    await member.start();
+
+    const cluster = { id: "n2", peers: { n1: first, n2: second }, secret };
+    await using newcomer = new Newcomer({ ...frozenOptions, dataDir: freshDirectory(), cluster });
+    await assert.rejects(newcomer.start(), { code: "KRON_DATA_VERSION" });
+
+    const args = ["cluster", "status", "--json", "--data-dir", dataDir];
+    const status = await (Member === Kron ? runCli(...args) : runPatchedCli(oldBuild, ...args));
+    assert.ok(status.includes(first) && !status.includes(second), status);
+  });
+}
+
+test.skipRest(postgresMissing);
+
+test("an old worker refuses this version's store, and leaves it as it was", async () => {
+  const server = await PostgresServer.start("fsync=off");
+  const readHead = () => server.sql("select head::text from kron.head");
+  try {
+    const kron = new Kron({ ...frozenOptions, store: server.url });
+    await kron.start();
+    await kron.shutdown();
+    const before = await readHead();
+
+    await using old = new OldKron({ ...frozenOptions, store: server.url });
+    await assert.rejects(old.start(), { code: "KRON_DATA_VERSION", hint: /a newer version/ });
+    assert.strictEqual(await readHead(), before);
+  } finally {
+    await server.remove();
+  }
+});
+
+test.run();
