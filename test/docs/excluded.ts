@@ -27,11 +27,6 @@ export const excluded: readonly Exclusion[] = [
     what,
     reason: "needs a job that died in a step; covered by test/bin/timers/job-steps.integration.test.ts",
   })),
-  ...["kron export --history --secrets --data-dir old", "kron import all.jsonl --data-dir new"].map((what) => ({
-    page: "docs/operations/upgrading.md",
-    what,
-    reason: "needs a pre-release build; covered by test/upgrade/pre-release-export.integration.test.ts",
-  })),
   {
     page: "docs/guide/three-boards.md",
     what: 'import { kron } from "kron-scheduler";',
