@@ -16,7 +16,7 @@ const helpGroups: Readonly<Record<string, readonly string[]>> = {
   "Processes:": ["dev", "supervise", "reload", "restart", "logs", "runtime", "install-service"],
   "Configuration:": ["config", "sync"],
   "Servers and clusters:": ["server", "worker", "cluster", "token", "audit"],
-  "Data:": ["doctor", "journal", "backup", "restore", "export", "import", "store"],
+  "Data:": ["doctor", "journal", "backup", "restore", "migrate", "export", "import", "store"],
   "Help:": ["help", "completion"],
 };
 

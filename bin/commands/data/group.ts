@@ -42,6 +42,14 @@ export function addDataCommands(program: KronCommand): void {
     .handler(() => import("./restore.ts"), "restore");
 
   program
+    .command("migrate")
+    .description("Convert data from before format 3, and keep the original (Kron must be stopped)")
+    .option("--from <backup>", "Convert this backup of the data's latest changes (for a store or a cluster node)")
+    .example("kron migrate --data-dir /var/lib/app/.kron", "Migrate a data directory")
+    .example(`kron migrate --from last.kron ${storeUrl}`, "Migrate a PostgreSQL store")
+    .handler(() => import("./migrate.ts"), "migrate");
+
+  program
     .command("export")
     .description("Export timers as JSON Lines")
     .option("--history", "Include run history")

@@ -5,6 +5,7 @@ import { openBackup } from "../../../src/admin/backup.ts";
 import { restoreDirectory } from "../../../src/admin/restore.ts";
 import { restoreStore } from "../../../src/admin/restore-store.ts";
 import { hasAlerts } from "../../../src/core/apply/apply-alerts.ts";
+import { needsMigration } from "../../../src/core/model/format.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { hex } from "../../../src/journal/format/base.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
@@ -25,7 +26,10 @@ export async function restore(context: CommandContext, file: string): Promise<vo
   if (store === undefined) requireEmptyDirectory(dataDir);
 
   const path = resolve(file);
-  const backup = await openBackup(path, progress);
+  const backup = await openBackup(path, progress).catch(async (error: unknown) => {
+    if (!needsMigration(error)) throw error;
+    return (await import("../../../src/admin/migrate/old-backup.ts")).openOldBackup(path, progress);
+  });
   const { meta, state } = backup;
   try {
     warnOfLostPayloads(context, (await findLostPayloads(state)).length);

@@ -27,6 +27,9 @@ export const voteName = "kron.vote";
 /** The lock file's name. */
 export const lockName = "kron.lock";
 
+/** Exists while `kron migrate` is replacing the directory's files. */
+export const migratingName = "kron.migrating";
+
 /** The unit that a disk writes atomically. */
 export const sectorBytes = 512;
 

@@ -1,6 +1,6 @@
 /** Snapshot metadata: the snapshot's position in the log, and the counts used to check that it's complete. */
 
-import { requireFormat } from "../../core/model/format.ts";
+import { olderVersionError, requireFormat } from "../../core/model/format.ts";
 import { packCopy, unpackValue, uuidBytes } from "../../journal/format/codec.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../../primitives/guards.ts";
@@ -76,7 +76,9 @@ export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
   if (!Array.isArray(fields)) throw corruptMetaError();
 
-  const { 1: formatVersion } = fields as unknown[];
+  // Before formats had numbers, the metadata started with a version of its own.
+  const [first, formatVersion] = fields as unknown[];
+  if (typeof first === "number" && formatVersion instanceof Uint8Array) throw olderVersionError();
   if (!isNonNegativeInteger(formatVersion)) throw corruptMetaError();
   requireFormat(formatVersion, "a snapshot");
 

@@ -222,8 +222,8 @@ test("both validation and apply() reject a newer format, leaving the state uncha
   rejectNewerVersion(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
 });
 
-test("rejects a pre-release log", () => {
-  assertRejects([5, [Kind.FORMAT_RAISED, 2]], /pre-release version/, "KRON_DATA_VERSION");
+test("rejects a log that has to be migrated", () => {
+  assertRejects([5, [Kind.FORMAT_RAISED, 2]], /has to be migrated/, "KRON_DATA_VERSION");
 });
 
 test("docs/internals/journal-format.md lists every record kind and its fields", () => {

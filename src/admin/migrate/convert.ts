@@ -1,0 +1,266 @@
+/**
+ * Converts an old snapshot and its history to a backup in format 3, which every kind of storage can be restored from. It
+ * replays nothing, so it needs none of the rules that `apply` had then.
+ */
+
+import { outcomeCode, Status } from "../../core/model/runs/outcome.ts";
+import { keyRunOf } from "../../core/model/runs/run.ts";
+import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
+import { isOneTimeSchedule } from "../../core/model/timers/definition.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
+import type { NamedTombstone } from "../../core/state/timers/tombstones.ts";
+import { type Archive, readAllBlocks } from "../../history/archive.ts";
+import { type Block, minBlockBytes, verifyBlock } from "../../history/block.ts";
+import { type Series, seriesNames } from "../../history/summary.ts";
+import { packCopy, unpackValue } from "../../journal/format/codec.ts";
+import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import type { Progress, SnapshotBatch } from "../../ports.ts";
+import { isKronError, messageOf } from "../../primitives/errors.ts";
+import { PagesWriter } from "../../snapshot/backends/pages-file.ts";
+import { commitFile } from "../../snapshot/backends/snapshot-files.ts";
+import {
+  auxiliaryStateKey,
+  blockKeyOf,
+  definitionKeyOf,
+  keyRangeOf,
+  metaKey,
+  numberOfKey,
+  pruneRecordKey,
+} from "../../snapshot/codec/keys.ts";
+import { encodeMeta } from "../../snapshot/codec/meta.ts";
+import { incompleteSnapshotError } from "../../snapshot/errors.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import { type OpenedBackup, openBackup } from "../backup.ts";
+import { BlockBuilder, type ConvertedRow, readOldBlock } from "./old-blocks.ts";
+import { type DefinedTimer, readOldChunks } from "./old-chunks.ts";
+import { convertEarlyTimer, type LastRun } from "./old-lifecycle.ts";
+import { convertAuxiliaryState, convertTombstones, type SideFiles } from "./old-lists.ts";
+import { extraField, jobIdOfRun, readPages, type TimerRow, writePage } from "./old-pages.ts";
+import { isEarly, type OldSnapshot, unconvertibleError } from "./old-snapshot.ts";
+import { convertDefinition } from "./old-values.ts";
+
+export interface OldData {
+  readonly snapshot: OldSnapshot;
+  /** A data directory's history. A backup contains its own. */
+  readonly archive?: Archive | undefined;
+  readonly files?: SideFiles | undefined;
+}
+
+/** Writes the backup to `path`, and opens it. Rejects with `KRON_DATA_VERSION` if something can't be converted. */
+export async function convertToBackup(data: OldData, path: string, progress: Progress): Promise<OpenedBackup> {
+  const slice = new TimeSlice(systemClock());
+  const writer = new PagesWriter(nodeDisk, path);
+  try {
+    await new Conversion(data, writer, progress).run(slice);
+    (await writer.finish(slice)).close();
+    commitFile(nodeDisk, path);
+    return await openBackup(path, progress);
+  } catch (error) {
+    writer.discard();
+    const isDiskError = error instanceof Error && "syscall" in error;
+    if (isDiskError || isKronError(error, "KRON_DATA_VERSION") || isKronError(error, "KRON_DISK_FULL")) throw error;
+    throw unconvertibleError([messageOf(error).replace(`The backup ${path} is corrupt: `, "")], error);
+  }
+}
+
+/** A timer that runs more often than this belongs to the `busy` series. */
+const busyIntervalMs = 30 * 60_000;
+
+class Conversion {
+  readonly #data: OldData;
+  readonly #batch: SnapshotBatch;
+  readonly #progress: Progress;
+  /** By old number. Two definitions can become equal, and then share one. */
+  readonly #definitions = new Map<number, { readonly number: number; readonly definition: TimerDefinition }>();
+  /** The timers that have history, by index. */
+  readonly #timers = new Map<number, DefinedTimer>();
+  /** By row number, for the rows that are a timer's last. */
+  readonly #lastRuns = new Map<number, LastRun | undefined>();
+  /** The last row of each recurring timer's job that died or was retried, by job ID. */
+  readonly #timerJobs = new Map<string, { readonly seq: number; readonly isDead: boolean }>();
+
+  constructor(data: OldData, batch: SnapshotBatch, progress: Progress) {
+    this.#data = data;
+    this.#batch = batch;
+    this.#progress = progress;
+  }
+
+  async run(slice: TimeSlice): Promise<void> {
+    const { snapshot, files = {} } = this.#data;
+    const definitionCount = this.#convertDefinitions();
+    this.#findTimersWithHistory();
+
+    this.#progress.begin("converting history", "bytes");
+    const historyCount = snapshot.layout === "unnumbered" ? this.#convertChunks() : await this.#convertBlocks();
+
+    this.#convertPages();
+    await convertTombstones(snapshot, this.#deadTimerJobs(), this.#batch, slice);
+    this.#batch.put(auxiliaryStateKey, convertAuxiliaryState(snapshot, files));
+    this.#batch.put(metaKey, encodeMeta({ ...snapshot.meta, definitionCount, historyCount }));
+  }
+
+  #convertDefinitions(): number {
+    const { backend, layout } = this.#data.snapshot;
+    const numbers = new Map<string, number>();
+
+    backend.visit(keyRangeOf("definition"), (key, value) => {
+      const definition = convertDefinition(unpackValue(value, 0, value.length), isEarly(layout));
+      const number = numbers.get(definitionKey(definition)) ?? numberOfKey(key);
+      numbers.set(definitionKey(definition), number);
+
+      this.#definitions.set(numberOfKey(key), { number, definition });
+      if (number === numberOfKey(key)) this.#batch.put(definitionKeyOf(number), packCopy(encodeDefinition(definition)));
+      return true;
+    });
+    return numbers.size;
+  }
+
+  #definitionOf({ id, numbers }: TimerRow): { readonly number: number; readonly definition: TimerDefinition } {
+    const found = this.#definitions.get(numbers.definition);
+    if (found === undefined) throw incompleteSnapshotError(`the definition of "${id}"`);
+    return found;
+  }
+
+  #findTimersWithHistory(): void {
+    for (const rows of readPages(this.#data.snapshot)) {
+      for (const timer of rows) {
+        if (timer.kind === "timer" && timer.numbers.historyCount > 0)
+          this.#timers.set(timer.index, { timer, definition: this.#definitionOf(timer).definition });
+      }
+    }
+  }
+
+  /** Returns the number of rows. */
+  #convertChunks(): number {
+    const rows = readOldChunks(this.#data.snapshot, this.#timers);
+    this.#expectLastRuns();
+
+    for (const series of seriesNames) {
+      const builder = new BlockBuilder(series);
+      for (const row of rows) {
+        if (seriesOf(row) !== series) continue;
+        this.#addRow(builder, row);
+        if (builder.isFull(minBlockBytes)) this.#closeBlock(builder);
+      }
+      this.#closeBlock(builder);
+    }
+    return rows.length;
+  }
+
+  /** Each block keeps its rows and its series, so what refers to them stays true. Resolves to the number of rows. */
+  async #convertBlocks(): Promise<number> {
+    const { snapshot, archive } = this.#data;
+    const { backend, meta } = snapshot;
+    this.#expectLastRuns();
+
+    const builders = new Map(seriesNames.map((series) => [series, new BlockBuilder(series)]));
+    const convert = (block: Block | undefined): true => {
+      if (block === undefined) throw unconvertibleError(["some of the history is damaged"]);
+
+      const builder = builders.get(block.header.series) as BlockBuilder;
+      for (const row of readOldBlock(block)) this.#addRow(builder, row);
+      this.#closeBlock(builder);
+      return true;
+    };
+
+    if (archive === undefined)
+      backend.visit(keyRangeOf("history"), (_, value) => convert(verifyBlock(Buffer.from(value))));
+    else
+      for await (const block of readAllBlocks(archive, meta.historyCount))
+        convert("header" in block ? block : undefined);
+
+    const pruned = archive === undefined ? backend.get(pruneRecordKey) : await archive.readPruneRecordJson();
+    if (pruned !== undefined) this.#batch.put(pruneRecordKey, convertPruneRecord(Buffer.from(pruned).toString()));
+    return meta.historyCount;
+  }
+
+  #expectLastRuns(): void {
+    for (const { timer } of this.#timers.values()) this.#lastRuns.set(timer.numbers.lastRow, undefined);
+  }
+
+  #addRow(builder: BlockBuilder, row: ConvertedRow): void {
+    const { seq, timerId, scheduledAtMs, isManual } = row;
+    const keyRun = keyRunOf({ id: row.run, isManual, metadata: row.detail });
+    builder.add(row);
+    if (this.#lastRuns.has(seq)) this.#lastRuns.set(seq, { scheduledAtMs, keyRun });
+
+    const isDead = row.outcome === "DEAD";
+    if (isOneTimeSchedule(row.definition.schedule) || !(isDead || isManual)) return;
+    const jobId = timerJobIdOf({ timerId, keyRun, scheduledAtMs });
+    if (seq > (this.#timerJobs.get(jobId)?.seq ?? 0)) this.#timerJobs.set(jobId, { seq, isDead });
+  }
+
+  #closeBlock(builder: BlockBuilder): void {
+    const block = builder.close();
+    if (block === undefined) return;
+
+    this.#batch.put(blockKeyOf(seriesNames.indexOf(block.header.series), block.header.lastSeq), block.bytes);
+    this.#progress.add(block.bytes.length, "bytes");
+  }
+
+  #convertPages(): void {
+    const { snapshot } = this.#data;
+    const put = (key: Uint8Array, value: Uint8Array): void => this.#batch.put(key, value);
+    let page = 0;
+
+    for (const stored of readPages(snapshot)) {
+      const rows = stored.map((row) => (row.kind === "timer" ? this.#convertTimer(row) : row));
+      writePage(put, page++, rows);
+    }
+  }
+
+  #convertTimer(stored: TimerRow): TimerRow {
+    const timer = this.#timers.get(stored.index)?.timer ?? stored;
+    const { numbers } = timer;
+    const { number, definition } = this.#definitionOf(timer);
+    const isJob = isOneTimeSchedule(definition.schedule);
+
+    numbers.definition = number;
+    if (isEarly(this.#data.snapshot.layout)) convertEarlyTimer(timer, isJob, this.#lastRuns.get(numbers.lastRow));
+    if (!isJob && isFailing(timer)) timer.extras[extraField.failingSinceMs] = numbers.lastFinishedAtMs;
+    return timer;
+  }
+
+  /**
+   * Only a timer's last run could be retried, or kept it from being healthy. That one becomes a dead job, and the earlier
+   * ones dismissed jobs, so that old failures don't raise new alarms.
+   */
+  #deadTimerJobs(): NamedTombstone[] {
+    const failing = [...this.#timers.values()].filter(({ timer }) => isFailing(timer));
+    const failingRows = new Set(failing.map(({ timer }) => timer.numbers.lastRow));
+    const tombstones: NamedTombstone[] = [];
+
+    for (const { timer } of this.#timers.values())
+      for (const run of timer.runs) this.#timerJobs.delete(jobIdOfRun(timer.id, run));
+
+    for (const [id, { seq, isDead }] of this.#timerJobs) {
+      const status = failingRows.has(seq) ? Status.DEAD : Status.DISMISSED;
+      if (isDead)
+        tombstones.push({ id, lastRow: seq, status, lastOutcome: outcomeCode("DEAD"), rowCount: 0, taskHash: 0 });
+    }
+    return tombstones;
+  }
+}
+
+function isFailing({ numbers: { lastOutcome, dismissedAtMs, status } }: TimerRow): boolean {
+  return lastOutcome === outcomeCode("DEAD") && dismissedAtMs === 0 && status !== Status.CANCELLED;
+}
+
+function seriesOf({ outcome, isManual, definition: { schedule } }: ConvertedRow): Series {
+  if (outcome === "DEAD") return "dead";
+  if (isOneTimeSchedule(schedule)) return "jobs";
+  return !isManual && schedule.kind === "every" && schedule.everyMs < busyIntervalMs ? "busy" : "timers";
+}
+
+/** The first version gave each total the last row that it had counted, instead of listing ranges. */
+function convertPruneRecord(text: string): Uint8Array {
+  const record = JSON.parse(text) as { dropped: { series: Series; throughN?: number }[]; ranges?: unknown };
+  const ranges = seriesNames.flatMap((series) => {
+    const totals = record.dropped.filter((total) => total.series === series);
+    const lastSeq = Math.max(0, ...totals.map(({ throughN = 0 }) => throughN));
+    return lastSeq === 0 ? [] : [{ series, firstSeq: 1, lastSeq }];
+  });
+  return Buffer.from(JSON.stringify({ ranges, ...record }));
+}
