@@ -1,6 +1,7 @@
 /** Delivers a worker's reports in batches, and resends each until the server has acknowledged or refused it. */
 
 import type { ProgressReport, Report, ReportResult } from "../contract/work-api.ts";
+import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
 import type { Logger } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
@@ -16,6 +17,8 @@ export interface ReportSenderDeps {
 
 export interface QueuedReport {
   readonly report: Report;
+  /** It's only decoded to be sent, because it can then take 60 times as much memory. */
+  readonly result?: EncodedValue;
   /** Its approximate size. */
   readonly bytes: number;
 }
@@ -69,7 +72,7 @@ export class ReportSender {
     });
     return this.#queue
       .splice(0, overflowIndex === -1 ? maxReportsPerRequest : overflowIndex)
-      .map(({ report }) => report);
+      .map(({ report, result }) => (result === undefined ? report : { ...report, result: decodeValue(result) }));
   }
 
   /** If even a bare outcome is refused, it's dropped, and its run is retried when its lease expires. */

@@ -26,7 +26,7 @@ export interface Scope {
   readonly pipeline?: string | undefined;
 }
 
-/** The most calls that may wait for earlier ones. */
+/** The most calls that may wait for earlier ones, by default. */
 export const maxWaitingCalls = 100_000;
 
 interface Ticket {
@@ -65,6 +65,12 @@ export class AdmissionQueue {
   #last: Ticket | undefined;
   #waitingCount = 0;
   #isStartingTickets = false;
+  readonly #maxWaiting: () => number;
+
+  /** `maxWaiting` is only called once a call is waiting, so it may be slow the first time. */
+  constructor(maxWaiting = () => maxWaitingCalls) {
+    this.#maxWaiting = maxWaiting;
+  }
 
   /** Whether every call has settled. */
   get isIdle(): boolean {
@@ -76,9 +82,9 @@ export class AdmissionQueue {
    * fails if that rejects. Rejects with `KRON_TOO_MANY_WRITES` if too many calls are waiting.
    */
   run<Result>(scope: Scope, call: () => Promise<Result>, ready?: Promise<unknown>): Promise<Result> {
-    if (this.#waitingCount >= maxWaitingCalls && this.#hasConflict(scope)) {
+    if (this.#waitingCount > 0 && this.#waitingCount >= this.#maxWaiting() && this.#hasConflict(scope)) {
       ready?.catch(() => undefined);
-      return Promise.reject(backlogFullError());
+      return Promise.reject(backlogFullError(this.#maxWaiting()));
     }
 
     const ticket = this.#takeTicket(scope);
@@ -298,7 +304,7 @@ function invoke<Result>(call: () => Promise<Result>): Promise<Result> {
   }
 }
 
-function backlogFullError(): KronError {
-  const message = `Too many changes are waiting for earlier ones that they conflict with (limit: ${maxWaitingCalls})`;
+function backlogFullError(limit: number): KronError {
+  const message = `Too many changes are waiting for earlier ones that they conflict with (limit: ${limit})`;
   return new KronError("KRON_TOO_MANY_WRITES", message, { hint: "Await earlier calls before making more" });
 }

@@ -6,6 +6,7 @@
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { linkSignals } from "../../system/link-signals.ts";
+import { maxPendingWaits } from "../../system/process/heap-limit.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 
 /** Returns the jobs whose waits have no answer yet. */
@@ -37,6 +38,11 @@ export class PendingWaits {
     callerSignal: AbortSignal | undefined,
     send: (signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
+    if (this.#waits.size > 0 && this.#waits.size >= maxPendingWaits()) {
+      const message = `Too many calls are waiting (limit: ${maxPendingWaits()})`;
+      throw new KronError("KRON_IPC_OVERLOADED", message, { hint: "Wait for fewer jobs at a time" });
+    }
+
     const stop = new AbortController();
     const { signal, unlink } = linkSignals([callerSignal, stop.signal]);
     const answer = send(signal);

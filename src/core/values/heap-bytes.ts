@@ -1,3 +1,5 @@
+import type { RawOptions } from "../../primitives/guards.ts";
+
 /**
  * The most memory that Kron's decoded copies may take for one call: a batch's jobs, or the outcomes that a handler reads.
  * It's the same everywhere, so that a job doesn't depend on which process runs it, and a 256 MB heap has room for it.
@@ -20,6 +22,6 @@ export function heapBytesOf(value: unknown): number {
 
   let bytes = objectBytes;
   if (Array.isArray(value)) for (const element of value) bytes += slotBytes + heapBytesOf(element);
-  else for (const [key, item] of Object.entries(value)) bytes += scalarBytes + key.length + heapBytesOf(item);
+  else for (const key in value) bytes += scalarBytes + key.length + heapBytesOf((value as RawOptions)[key]);
   return bytes;
 }
