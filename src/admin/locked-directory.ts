@@ -2,7 +2,7 @@
 
 import { parseKronOptions } from "../config/kron-options.ts";
 import { apply } from "../core/apply/apply.ts";
-import { checkEntry } from "../core/model/record-shape.ts";
+import { checkStoredEntry } from "../core/model/record-shape.ts";
 import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { DirectoryOpener, type DirectorySettings, type OpenedDirectory } from "../host/storage/open-directory.ts";
@@ -80,7 +80,7 @@ async function openDirectory(dataDir: string, settings: DirectorySettings): Prom
     const log = await opener.lock(lockJournal);
     const snapshot = await opener.loadSnapshot(log);
     return await opener.recover(log, snapshot, (index, term, entry) => {
-      apply(snapshot.state, index, term, checkEntry(entry, `index ${index}`));
+      apply(snapshot.state, index, term, checkStoredEntry(entry, index, snapshot.state.format));
     });
   } catch (error) {
     return await opener.abandon(error);

@@ -76,6 +76,7 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   const backup = join(directory, "backup.kron");
   await outputs.print(["backup", backup, ...targetArgs]);
   await outputs.print(["restore", backup, "--data-dir", join(directory, "restored")]);
+  await outputs.print(["migrate", ...targetArgs]);
   await outputs.print(["journal", "compact", ...targetArgs]);
   await outputs.print(["timer", "add", "added", "--every", "1h", "--http", "http://localhost:1/", ...targetArgs]);
   await outputs.print(["enqueue", "double", "5", "--id", "job", ...targetArgs]);

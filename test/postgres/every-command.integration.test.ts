@@ -108,6 +108,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["notify test", NOT_FOUND, NOT_FOUND],
   ["health", OK, ExitCode.UNHEALTHY],
   ["doctor"],
+  ["migrate"],
   ["journal verify"],
   ["journal dump"],
   [`backup ${join(scratch, "backup")} --force`],

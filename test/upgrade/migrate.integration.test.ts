@@ -41,6 +41,7 @@ async function assertHasToken(release: string, dataDir: string): Promise<void> {
 }
 
 for (const release of releases) {
+  const journalCommand = release.startsWith("unnumbered") ? "log" : "journal";
   const shownPath = pathOf(release, "directory.json");
 
   test(`migrates a directory from ${release}, and keeps the original`, async () => {
@@ -63,7 +64,7 @@ for (const release of releases) {
     const original = hashFiles(dataDir);
     await assertStartIsRefused(dataDir);
 
-    const command = `kron ${release.startsWith("unnumbered") ? "log" : "journal"} compact --data-dir ${dataDir}`;
+    const command = `kron ${journalCommand} compact --data-dir ${dataDir}`;
     const isAskedFor = ({ hint = "" }: KronError): boolean => hint.includes(`\`${command}\``);
     await assert.rejects(migrateDirectory(dataDir, options), isAskedFor);
     await assert.rejects(
@@ -83,6 +84,16 @@ for (const release of releases) {
     await migrateDirectory(dataDir, { ...options, from: pathOf(release, "backup.kron") });
     await assertHasToken(release, dataDir);
     await checkMigrated({ dataDir }, shownPath);
+  });
+
+  test(`recognizes a journal that an offline command of ${release} started`, async () => {
+    const dataDir = load(release, "offline");
+    await assertStartIsRefused(dataDir);
+    assertIncludes(await refusalOf("KRON_DATA_VERSION", "doctor", "--data-dir", dataDir), "kron migrate");
+    assertIncludes(
+      await refusalOf("KRON_DATA_VERSION", "migrate", "--data-dir", dataDir),
+      `kron ${journalCommand} compact`,
+    );
   });
 
   test(`restores a backup from ${release}`, async () => {

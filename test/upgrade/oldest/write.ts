@@ -22,6 +22,7 @@ const target = repositoryPath(`test/golden/used/${name}`);
 const scratch = mkdtempSync(join(tmpdir(), "kron-"));
 const cliPath = join(checkout, "dist/lib/kron.js");
 const isUnnumbered = name.startsWith("unnumbered");
+const timerCommand = isUnnumbered ? "job" : "timer";
 const env = { ...process.env, KRON_HOST_NAME: "web-1", KRON_PROCESS_NAME: "shop" };
 
 const node = (...args: string[]): string =>
@@ -45,6 +46,13 @@ function writeDirectory(dataDir: string): void {
   cli("backup", join(target, "backup.kron"), "--data-dir", dataDir);
   cli(isUnnumbered ? "log" : "journal", "compact", "--data-dir", dataDir);
   saveDirectory(dataDir, join(target, "directory"));
+}
+
+/** Writes a journal that no runtime has ever opened. */
+function writeOffline(dataDir: string): void {
+  cli(timerCommand, "add", "mail", "--every", "36500d", "--task", "echo", "--payload", "{}", "--data-dir", dataDir);
+  saveDirectory(dataDir, join(target, "offline"));
+  truncateSync(join(target, "offline", "kron.aof"), 4_096);
 }
 
 /** Writes a backup in which the first jobs have been evicted. */
@@ -77,8 +85,7 @@ async function writeNode(dataDir: string): Promise<void> {
   });
   const exited = once(server, "exit");
 
-  const addTimer = () =>
-    cli(isUnnumbered ? "job" : "timer", "add", "mail", "--every", "36500d", "--task", "echo", "--data-dir", dataDir);
+  const addTimer = () => cli(timerCommand, "add", "mail", "--every", "36500d", "--task", "echo", "--data-dir", dataDir);
   for (let tries = 0; tries < 10; tries++) {
     await delay(2_000);
     if (existsSync(join(dataDir, "kron.vote")) && ignoreErrors(addTimer) !== undefined) break;
@@ -96,6 +103,7 @@ rmSync(target, { recursive: true, force: true });
 mkdirSync(target, { recursive: true });
 try {
   writeDirectory(join(scratch, "directory"));
+  writeOffline(join(scratch, "offline"));
   if (name.startsWith("format-1")) writeCrowd(join(scratch, "crowd"));
   if (existsSync(join(checkout, "src/postgres"))) await writeStore();
   await writeNode(join(scratch, "n1"));
