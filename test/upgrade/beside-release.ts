@@ -25,7 +25,7 @@ const builds = {
   old: join(resolve(checkout), "dist/lib"),
   new: createPatchedBuild([
     [
-      /if \(state\.format === maxFormat/,
+      /if \(state\.format === maxFormat(?= \|\| monotonicMs)/,
       `$& || !process.getBuiltinModule("fs").existsSync(${JSON.stringify(minutePassed)})`,
     ],
     [/var formatUpgradeDelayMs = .*;/, "var formatUpgradeDelayMs = 1;"],
@@ -67,7 +67,10 @@ class Apps {
     await kron.schedule("ticks", { every: "1s", task: "tick" });
 
     this.#running[index] = kron;
-    await kron.start();
+    await kron.start().catch((error: unknown) => {
+      if (!library.isKronError(error, "KRON_DIR_LOCKED")) throw error;
+      return kron.start({ attach: true });
+    });
   }
 
   async restart(index: number, build: Build): Promise<void> {

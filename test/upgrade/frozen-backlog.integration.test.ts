@@ -31,7 +31,7 @@ const upgradeSwitch = `${freshDirectory()}.upgrade`;
 const isSwitchOff = `!process.getBuiltinModule("fs").existsSync(${JSON.stringify(upgradeSwitch)})`;
 const build = createPatchedBuild([
   [/var maxFormat = \d+;/, `var maxFormat = ${maxFormat + 1};`],
-  [/if \(state\.format === maxFormat/, `$& || ${isSwitchOff}`],
+  [/if \(state\.format === maxFormat(?= \|\| monotonicMs)/, `$& || ${isSwitchOff}`],
   [/var formatUpgradeDelayMs = .*;/, "var formatUpgradeDelayMs = 1000;"],
 ]);
 const library: Library = await import(pathToFileURL(join(build, "index.js")).href);

@@ -33,7 +33,7 @@ const patches: readonly Patch[] = [
     shapesByFormat[${nextFormat - minWritableFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
-  [/if \(state\.format === maxFormat/, `${writeRecord} $&`],
+  [/if \(state\.format === maxFormat(?= \|\| monotonicMs)/, `${writeRecord} $&`],
   [/var formatUpgradeDelayMs = .*;/, `var formatUpgradeDelayMs = ${upgradeDelayMs};`],
 ];
 
