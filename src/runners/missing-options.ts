@@ -1,17 +1,17 @@
-import { type DerivedOption, derivedOptions, type KnownTask } from "../core/options/derived-options.ts";
+import { type DerivedOption, type KnownTask, optionsDerivedBy } from "../core/options/derived-options.ts";
 import type { Logger } from "../ports.ts";
 import { type Callback, CallbackContext } from "./callback-context.ts";
 
 /**
- * Warns once each about a job that lacks the `group` or `cost` that its task derives. A caller that only knows the
- * task's name can't derive them, so its jobs escape those limits.
+ * Warns once each about a job that lacks the `group` or `cost` that its task derives. The engine refuses a new one, so
+ * this was stored before the task had that function, or comes from `onDead` or `notify`.
  */
 export function withMissingOptionWarnings(
   task: Pick<KnownTask, DerivedOption> | undefined,
   getLogger: () => Logger,
   callback: Callback,
 ): Callback {
-  const watched = new Set(derivedOptions.filter((option) => task?.[option] !== undefined));
+  const watched = new Set(optionsDerivedBy(task));
   if (watched.size === 0) return callback;
 
   return (context) => {
@@ -20,7 +20,7 @@ export function withMissingOptionWarnings(
       if (value !== undefined) continue;
 
       watched.delete(option);
-      const message = `A job has no ${option}, although its task does. Enqueue it with the task's definition, or pass ${option}`;
+      const message = `A job has no ${option}, because it was created before its task derived one, or by Kron itself`;
       getLogger().warn({ task: context.task, jobId: context.jobId }, message);
     }
     return callback(context);

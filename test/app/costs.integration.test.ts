@@ -5,6 +5,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { Client, Worker } from "../../src/client.ts";
 import { defineTask } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
 import { allocatePeers, createNode, deploy, isLeader, modes, skipReasonOf, stopAll } from "../support/modes.ts";
 import { noop } from "../support/runtimes.ts";
@@ -14,6 +15,8 @@ import { suite } from "../support/suite.ts";
 const test = suite("costs in every mode");
 const ask = defineTask<number>("ask", { group: () => "acme", cost: (tokens) => tokens });
 const limits = { groupRate: "10/1h" };
+
+const missing = (option: string) => ({ code: "KRON_OPTION_INVALID", details: { option, status: 400 } });
 
 type Caller = Pick<Kron, "queue" | "jobs" | "enqueueMany">;
 
@@ -60,9 +63,7 @@ test("Client and Worker", async () => {
   const rig = new ServerRig();
   await rig.start();
   const client = new Client(rig.address, { token: adminToken });
-  const warnings: { jobId?: string }[] = [];
-  const logger = { ...silent, warn: (fields: object) => void warnings.push(fields) };
-  const worker = new Worker(rig.address, { token: adminToken, logger });
+  const worker = new Worker(rig.address, { token: adminToken, logger: silent });
   worker.task(ask, limits, noop);
   const running = worker.run();
   try {
@@ -70,12 +71,9 @@ test("Client and Worker", async () => {
     await assert.rejects(client.jobs.update("held", { payload: 1 }), { code: "KRON_OPTION_INVALID" });
     await checkHeldUntilRaised(client);
 
-    await (await client.enqueue("ask", 5, { id: "no-cost", group: "other" })).result();
-    await (await client.enqueue("ask", 5, { id: "no-group", cost: 5 })).result();
-    assert.deepEqual(
-      warnings.flatMap(({ jobId }) => jobId ?? []),
-      ["no-cost", "no-group"],
-    );
+    await assert.rejects(client.enqueue("ask", 5, { group: "other" }), missing("cost"));
+    await worker.shutdown();
+    await assert.rejects(client.enqueue("ask", 5, { cost: 5 }), missing("group"));
   } finally {
     await worker.shutdown();
     await running;
@@ -88,11 +86,15 @@ for (const mode of modes) {
   // The modes that need PostgreSQL come last.
   test.skipRest(skipReasonOf(mode));
   test(mode, async () => {
-    const { kron, close } = await deploy(mode);
+    const { kron, cliFlags, close } = await deploy(mode);
     try {
       kron.task(ask, limits, noop);
       await useUpRate(kron);
       await checkHeldUntilRaised(kron);
+
+      const byName = await kronAsync(["enqueue", "ask", "--cost", "1", ...cliFlags]);
+      assert.match(byName.stderr, /derives its group/);
+      assert.strictEqual(await kron.jobs.count({ task: "ask" }), jobs.length);
     } finally {
       await close();
     }
@@ -121,14 +123,15 @@ test("a producer's transaction", async () => {
   const producer = new Kron({ store: storage.store, role: "producer", logger: false });
   const database = Database.open(storage.store as string);
   try {
-    kron.task("ask", limits, noop);
+    kron.task(ask, limits, noop);
     await producer.start();
     await useUpRate(producer, () => database.transaction((query) => producer.within(query).enqueueMany(jobs)));
     await checkHeldUntilRaised(producer);
 
     const free = await producer.tenant("acme").enqueue(ask, 0);
-    const { state, error } = await free.finished();
-    assert.deepEqual([state, error?.code], ["dead", "KRON_OPTION_INVALID"]);
+    const byName = await database.transaction((query) => producer.within(query).enqueue("ask", 1, { cost: 1 }));
+    for (const { state, error } of [await free.finished(), await producer.jobs.finished(byName.id)])
+      assert.deepEqual([state, error?.code], ["dead", "KRON_OPTION_INVALID"]);
   } finally {
     await Promise.all([producer.shutdown(), database.close()]);
     await close();

@@ -29,6 +29,11 @@ export const derivedOptions = ["group", "cost"] as const;
 
 export type DerivedOption = (typeof derivedOptions)[number];
 
+/** Returns the options that a task has a function for. */
+export function optionsDerivedBy(task: Pick<KnownTask, DerivedOption> | undefined): DerivedOption[] {
+  return derivedOptions.filter((option) => task?.[option] !== undefined);
+}
+
 export interface ChangedWork {
   readonly task: string;
   readonly payload: unknown;

@@ -9,6 +9,7 @@ import { encodeDefinition } from "../../../src/core/model/timers/definition-code
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { maxInstantMs } from "../../../src/core/time/instant.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { importedRowOf } from "../../support/imported-rows.ts";
 import { boom, boomWith, definitionOf } from "../../support/state-lab.ts";
@@ -81,6 +82,9 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TOKENS_IMPORTED, []],
   [Kind.RETENTION_SET, [0, 0, 0, 0, 50, 0]],
   [Kind.HISTORY_IMPORTED, 0, [importedRowOf()]],
+  [Kind.STATE_IMPORTED, 900, 5, [0, 2 ** 35]],
+  [Kind.TIMER_STATE_IMPORTED, -1, encodeTrusted({ numbers: { rank: 7 } })],
+  [Kind.TASKS_DECLARED, "acme", ["sync"], ["ask"]],
   [Kind.SYNC_MARKED, [["a", "main", "", "f00d"]]],
   [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],
   [Kind.ISSUE_ESCALATED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],
