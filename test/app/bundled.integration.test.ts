@@ -66,6 +66,20 @@ test("the CommonJS build runs callbacks and modules, and has the same exports", 
   }
 });
 
+test("require() shares import's copy, unless a hook would compile that to CommonJS", () => {
+  const buildsMatching = (setup: string): unknown => {
+    const source = `${setup}; const { Kron } = require("kron-scheduler");
+      import("kron-scheduler").then((imported) => {
+        console.log(JSON.stringify([imported, require("./dist/lib/index.cjs")].map((build) => build.Kron === Kron)));
+      });`;
+    const options = { cwd: repositoryPath(""), encoding: "utf8" } as const;
+    return JSON.parse(spawnSync(process.execPath, ["--input-type=commonjs", "--eval", source], options).stdout);
+  };
+
+  assert.equal(buildsMatching(""), [true, false]);
+  assert.equal(buildsMatching('require.extensions[".tsx"] = () => undefined'), [false, true]);
+});
+
 test("an app without pg bundles, and the errors that bundling causes say to mark Kron external", async () => {
   const dataDir = scratchDirectory();
   const kron = createKron({ dataDir, snapshot: "lmdb" });

@@ -44,6 +44,9 @@ const files = {
     import { test } from "vitest";
     import { hash } from "./tasks.js";
 
+    // Some of Vitest's reporters hide the console.
+    const console = { log: (line: string) => process.stdout.write("\\n" + line + "\\n") };
+
     for (const round of [1, 2])
       test("hashes " + round, async () => {
         await createTestKron(kron);
@@ -100,6 +103,7 @@ test("tsx runs it in a process of its own", () => {
 test("tsx runs it in a CommonJS project", () => {
   project.write({ "package.json": { name: "user" }, "jobs/hash.ts": hashModule("./length") });
   match(project.run("npx tsx app.ts"), digest);
+  match(project.run("npx -y -p node@24 node --import tsx app.ts"), digest);
 });
 
 test.run();
