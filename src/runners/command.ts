@@ -23,7 +23,7 @@ import type {
 import { assert } from "../primitives/assert.ts";
 import { quote } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
-import { spawnWithPipes } from "../system/process/real-pipes.ts";
+import { discardOutput, spawnWithPipes } from "../system/process/real-pipes.ts";
 import { ownProcessGroup, type PendingChild, type Reaper, signalTree } from "../system/process/reaper.ts";
 import { Conditions, resolvesWithin } from "../system/waiting.ts";
 import { commandEnvironment, commandInput } from "./command-input.ts";
@@ -99,7 +99,8 @@ const drainMs = 1_000;
  * One attempt of a command. The process leads its own group, so that its children can be killed along with it.
  *
  * The attempt finishes once the process has exited and its output has been drained. A grandchild could hold the pipes
- * open forever, so we wait at most `drainMs`. Whatever remains of the group is then killed.
+ * open forever, so we wait at most `drainMs`. Whatever remains of the group is then killed, unless the target has
+ * `keepBackground` and the process exited by itself.
  */
 class CommandAttempt implements AttemptHandle {
   readonly #deps: CommandDeps;
@@ -118,6 +119,8 @@ class CommandAttempt implements AttemptHandle {
   #abortReason: Error | undefined;
   #envValues: readonly string[] = [];
   #wasKilled = false;
+  /** Whether the rest of the process group is no longer ours to stop. */
+  #isGroupKept = false;
   #cancelDrain: CancelWait | undefined;
   #isFinished = false;
 
@@ -189,6 +192,9 @@ class CommandAttempt implements AttemptHandle {
 
     child.once("exit", (exitCode, signal) => {
       this.#exit = { exitCode, signal };
+      this.#isGroupKept = this.#target.keepBackground === true && this.#abortReason === undefined && !this.#wasKilled;
+      if (this.#isGroupKept) this.#release?.();
+
       this.#cancelDrain = this.#deps.clock.wakeAfter(drainMs, () => this.#onClosed());
       if (this.#openStreams.size === 0) this.#onClosed();
     });
@@ -236,6 +242,7 @@ class CommandAttempt implements AttemptHandle {
     this.#isFinished = true;
 
     this.#cancelDrain?.();
+    if (this.#isGroupKept) for (const stream of this.#openStreams) discardOutput(stream);
     this.#child?.stdin?.destroy();
     this.#child?.stdout?.destroy();
     this.#child?.stderr?.destroy();
@@ -246,7 +253,7 @@ class CommandAttempt implements AttemptHandle {
   }
 
   #signal(name: "SIGTERM" | "SIGKILL"): void {
-    if (this.#child === undefined || this.#isFinished) return;
+    if (this.#child === undefined || this.#isFinished || this.#isGroupKept) return;
 
     try {
       signalTree(this.#child, name);

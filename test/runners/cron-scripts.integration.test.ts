@@ -1,14 +1,17 @@
 /** What a script can count on under cron, and so under Kron. */
 
 import { execFileSync } from "node:child_process";
-import { chmodSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { join, relative } from "node:path";
 import { Worker } from "node:worker_threads";
 import { equal, is, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import { scratchDirectory } from "../bin/command-line.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
+import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { killAllSupervisors, Supervised } from "../supervisor/supervised.ts";
+import { runIdOf } from "../support/inspect.ts";
+import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { createCommandRunner, createTargetRig, resultOf, type SpecOverrides, specOf, start } from "./target-rig.ts";
 
@@ -107,6 +110,38 @@ test("so does one that a supervised app runs", async () => {
     "app-0 | one",
     "app-0 | three",
   ]);
+});
+
+for (const redirection of ["", "> /dev/null 2>&1"]) {
+  test(`an imported script's background process outlives it and Kron: ${redirection || "with its output"}`, async () => {
+    const directory = scratchDirectory();
+    const dataDir = join(directory, "data");
+    const server =
+      "until [ -e go ] || [ ! -e start.sh ]; do sleep 0.1; done; echo a && echo b > /dev/stderr && touch alive";
+    writeFileSync(join(directory, "start.sh"), `cd ${directory}; nohup sh -c '${server}' ${redirection} &\n`);
+    writeFileSync(join(directory, "crontab"), `@yearly sh ${directory}/start.sh\n`);
+    is(kron(["import", "crontab", join(directory, "crontab"), "--tz", "UTC", "--data-dir", dataDir]).exitCode, 0);
+
+    const scheduler = new Kron({ dataDir, logger: false });
+    await scheduler.start();
+    const runId = runIdOf(await scheduler.timers.trigger("cron:start.sh"));
+    is((await scheduler.jobs.finished(`cron:start.sh@${runId}`)).state, "completed");
+    await scheduler.shutdown();
+
+    writeFileSync(join(directory, "go"), "");
+    await until(() => existsSync(join(directory, "alive")), "the background process has written its output");
+  });
+}
+
+test("aborting a command stops its background process, even with keepBackground", async () => {
+  const command = "(trap '' TERM; exec sh -c 'echo $$; exec sleep 300') & wait";
+  const spec = specOf({ command, shell: true, keepBackground: true }, { runId: "run_aborted" });
+  const { handle, outcome } = start(runner, spec);
+  const pid = await until(() => Number(rig.printed("run_aborted")) || undefined, "the process has started");
+
+  handle.abort(new Error("Timed out"));
+  await outcome;
+  await until(() => !isAlive(pid), "the process is gone");
 });
 
 test("it still runs without a temporary directory", async () => {

@@ -252,8 +252,3 @@ export function splitCommand(command: string): CrontabCommand {
   if (input === undefined || input === "") return { shellText, input: undefined };
   return { shellText, input: input.endsWith("\n") ? input : `${input}\n` };
 }
-
-/** Whether the command ends with `&`, so that the shell exits without waiting for it. */
-export function endsInBackground(shellText: string): boolean {
-  return /(?:^|[^&>|\\])&\s*$/.test(shellText);
-}

@@ -9,8 +9,7 @@ import { parseCron } from "../../../src/core/time/cron-parse.ts";
 import { commandName } from "../../../src/core/views/command-name.ts";
 import { redactTarget } from "../../../src/core/views/redact.ts";
 import { ignoreErrors, isKronError } from "../../../src/primitives/errors.ts";
-import { shellQuote } from "../../../src/text/shell.ts";
-import { type CrontabEntry, type CrontabProblem, endsInBackground, splitCommand } from "./crontab-lines.ts";
+import { type CrontabEntry, type CrontabProblem, splitCommand } from "./crontab-lines.ts";
 
 /** How to handle system crontab entries that belong to another user. */
 export type OtherUsersPolicy = "reject" | "same" | "runuser";
@@ -119,9 +118,8 @@ export function convertCrontab(
 
 function entryToOptions(entry: CrontabEntry, settings: CrontabSettings): ScheduleOptions {
   const { variables } = entry;
-  const { shellText, input } = splitCommand(entry.command);
+  const { shellText: text, input } = splitCommand(entry.command);
   const shell = variables.get("SHELL") || defaultShell;
-  const text = endsInBackground(shellText) ? detachCommand(shellText, shell) : shellText;
 
   const entryEnv = environmentOf(entry);
   const user = otherUser(entry, settings);
@@ -136,7 +134,8 @@ function entryToOptions(entry: CrontabEntry, settings: CrontabSettings): Schedul
     cwd: user === undefined && settings.isDirectory(home) ? home : "/",
     ...(Object.keys(env).length > 0 && { env }),
     ...(input !== undefined && { payload: input }),
-    // Match cron: runs may overlap, missed runs are skipped, and failures aren't retried.
+    // Match cron: background processes stay, runs may overlap, missed runs are skipped, and failures aren't retried.
+    keepBackground: true,
     overlap: "allow",
     misfire: "skip",
     retry: false,
@@ -171,13 +170,6 @@ function fieldIndexAt(expression: string, offset: number): number {
 
 function plainCommand(text: string, shell: string): Pick<ScheduleOptions, "command" | "shell"> {
   return shell === defaultShell ? { command: text, shell: true } : { command: [shell, "-c", text] };
-}
-
-/**
- * Wraps a background command in its own session, so that it outlives both the run and Kron. Its output is discarded.
- */
-function detachCommand(text: string, shell: string): string {
-  return `$(command -v setsid) ${shellQuote(shell)} -c ${shellQuote(text)} >/dev/null 2>&1`;
 }
 
 /** The environment variables that cron sets for a user's commands. */

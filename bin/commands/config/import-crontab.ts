@@ -21,14 +21,7 @@ import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import {
-  type Crontab,
-  type CrontabEntry,
-  type CrontabProblem,
-  endsInBackground,
-  parseCrontab,
-  splitCommand,
-} from "./crontab-lines.ts";
+import { type Crontab, type CrontabEntry, type CrontabProblem, parseCrontab } from "./crontab-lines.ts";
 import {
   type CrontabSettings,
   type CrontabTimer,
@@ -433,7 +426,6 @@ export function crontabDifferences(
     { code: "uneven-step", lines: linesOf(entries, hasUnevenStep), message: messages.unevenStep },
     { code: "never-due", lines: neverDue.map(({ line }) => line), message: messages.neverDue },
     { code: "parsed-differently", lines: linesOf(entries, differsFromDebianCron), message: messages.parsedDifferently },
-    { code: "background", lines: linesOf(entries, runsInBackground), message: messages.background },
     {
       code: "writes",
       lines: linesOf(entries, ({ command }) => redirectionPattern.test(command)),
@@ -458,6 +450,7 @@ function generalDifferences({ zone, home }: CrontabSettings): CrontabDifference[
     general("missed", messages.missed),
     general("failure", messages.failure),
     general("output", messages.output),
+    general("background", messages.background),
     general("environment", messages.environment),
     general("directory", `Commands start in ${home} unless the crontab sets HOME, as they do under cron`),
     general("granularity", messages.granularity),
@@ -490,7 +483,8 @@ const messages = {
   neverDue: "These dates never occur, so no timer is created",
   parsedDifferently:
     "Debian's cron interprets these schedules differently: it ignores everything after the 5 in 5#2 and 5/15, and rejects fri-sun. In Kron, 5#2 is the second Friday, fri-sun is Friday through Sunday, and 5/15 is 5",
-  background: "Background processes keep running after the command and Kron exit, and their output isn't stored",
+  background:
+    "keepBackground: true, because cron leaves a command's background processes running. Kron normally kills them",
   writes: "These commands write files, so run `kron install-service` after importing to turn off its sandbox",
   carriageReturn: "A trailing carriage return was removed; cron would have passed it to the command",
 } as const;
@@ -527,10 +521,6 @@ function differsFromDebianCron({ expression }: CrontabEntry): boolean {
   const position = (end = ""): number => (/^\d/.test(end) ? Number(end) : dayAndMonthNames.indexOf(end.toLowerCase()));
   const ranges = [...expression.matchAll(/(\w+)-(\w+)/g)];
   return /[#?]|(?<![^\s,])\w+\//.test(expression) || ranges.some(([, from, to]) => position(from) > position(to));
-}
-
-function runsInBackground({ command }: CrontabEntry): boolean {
-  return endsInBackground(splitCommand(command).shellText);
 }
 
 function linesOf(entries: readonly CrontabEntry[], test: (entry: CrontabEntry) => boolean): number[] {

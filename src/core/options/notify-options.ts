@@ -21,7 +21,7 @@ export interface NotifyOptions {
   readonly format?: "json" | "slack" | "teams" | "discord" | "google-chat" | undefined;
   /** Headers for `http`. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
-  /** A program and its arguments. It receives the `Notification` as JSON on stdin. */
+  /** A program and its arguments. It receives the `Notification` as JSON on stdin, or its `text` if it's `mail` or `mutt`. */
   readonly command?: readonly string[] | undefined;
   /** A task that receives the `Notification` as its payload. */
   readonly task?: string | undefined;

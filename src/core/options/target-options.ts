@@ -78,6 +78,11 @@ export interface TargetOptions {
   readonly env?: Readonly<Record<string, string>> | undefined;
   /** Whether to run `command`, a single string, through the shell. Defaults to false. */
   readonly shell?: boolean | undefined;
+  /**
+   * Whether processes that the command starts in the background keep running after it exits, as they do under cron. Their
+   * later output is discarded, and aborting the attempt still stops them. Defaults to false. Only with `command`.
+   */
+  readonly keepBackground?: boolean | undefined;
   /** An HTTP request to send. A string is shorthand for a GET request to that URL. */
   readonly http?: string | HttpOptions | undefined;
   /**
@@ -170,6 +175,7 @@ export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = 
     requires: "command",
   },
   shell: { type: boolean, help: "pass it to the shell as one string", requires: "command" },
+  keepBackground: { type: boolean, help: "leave its background processes running", requires: "command" },
 };
 
 export const targetOptionNames: readonly string[] = Object.keys(targetOptions);
@@ -285,7 +291,8 @@ function parseModulePath(value: unknown, label: string): string {
   throw optionError(label, `Expected ${label} to be a path or a file: URL, got a ${describe(`${scheme}:`)} URL`);
 }
 
-function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, labelFor: OptionLabeler): TargetSpec {
+function parseCommand(raw: RawOptions, labelFor: OptionLabeler): TargetSpec {
+  const { command, cwd, env = {}, shell = false, keepBackground = false } = raw;
   const isShell = parseBoolean(shell, "shell");
   return {
     kind: "command",
@@ -293,6 +300,7 @@ function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, lab
     cwd: cwd === undefined ? undefined : parseName(cwd, labelFor("cwd")),
     env: parseEnv(env, labelFor("env")),
     shell: isShell,
+    ...(parseBoolean(keepBackground, labelFor("keepBackground")) && { keepBackground: true }),
   };
 }
 

@@ -56,6 +56,7 @@ test("converts an entry to a command timer with cron's semantics", () => {
     cwd: "/home/ada",
     overlap: "allow",
     misfire: "skip",
+    keepBackground: true,
     retry: false,
   });
 });
@@ -161,7 +162,7 @@ test("matches cron where its parsing differs from Kron's, or reports the differe
   );
   assert.equal(lines["never-due"], [1]);
   assert.equal(lines["parsed-differently"], [2, 3]);
-  assert.equal(lines.background, [6]);
+  assert.equal(lines.background, []);
   assert.equal(lines.writes, [7]);
 });
 
@@ -189,9 +190,8 @@ test("falls back to / when the home directory is missing", () => {
   assert.is(onlyOptions("HOME=/absent\n@daily a").cwd, "/");
 });
 
-test("detaches background commands so they outlive the run", () => {
-  assert.is(onlyOptions("@reboot it's &").command, "$(command -v setsid) /bin/sh -c 'it'\\''s &' >/dev/null 2>&1");
-  assert.is(onlyOptions("@daily a && b").command, "a && b");
+test("leaves a background command as it's written", () => {
+  assert.is(onlyOptions("@reboot server &").command, "server &");
 });
 
 test("reports cron expression errors with their line and column", () => {
