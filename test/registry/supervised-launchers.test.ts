@@ -124,10 +124,10 @@ async function supervise(command: string, port: number | undefined, ...flags: st
   return supervised;
 }
 
-/** The processes that `kron status` shows, apart from this test's own. */
-function listedPids({ dataDir }: Supervised): number[] {
+/** The processes that `kron status` shows, apart from the supervisor and this test. */
+function listedPids({ dataDir, pid: supervisorPid }: Supervised): number[] {
   const { processes } = kronJson(["status", "--data-dir", dataDir]) as { processes: { pid: number }[] };
-  return processes.map(({ pid }) => pid).filter((pid) => pid !== process.pid);
+  return processes.map(({ pid }) => pid).filter((pid) => pid !== process.pid && pid !== supervisorPid);
 }
 
 function linesMatching({ lines }: Supervised, pattern: RegExp): string[] {
