@@ -80,6 +80,7 @@ export const requestData: readonly Mutant[] = [
   {
     bug: "a task's handle replaces a config file's timer",
     file: "src/engine/apps/declared-timers.ts",
+    after: "if (this.#isDeclared(id) ||",
     from: "state.syncMarks.has(id)",
     to: "false",
     killedBy: ["app/request-data", "can repeat a declaration"],

@@ -38,12 +38,13 @@ for (const isStarted of [false, true]) {
 }
 
 test("what comes due while a recurring timer's row waits for a worker still runs", async () => {
+  const createWorker = stores.createFactory();
   await using producer = createProducer();
-  const starts = Date.now() + 1_500;
+  const starts = Date.now() - 3_600_000;
   await producer.schedule("bill", { task: "bill", every: "30d", starts });
-  await until(() => Date.now() > starts + 100, "the first bill is overdue");
+  await stores.server.sql(`update ${stores.schema}.outbox set created_at = created_at - interval '1 day'`);
 
-  await using worker = stores.createFactory()();
+  await using worker = createWorker();
   const billed: number[] = [];
   worker.task("bill", ({ scheduledAt }) => void billed.push(scheduledAt.getTime()));
   await worker.start();
