@@ -113,8 +113,8 @@ test("options from list() round-trip through schedule(), unless they contain red
   await first.schedule("at", { at: Date.now() + 3_600_001, retry: false, misfire: { mode: "all", max: 5 } }, noop);
   await first.schedule("cron", { cron: "0 9 * * 1-5", timezone: "Europe/Berlin", jitter: "5m" }, noop);
   await first.schedule("every", { every: "1h", overlap: "allow", concurrency: 3, history: { count: 7 } }, noop);
-  await first.schedule("request", { every: "1h", http: { url: "http://localhost/", headers: { token: "s3cret" } } });
   await first.start();
+  await first.schedule("request", { every: "1h", http: { url: "http://localhost/", headers: { token: "s3cret" } } });
   const timers = await first.list();
   await first.shutdown();
 

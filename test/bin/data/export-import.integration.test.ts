@@ -147,7 +147,7 @@ test("export prints a header and the timers sorted by ID, without modifying the 
       dayMatch: "or",
       overlap: "delay",
       retry: { maxAttempts: 3, backoff: "exponential", base: "30s", maxDelay: "1h", jitter: false },
-      misfire: { mode: "once", within: "1d" },
+      misfire: { mode: "once", within: "36525d" },
       timeout: "0ms",
       grace: "5s",
       payload: { count: { $int64: "1" }, bytes: { $bytes: "aGk=" }, text: "ü\u202e" },
