@@ -99,7 +99,7 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
     { task: "mail", id: "x" },
   ];
   const [generated, explicit, repeated] = await kron.enqueueMany(jobs);
-  assert.match(generated?.id ?? "", /^mail:[\w-]{12}$/);
+  assert.match(generated?.id ?? "", /^mail:[\w-]{16}$/);
   assert.equal(
     [generated?.isDuplicate, explicit, repeated?.isDuplicate],
     [false, { id: "x", isDuplicate: false }, true],

@@ -8,6 +8,7 @@ import { checkSequence } from "./check.ts";
 import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
 import { checkReleases } from "./check-releases.ts";
+import { checkRetention } from "./check-retention.ts";
 import { checkTrees } from "./check-trees.ts";
 import type { Deployment } from "./deployments.ts";
 import { Attached, Replicas, Servers } from "./distributed.ts";
@@ -24,6 +25,7 @@ function testMode(name: string, create: () => Deployment, { hasApps = true } = {
     test(`${name} starts jobs in order, within limits (seed ${seed})`, () => checkQueue(seed, 50, create()));
     test(`${name} releases dependents once (seed ${seed})`, () => checkDependencies(seed, 60, create()));
     test(`${name} grows, stops, and repairs trees (seed ${seed})`, () => checkTrees(seed, 80, create()));
+    test(`${name} prunes without changing an outcome (seed ${seed})`, () => checkRetention(seed, 40, create()));
     if (hasApps) test(`${name} follows its releases' timers (seed ${seed})`, () => checkReleases(seed, 60, create()));
   }
 }

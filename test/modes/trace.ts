@@ -58,7 +58,7 @@ function normalize(value: unknown, tenant: string, field = ""): unknown {
     const own = field === "delayedBy" ? value.replace("; globalConcurrency: 1 of 1", "") : value;
     return own
       .replaceAll(tenant, "<tenant>")
-      .replace(/:[\w-]{12}(?![\w-])|\.[\da-f]{12}(?=:)|@run_\w+/g, "<generated>");
+      .replace(/:[\w-]{16}(?![\w-])|\.[\da-f]{12}(?=:)|@run_\w+/g, "<generated>");
   }
   if (typeof value !== "object" || value === null || value instanceof Date || value instanceof Uint8Array) return value;
   if (Array.isArray(value)) return value.map((item) => normalize(item, tenant));

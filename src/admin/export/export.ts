@@ -23,7 +23,7 @@ import type { Offline } from "../offline.ts";
 import { checkLineStructure, exportFormat, maxLineBytes } from "./export-format.ts";
 import { historyLine, inputLine, jobStatusOf, subjectOf } from "./history-line.ts";
 import { Selection } from "./selection.ts";
-import { settingsLines } from "./settings-lines.ts";
+import { reservationLines, settingsLines } from "./settings-lines.ts";
 import { exportedStateOf, timerLine } from "./timer-line.ts";
 
 export interface ExportOptions {
@@ -81,6 +81,7 @@ export async function writeExport(
     stored: { recordCount, usedThroughMs: tombstones.usedThroughMs, retention: retention ?? [] },
   });
   for (const line of settingsLines(state, options.withSecrets)) writer.write(line);
+  if (hasHistory) for (const line of reservationLines(state)) writer.write(line);
   writer.writeTimers(timerIndexes);
   writer.write({ kind: "end", historyLines: await writer.writeHistory() });
 

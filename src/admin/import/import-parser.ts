@@ -171,8 +171,9 @@ export class ImportParser {
     else if (kind === "pause") this.settings.addPause(line);
     else if (kind === "tokens") this.settings.addTokens(line);
     else if (kind === "sync") this.settings.addMarks(line);
+    else if (kind === "ids") this.settings.addReservedIds(line);
     else if (kind === "end") this.#parseEnd(line);
-    else throw invalidKindError('"timer", "history", "queue", "pause", "tokens", "sync", or "end"', kind);
+    else throw invalidKindError('"timer", "history", "queue", "pause", "tokens", "sync", "ids", or "end"', kind);
   }
 
   #parseHeader({ format, timers, asOfMs, history, stored }: RawOptions): void {

@@ -1,4 +1,4 @@
-/** Parses an export's pauses, limits, tokens, and sync marks into the calls that restore them. */
+/** Parses an export's pauses, limits, tokens, sync marks, and reserved IDs into the calls that restore them. */
 
 import { parseNote } from "../../api/queues/pause-handlers.ts";
 import type { InputOf } from "../../contract/operations.ts";
@@ -9,6 +9,7 @@ import { isLoggedMark, isLoggedToken } from "../../core/model/record-shape.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
+import { parseReservations } from "../../core/state/timers/exported-reservations.ts";
 import { type LoggedToken, maxTokens, type Token, toLoggedToken } from "../../core/state/tokens.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { parseTime } from "./line-fields.ts";
@@ -37,6 +38,7 @@ export class ImportedSettings {
   /** An empty list means that they were all revoked, which isn't the same as never having had any. */
   tokens: readonly LoggedToken[] | undefined;
   readonly marks: LoggedMark[] = [];
+  readonly reservedIds: InputOf<"ids.import">[] = [];
 
   /** Takes the header's `stored`. */
   setSource(stored: unknown): void {
@@ -66,6 +68,13 @@ export class ImportedSettings {
     if (logged === undefined || !logged.every(isLoggedToken) || this.tokens !== undefined || logged.length > maxTokens)
       throw optionError("tokens", "Expected one line of tokens, as `kron export --secrets` writes it");
     this.tokens = logged;
+  }
+
+  addReservedIds({ key, entries }: RawOptions): void {
+    const ids = parseInput("ids.import", { key, entries });
+    if (ids.key.length !== 2 || parseReservations(Buffer.from(ids.entries, "base64")) === undefined)
+      throw optionError("entries", "Expected a line of reserved IDs, as `kron export` writes it");
+    this.reservedIds.push(ids);
   }
 
   addMarks({ marks }: RawOptions): void {

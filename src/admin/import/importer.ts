@@ -76,6 +76,7 @@ export class Importer {
     }
 
     if (settings.source !== undefined) await caller.call("state.import", settings.source);
+    await this.#importReservedIds(caller);
     // Pauses and limits go before timers, or a job could start despite them.
     await this.#importControls(caller);
     await this.#importHistory(caller);
@@ -150,6 +151,14 @@ export class Importer {
   }
 
   /** Rows from an earlier try count as imported. */
+  async #importReservedIds(caller: Caller): Promise<void> {
+    try {
+      for (const ids of this.#parser.settings.reservedIds) await caller.call("ids.import", ids);
+    } catch (error) {
+      if (this.#options.onConflict === "fail" || !isKronError(error, "KRON_CONFLICT")) throw error;
+    }
+  }
+
   async #importHistory(caller: Caller): Promise<void> {
     const { history } = this.#parser;
     const { progress } = this.#options;

@@ -18,6 +18,7 @@ export const adminHandlers: Handlers<typeof adminOperations> = {
   "sync.marks": ({ engine }) => engine.state.syncMarks.all,
   "sync.mark": setMarks,
   "state.import": async (context, input) => (await loadImport()).importState(context, input),
+  "ids.import": async (context, input) => (await loadImport()).importIds(context, input),
   "history.import": async (context, input) => (await loadImport()).importHistory(context, input),
   health: async (context, input) => (await loadHealth()).checkHealth(context, input),
   "outbox.report": saveOutboxReport,

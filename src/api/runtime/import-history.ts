@@ -1,5 +1,5 @@
 /**
- * Implements `history.import` and `state.import`. Each can be repeated, so an interrupted import just starts over: the
+ * Implements `history.import`, `ids.import`, and `state.import`. Each can be repeated, so an interrupted import just starts over: the
  * history itself says which rows are already there.
  */
 
@@ -14,6 +14,7 @@ import { optionError } from "../../core/options/option-parser.ts";
 import { requireImportFormat } from "../../engine/commands/imported-runs.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { assert } from "../../primitives/assert.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 
 /** Room for the largest row. An entry can't be split, so this is also how large it gets. */
@@ -35,6 +36,28 @@ export async function importState(
     call?.receipt(null),
   );
   return null;
+}
+
+/** Rejects with `KRON_CONFLICT` if this state already hashes IDs another way. */
+export async function importIds(
+  { engine, call }: QueryContext,
+  { key, entries }: InputOf<"ids.import">,
+): Promise<null> {
+  engine.requireWritable();
+  await requireImportFormat(engine);
+
+  const [key0 = 0, key1 = 0] = key;
+  const bytes = new Uint8Array(Buffer.from(entries, "base64"));
+  const outcome = await engine.logWriter.submit(
+    [Kind.IDS_IMPORTED, key0, key1, bytes],
+    32 + bytes.length,
+    call?.receipt(null),
+  );
+  if (outcome.kind !== "rejected") return null;
+
+  throw new KronError(outcome.code, `Cannot reserve the IDs of the export's pruned jobs: ${outcome.reason}`, {
+    hint: "Import into an empty directory or schema. To go on without them, so that those jobs could run again, pass --on-conflict skip",
+  });
 }
 
 /** Adds the rows that the history doesn't have yet, atomically, and says where each row is. */

@@ -102,6 +102,16 @@ export const adminOperations = {
     }),
     output: typed<null>("null"),
   },
+  "ids.import": {
+    ...change,
+    ...serverAdmin,
+    summary: "Reserve the IDs of an export's pruned jobs, before any of its history, for `kron import`",
+    input: changeInput({
+      key: array(integer("", 0, 2 ** 32 - 1), "The two words that the IDs were hashed with", 2),
+      entries: string("The hashed IDs, in Base64", { max: 100_000 }),
+    }),
+    output: typed<null>("null"),
+  },
   "history.import": {
     ...change,
     ...serverAdmin,

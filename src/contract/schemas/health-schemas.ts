@@ -51,6 +51,7 @@ const issue = object({
   resource: optional(string("What limits the backlog: `payloads`, `heap`, `memory` or `disk`")),
   usedBytes: optional(integer()),
   limitBytes: optional(integer()),
+  limit: optional(integer("The most that `count` can be")),
   isOrphaned: optional(boolean("Whether the missed jobs still have no handler")),
   isAbandoned: optional(boolean("Whether the supervisor has given up on restarting the app")),
   oldestWaitingMs: optional(integer("How long the oldest row has been waiting in the outbox")),

@@ -14,8 +14,10 @@ import { decodeDefinition } from "../model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
+import { reservationsSinceFormat } from "../state/timers/reservations.ts";
 import type { NamedTombstone } from "../state/timers/tombstones.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { isMadeByKron } from "./apply-eviction.ts";
 
 /** Applies `HISTORY_IMPORTED`. */
 export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">): Accepted | Rejection {
@@ -34,7 +36,9 @@ export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">
     state.recordCount = Math.max(state.recordCount, row.run);
 
     const tombstone = tombstoneOf(row, definition, state.historyCount);
-    if (tombstone !== undefined) state.tombstones.add([tombstone], state.runtimeId);
+    const isUnowned = row.detail.parentId !== undefined || row.detail.dependencies?.[0] === "rejected";
+    const isIdDisposable = state.format >= reservationsSinceFormat && (isUnowned || isMadeByKron(row.timerId));
+    if (tombstone !== undefined) state.tombstones.add([{ ...tombstone, isIdDisposable }], state.runtimeId);
   }
   return { kind: "accepted", afterRow: after + shift };
 }

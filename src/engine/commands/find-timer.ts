@@ -21,7 +21,7 @@ export function findTimer(state: State, id: string): number {
       "KRON_TIMER_NOT_FOUND",
       `Job ${quote(id)} has finished, and its history is no longer available`,
       {
-        hint: "The ID can be reused once the history file that holds it is pruned (see the history option)",
+        hint: "Its ID stays reserved for history.age, unless you remove the job",
       },
     );
   }
@@ -89,6 +89,11 @@ function suggestId(state: State, id: string): string | undefined {
  */
 export function isEvicted({ timers, tombstones }: State, id: string): boolean {
   return timers.indexOf(id) === undefined && tombstones.get(id) !== undefined;
+}
+
+/** Whether all that's left of a job is the reservation of its ID. Removing the job is then the only change. */
+export function isPruned({ timers, tombstones }: State, id: string): boolean {
+  return timers.indexOf(id) === undefined && tombstones.reservationOf(id) !== undefined;
 }
 
 function* idsOf({ timers }: State, tenant: Tenant): Generator<string> {

@@ -136,7 +136,7 @@ test("job.enqueue is atomic and deduplicates by ID", async () => {
   const jobs = [{ task: "mail", payload: 1, id: "a" }, { task: "mail" }];
   const [a, other] = (await service.call("job.enqueue", { jobs })) as { id: string; isDuplicate: boolean }[];
   equal([a, other?.isDuplicate], [{ id: "a", isDuplicate: false }, false]);
-  match(other?.id ?? "", /^mail:[\w-]{12}$/);
+  match(other?.id ?? "", /^mail:[\w-]{16}$/);
   equal(await service.call("job.enqueue", { jobs: jobs.slice(0, 1) }), [{ id: "a", isDuplicate: true }]);
   const partlyInvalid = [
     { task: "mail", id: "b" },

@@ -79,4 +79,25 @@ test("its captured output is hidden, whether or not Kron is running", async () =
   assert.deepEqual(await readLogs(), [false, false]);
 });
 
+test("its timer stops showing its error", async () => {
+  await using kron = createKron();
+  kron.task("mail", { retry: false }, ({ payload }) => Promise.reject(new Error(`No mailbox ${payload}`)));
+  await kron.start();
+  await kron.schedule("digest", { task: "mail", every: "1d" });
+
+  const ids: string[] = [];
+  for (const payload of ["ada", "bob"]) {
+    const job = await kron.timers.trigger("digest", { payload });
+    await job.finished();
+    ids.push(job.id);
+  }
+
+  const messages = [];
+  for (const id of ids) {
+    await kron.jobs.remove(id);
+    messages.push((await kron.timers.get("digest"))?.lastError?.message);
+  }
+  assert.deepEqual(messages, ["No mailbox bob", undefined]);
+});
+
 test.run();

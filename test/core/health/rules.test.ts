@@ -115,6 +115,16 @@ test("no checks pass on a node without a leader, and a tenant sees only that Kro
   assert.equal(summarize(assessHealth(facts, noTrackedIssues, "acme")), ["critical no-leader"]);
 });
 
+test("reserved IDs raise an issue before any has to be freed", () => {
+  const healthAt = (count: number) =>
+    assessHealth(factsOf({}, { reservedIds: { count, limit: 100 } }), noTrackedIssues);
+  assert.equal([74, 75, 90].map(healthAt).map(summarize), [
+    [],
+    ["warning reserved-ids-limit"],
+    ["critical reserved-ids-limit"],
+  ]);
+});
+
 test("a distrusted clock is critical", () => {
   assert.equal(summarize(assessHealth(factsOf({}, { isClockBehind: true }), noTrackedIssues)), [
     "critical clock-behind",

@@ -1,6 +1,7 @@
 /**
- * Tombstones for one-time timers that have finished and been evicted from the timer table. A tombstone keeps the ID
- * reserved until the history prunes the timer's last row. Everything else about the timer is in its history rows.
+ * Tombstones for one-time timers that have finished and been evicted from the timer table. Everything else about the
+ * timer is in its history rows. Once those are pruned, its tombstone goes too, or becomes a *reservation* (see
+ * `reservations.ts`), which only `reservationOf` returns.
  *
  * A recurring timer's dead job has a tombstone too, which records whether it has been dismissed. Its `rowCount` is 0,
  * because its rows belong to the timer, and only `ofTimerJob` returns it.
@@ -12,13 +13,8 @@
  * stays until that timer is evicted, which saves a lookup for every new job.
  *
  * A tombstone takes 16 bytes and identifies its ID by a keyed 64-bit hash. With 10 million tombstones and as many new
- * IDs each month, a false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is a
- * sorted array of little-endian entries:
- *
- *     0          4                                8             14                                   15
- *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4              | rows: 8 |
- *
- * Equal logs therefore produce equal bytes, and no change moves more than one part.
+ * IDs each month, a false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is sorted
+ * (see `tombstone-entries.ts`). Equal logs therefore produce equal bytes, and no change moves more than one part.
  *
  * New tombstones land in every part, so snapshots instead store the entries in *groups* by last row, and a checkpoint
  * only has to write the newest groups. Within a group, bytes 12 and 13 of an entry hold its part number.
@@ -26,22 +22,48 @@
 
 import { keyedHash, stableHash } from "../../../primitives/hash.ts";
 import { type FinishedState, finishedStateOf, outcomeCode, Status } from "../../model/runs/outcome.ts";
+import { exportReservations, parseReservations } from "./exported-reservations.ts";
+import {
+  hasEnded,
+  isInRanges,
+  type PrunedRows,
+  type PrunedSeries,
+  type Reservation,
+  ReservationCounts,
+  type ReservationCutoff,
+  roundUpFinish,
+} from "./reservations.ts";
+import {
+  Entries,
+  type Entry,
+  entryBytes,
+  grownCapacity,
+  marksReservation,
+  partCount,
+  statusOf,
+  type Tombstone,
+  taskHashBits,
+  taskHashMask,
+} from "./tombstone-entries.ts";
 
-/** What's retained about an evicted timer. */
-export interface Tombstone {
-  /** The sequence number of its newest history row. */
-  readonly lastRow: number;
-  /** Its `Status`, and the `outcomeCode` of that row. */
-  readonly status: number;
-  readonly lastOutcome: number;
-  /** How many history rows it had, capped at 255. */
-  readonly rowCount: number;
-  /** See `taskHashOf`. */
-  readonly taskHash: number;
-}
+export type { Tombstone };
 
 export interface NamedTombstone extends Tombstone {
   readonly id: string;
+  /** Without this, it leaves no reservation if its last row has already been pruned. */
+  readonly finishedAtMs?: number | undefined;
+}
+
+/** The part of `IDS_DROPPED` that begins and ends reservations. */
+export interface Reserving {
+  readonly pruned: PrunedRows;
+  readonly cutoff: ReservationCutoff;
+}
+
+/** The IDs in `chunks` were hashed with `key`. */
+export interface ExportedReservations {
+  readonly key: readonly [number, number];
+  readonly chunks: Iterable<Uint8Array>;
 }
 
 /**
@@ -76,18 +98,7 @@ export interface TombstoneChanges {
   readonly parts: readonly (Entries | undefined)[];
 }
 
-/** The cap on a tombstone's `rowCount`. */
-export const maxCountedRows = 255;
-
-/** The size of an encoded tombstone. */
-export const entryBytes = 16;
-const cacheLineBytes = 64;
-/** Up to this size, a loop moves entries faster than `copyWithin`. */
-const maxMovedBytes = 24 * entryBytes;
-const taskHashBits = 12;
-const partCount = 1 << taskHashBits;
 const rowsPerGroup = 4_096;
-const taskHashMask = (1 << taskHashBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
 const batchSize = 64;
@@ -112,6 +123,7 @@ export class Tombstones {
   /** How many evicted timers are in each state, and how many of the recurring timers' jobs. */
   readonly counts = createCounts();
   readonly timerJobCounts = createCounts();
+  readonly reservationCounts = new ReservationCounts();
   droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
   /**
    * The latest due time that was used by a run, but that its timer no longer records. Unlike a tombstone, this never
@@ -160,7 +172,14 @@ export class Tombstones {
 
   get(id: string): Tombstone | undefined {
     const tombstone = this.#find(id);
-    return tombstone?.rowCount === 0 ? undefined : tombstone;
+    return tombstone?.rowCount === 0 || tombstone?.isReservation ? undefined : tombstone;
+  }
+
+  /** With `pruned`, this includes the reservation that the ID's tombstone is about to become. */
+  reservationOf(id: string, pruned?: PrunedRows): Reservation | undefined {
+    const found = this.#find(id);
+    const entry = found?.isReservation ? found : found && pruned && reservationIfPruned(found, pruned);
+    return entry && toReservation(entry);
   }
 
   ofTimerJob(id: string): Tombstone | undefined {
@@ -183,7 +202,7 @@ export class Tombstones {
     this.add([{ id, lastRow, status: Status.CANCELLED, lastOutcome: 0, rowCount: 0, taskHash: 0 }], secret);
   }
 
-  #find(id: string): Tombstone | undefined {
+  #find(id: string): Entry | undefined {
     if (this.#size === 0) return undefined;
     const part = this.#parts[this.#partNumberOf(id)];
     const at = part?.find(this.#hash) ?? -1;
@@ -202,7 +221,10 @@ export class Tombstones {
     let deadCount = 0;
     for (const tombstone of tombstones) {
       if (this.#isDropped(tombstone)) {
-        this.delete(tombstone.id);
+        const { id, finishedAtMs } = tombstone;
+        const reservation = finishedAtMs === undefined ? undefined : reservationFor(tombstone, finishedAtMs);
+        if (reservation === undefined) this.delete(id);
+        else retained.push({ ...reservation, id });
         if (stateOfTombstone(tombstone) === "dead") deadCount += 1;
       } else retained.push(tombstone);
     }
@@ -238,7 +260,7 @@ export class Tombstones {
     }
   }
 
-  #put(part: Entries, tombstone: Tombstone): void {
+  #put(part: Entries, tombstone: Entry): void {
     const at = part.find(this.#hash);
     if (at < 0) {
       part.insert(~at);
@@ -246,7 +268,8 @@ export class Tombstones {
     } else {
       const stale = part.read(at);
       this.#count(stale, -1);
-      part.write(at, this.#hash, { ...tombstone, rowCount: tombstone.rowCount + stale.rowCount });
+      const staleRows = stale.isReservation || tombstone.isReservation ? 0 : stale.rowCount;
+      part.write(at, this.#hash, { ...tombstone, rowCount: tombstone.rowCount + staleRows });
     }
     this.#count(tombstone, 1);
   }
@@ -259,6 +282,20 @@ export class Tombstones {
     this.#count(tombstone, -1);
   }
 
+  /** Forgets the job whose last row is `lastRow`, though that's still stored. Returns false if there's no such job. */
+  prune(id: string, lastRow: number, finishedAtMs: number, atMs: number): boolean {
+    const tombstone = this.get(id) ?? this.ofTimerJob(id);
+    if (tombstone?.lastRow !== lastRow) return false;
+
+    const reservation = reservationFor(tombstone, finishedAtMs);
+    if (reservation === undefined) this.delete(id);
+    else this.#put(this.#writablePart(this.#partNumberOf(id)), reservation);
+
+    this.countDroppedDead(Number(tombstone.status === Status.DEAD), atMs);
+    this.removedFailureCount += 1;
+    return true;
+  }
+
   /** Whether calling `drop` with these values would advance either watermark. */
   isBehind(jobsThrough: number, deadThrough: number, completedThrough = 0): boolean {
     return (
@@ -268,21 +305,47 @@ export class Tombstones {
 
   /**
    * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run, or
-   * `completedThrough` if it's a success, or `timersThrough` if it's a removal. Scans the whole table.
+   * `completedThrough` if it's a success, or `timersThrough` if it's a removal. With `reserving`, it also removes
+   * those in its ranges, and a pruned job may leave a reservation. Scans the whole table.
    * Returns how many of them were dead jobs.
    */
-  drop(jobsThrough: number, deadThrough: number, completedThrough = 0, timersThrough = 0): number {
+  drop(
+    jobsThrough: number,
+    deadThrough: number,
+    completedThrough = 0,
+    timersThrough = 0,
+    reserving?: Reserving,
+  ): number {
     const deadCount = this.counts.dead;
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
     this.#completedThrough = Math.max(this.#completedThrough, completedThrough, jobsThrough);
 
-    const through = Math.max(this.#completedThrough, this.#deadThrough, timersThrough);
+    const { jobs, dead } = reserving?.pruned ?? {};
+    const through = Math.max(
+      this.#completedThrough,
+      this.#deadThrough,
+      timersThrough,
+      ...(jobs?.ranges ?? []),
+      ...(dead?.ranges ?? []),
+    );
     const isDropped = (part: Entries, at: number): boolean => {
+      if (part.isReservationAt(at))
+        return reserving !== undefined && hasEnded(toReservation(part.read(at)), reserving.cutoff);
       if (part.lastRowAt(at) > through) return false;
 
       const tombstone = part.read(at);
-      return isRemoval(tombstone) ? tombstone.lastRow <= timersThrough : this.#isDropped(tombstone);
+      if (isRemoval(tombstone)) return tombstone.lastRow <= timersThrough;
+      return (
+        this.#isDropped(tombstone) ||
+        (reserving !== undefined && prunedSeriesOf(tombstone, reserving.pruned) !== undefined)
+      );
+    };
+    const successorOf = (entry: Entry): Entry | undefined => {
+      if (reserving === undefined || entry.isReservation) return undefined;
+
+      const reservation = reservationIfPruned(entry, reserving.pruned);
+      return reservation && !hasEnded(toReservation(reservation), reserving.cutoff) ? reservation : undefined;
     };
 
     for (const [number, existing] of this.#parts.entries()) {
@@ -293,11 +356,10 @@ export class Tombstones {
 
       const part = this.#writablePart(number);
       for (let at = writeAt; at < part.length; at += entryBytes) {
-        if (isDropped(part, at)) this.#count(part.read(at), -1);
-        else {
-          part.copy(part.view, at, writeAt);
-          writeAt += entryBytes;
-        }
+        if (isDropped(part, at) && !this.#replace(part, at, successorOf)) continue;
+
+        part.copy(part.view, at, writeAt);
+        writeAt += entryBytes;
       }
       part.truncate(writeAt);
     }
@@ -305,11 +367,46 @@ export class Tombstones {
     return deadCount - this.counts.dead;
   }
 
+  /** Returns false if the entry has no successor, in which case the caller has to remove it. */
+  #replace(part: Entries, at: number, successorOf: (entry: Entry) => Entry | undefined): boolean {
+    const entry = part.read(at);
+    const successor = successorOf(entry);
+    this.#count(entry, -1);
+    if (successor === undefined) return false;
+
+    part.update(at, successor);
+    this.#count(successor, 1);
+    return true;
+  }
+
   /** Returns every non-empty part, in order. */
   parts(): NumberedBytes[] {
     return this.#parts.flatMap((part, number): NumberedBytes[] =>
       part?.length ? [[number, part.sorted().bytes]] : [],
     );
+  }
+
+  /** The table mustn't change until the chunks have been read. */
+  reservations(): ExportedReservations {
+    return { key: [this.#key[0] as number, this.#key[1] as number], chunks: exportReservations(this.#parts) };
+  }
+
+  /**
+   * Adds chunks from `reservations`, except for IDs that already have an entry. Returns false, and changes nothing, if
+   * they're malformed, or the table already has another key.
+   */
+  importReservations(key: ExportedReservations["key"], bytes: Uint8Array): boolean {
+    const hasOtherKey = this.#size > 0 && key.some((word, at) => word !== this.#key[at]);
+    const entries = hasOtherKey ? undefined : parseReservations(bytes);
+    if (entries === undefined) return false;
+
+    if (entries.length > 0) this.#key.set(key);
+    for (const { number, hash, entry } of entries) {
+      const part = this.#writablePart(number);
+      this.#hash.set(hash);
+      if (part.find(this.#hash) < 0) this.#put(part, entry);
+    }
+    return true;
   }
 
   /** Returns and resets the changes since the last call. Later changes don't affect the result. */
@@ -351,11 +448,15 @@ export class Tombstones {
         const number = view.getUint16(at + 12, true);
         this.#parts[number] ??= new Entries(noBytes, capacity);
         this.#parts[number].append(view, at, highRow);
+
+        const stateByte = view.getUint8(at + 14);
         const counts = view.getUint8(at + 15) === 0 ? timerJobsByStateByte : countsByStateByte;
-        (counts[view.getUint8(at + 14)] as number) += 1;
+        if (!marksReservation(stateByte)) (counts[stateByte] as number) += 1;
+        else this.reservationCounts.add(statusOf(stateByte), highRow * 2 ** 32 + view.getUint32(at + 8, true), 1);
       }
     });
 
+    this.#size += this.reservationCounts.total;
     for (const [stateByte, count] of countsByStateByte.entries()) {
       const timerJobCount = timerJobsByStateByte[stateByte] as number;
       if (count + timerJobCount === 0) continue;
@@ -396,14 +497,19 @@ export class Tombstones {
     if (tombstone.lastRow > this.#completedThrough && tombstone.lastRow > this.#deadThrough) return false;
     if (isRemoval(tombstone)) return false;
 
-    const state = stateOfTombstone(tombstone);
-    if (tombstone.lastOutcome === deadCode || state === "dead") return tombstone.lastRow <= this.#deadThrough;
-    return tombstone.lastRow <= (state === "completed" ? this.#completedThrough : this.#jobsThrough);
+    if (hasDeadRow(tombstone)) return tombstone.lastRow <= this.#deadThrough;
+    return (
+      tombstone.lastRow <= (stateOfTombstone(tombstone) === "completed" ? this.#completedThrough : this.#jobsThrough)
+    );
   }
 
-  #count(tombstone: Tombstone, delta: 1 | -1): void {
+  #count(tombstone: Entry, delta: 1 | -1): void {
     this.#changedGroups.add(groupOf(tombstone.lastRow));
     this.#size += delta;
+    if (tombstone.isReservation) {
+      this.reservationCounts.add(tombstone.status, tombstone.lastRow, delta);
+      return;
+    }
 
     const state = stateOfTombstone(tombstone);
     if (tombstone.rowCount === 0) {
@@ -414,6 +520,31 @@ export class Tombstones {
       if (state === "dead" || state === "missed") this.failedRevision += 1;
     }
   }
+}
+
+function hasDeadRow({ lastOutcome, status }: Tombstone): boolean {
+  return lastOutcome === deadCode || status === Status.DEAD;
+}
+
+/** Returns what a tombstone leaves once its rows are gone, if anything. A cancelled job's ID was already free. */
+function reservationFor(tombstone: Tombstone, finishedAtMs: number): Entry | undefined {
+  const { status, lastOutcome, rowCount, taskHash, isIdDisposable } = tombstone;
+  if (isIdDisposable || rowCount === 0 || status === Status.CANCELLED) return undefined;
+  return { lastRow: roundUpFinish(finishedAtMs), status, lastOutcome, rowCount: 1, taskHash, isReservation: true };
+}
+
+function prunedSeriesOf(tombstone: Tombstone, { jobs, dead }: PrunedRows): PrunedSeries | undefined {
+  const series = hasDeadRow(tombstone) ? dead : jobs;
+  return isInRanges(series.ranges, tombstone.lastRow) ? series : undefined;
+}
+
+function reservationIfPruned(tombstone: Tombstone, pruned: PrunedRows): Entry | undefined {
+  const series = prunedSeriesOf(tombstone, pruned);
+  return series && reservationFor(tombstone, series.untilMs);
+}
+
+function toReservation({ lastRow, status, taskHash }: Entry): Reservation {
+  return { finishedByMs: lastRow, status, taskHash };
 }
 
 /** A cancelled one-time timer may have no rows either, but then it has no `lastRow`. */
@@ -445,176 +576,6 @@ export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<num
   return Array.from(entriesByGroup, ([group, { bytes }]) => [group, bytes]);
 }
 
-function statusOf(stateByte: number): number {
-  return stateByte >> 4;
-}
-
 function groupOf(row: number): number {
   return Math.floor(row / rowsPerGroup);
-}
-
-/** Returns the next capacity for a part: an eighth more, but at least 24 more entries, since allocation is slow. */
-function grownCapacity(length: number): number {
-  return length + Math.max(length >> 3, 24 * entryBytes);
-}
-
-/** A part or group. Positions are byte offsets. */
-class Entries {
-  length: number;
-  /** Restored parts are sorted lazily, since sorting would otherwise dominate startup time. */
-  isSorted = true;
-  /** Whether a checkpoint holds a reference to it, in which case it must not change. */
-  isFrozen = false;
-  #bytes: Uint8Array;
-  #view: DataView;
-
-  /** Copies `bytes`. */
-  constructor(bytes: Uint8Array, capacity: number) {
-    this.length = bytes.length;
-    this.#bytes = new Uint8Array(capacity);
-    this.#bytes.set(bytes);
-    this.#view = new DataView(this.#bytes.buffer, 0, capacity);
-  }
-
-  get bytes(): Uint8Array {
-    return this.#bytes.subarray(0, this.length);
-  }
-
-  get view(): DataView {
-    return this.#view;
-  }
-
-  /** Estimates the index of a hash from its first word. Hashes are uniformly distributed. */
-  #estimateIndex(word: number): number {
-    return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
-  }
-
-  /** Prefetches the bytes around a hash's expected position into the CPU cache. */
-  prefetch(word: number): number {
-    if (this.length === 0) return 0;
-    const at = this.#estimateIndex(word) * entryBytes;
-    const view = this.#view;
-    const before = Math.max(0, at - cacheLineBytes);
-    const after = Math.min(this.length - 1, at + cacheLineBytes);
-    return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ view.getUint8(this.length - 1);
-  }
-
-  /** Returns a hash's position, or the bitwise complement of its insertion point if it's missing. */
-  find(hash: Uint32Array): number {
-    this.sorted();
-    let at = this.#estimateIndex(hash[0] as number) * entryBytes;
-    while (at > 0 && this.#compare(at - entryBytes, hash) >= 0) at -= entryBytes;
-    while (at < this.length && this.#compare(at, hash) < 0) at += entryBytes;
-    return at < this.length && this.#compare(at, hash) === 0 ? at : ~at;
-  }
-
-  #compare(at: number, hash: Uint32Array): number {
-    const view = this.#view;
-    const first = view.getUint32(at, true) - (hash[0] as number);
-    return first === 0 ? (view.getUint32(at + 4, true) >>> taskHashBits) - (hash[1] as number) : first;
-  }
-
-  lastRowAt(at: number): number {
-    return this.#view.getUint32(at + 8, true) + this.#view.getUint16(at + 12, true) * 2 ** 32;
-  }
-
-  read(at: number): Tombstone {
-    const view = this.#view;
-    const stateByte = view.getUint8(at + 14);
-    return {
-      lastRow: this.lastRowAt(at),
-      status: statusOf(stateByte),
-      lastOutcome: stateByte & 15,
-      rowCount: view.getUint8(at + 15),
-      taskHash: view.getUint32(at + 4, true) & taskHashMask,
-    };
-  }
-
-  write(at: number, hash: Uint32Array, tombstone: Tombstone): void {
-    const { lastRow, status, lastOutcome, rowCount, taskHash } = tombstone;
-    const view = this.#view;
-    view.setUint32(at, hash[0] as number, true);
-    view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | taskHash, true);
-    view.setUint32(at + 8, lastRow, true);
-    view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
-    view.setUint8(at + 14, (status << 4) | lastOutcome);
-    view.setUint8(at + 15, Math.min(rowCount, maxCountedRows));
-  }
-
-  /** Makes room for an entry. */
-  insert(at: number): void {
-    if (this.length + entryBytes > this.#bytes.length) this.#resize(grownCapacity(this.length));
-    const view = this.#view;
-    if (this.length - at > maxMovedBytes) this.#bytes.copyWithin(at + entryBytes, at, this.length);
-    else {
-      for (let from = this.length - 4; from >= at; from -= 4) {
-        view.setInt32(from + entryBytes, view.getInt32(from, true), true);
-      }
-    }
-    this.length += entryBytes;
-  }
-
-  remove(at: number): void {
-    this.#bytes.copyWithin(at, at + entryBytes, this.length);
-    this.length -= entryBytes;
-  }
-
-  /** Copies one entry. For 16 bytes this is faster than `copyWithin`. */
-  copy(source: DataView, from: number, to: number): void {
-    const view = this.#view;
-    for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, source.getInt32(from + at, true), true);
-  }
-
-  /** Appends an entry, overwriting its bytes 12 and 13 with `value`. */
-  append(source: DataView, from: number, value: number): void {
-    const at = this.length;
-    if (at + entryBytes > this.#bytes.length) this.#resize(grownCapacity(this.length));
-    this.copy(source, from, at);
-    this.#view.setUint16(at + 12, value, true);
-    this.length += entryBytes;
-    this.isSorted = false;
-  }
-
-  sorted(): this {
-    if (!this.isSorted) this.#sort();
-    this.isSorted = true;
-    return this;
-  }
-
-  /** Sorts by hash, using a counting sort on the estimated index and an insertion sort to break ties. */
-  #sort(): void {
-    const source = new DataView(this.bytes.slice().buffer, 0, this.length);
-    const ends = new Uint32Array(this.length / entryBytes + 1);
-    for (let at = 0; at < this.length; at += entryBytes) {
-      (ends[this.#estimateIndex(source.getUint32(at, true)) + 1] as number) += entryBytes;
-    }
-    for (let bucket = 1; bucket < ends.length; bucket++) (ends[bucket] as number) += ends[bucket - 1] as number;
-
-    // Zeroed entries sort before every hash.
-    this.#bytes.fill(0);
-    const hash = new Uint32Array(2);
-    for (let at = 0; at < this.length; at += entryBytes) {
-      hash[0] = source.getUint32(at, true);
-      hash[1] = source.getUint32(at + 4, true) >>> taskHashBits;
-      const bucket = this.#estimateIndex(hash[0]);
-      let to = ends[bucket] as number;
-      ends[bucket] = to + entryBytes;
-      for (; to > 0 && this.#compare(to - entryBytes, hash) > 0; to -= entryBytes) {
-        this.copy(this.#view, to - entryBytes, to);
-      }
-      this.copy(source, at, to);
-    }
-  }
-
-  /** Truncates to `length` bytes, and shrinks the buffer if less than half of it is still in use. */
-  truncate(length: number): void {
-    this.length = length;
-    if (2 * length < this.#bytes.length) this.#resize(length);
-  }
-
-  #resize(capacity: number): void {
-    const resized = new Entries(this.bytes, capacity);
-    this.#bytes = resized.#bytes;
-    this.#view = resized.#view;
-  }
 }

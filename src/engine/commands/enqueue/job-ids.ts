@@ -7,6 +7,7 @@ import { tombstoneOf } from "../../../core/apply/apply-eviction.ts";
 import { tenantOf } from "../../../core/model/ids.ts";
 import { Status } from "../../../core/model/runs/outcome.ts";
 import type { TimerDefinition } from "../../../core/model/timers/timer-definition.ts";
+import type { Reservation } from "../../../core/state/timers/reservations.ts";
 import { taskHashOf } from "../../../primitives/hash.ts";
 import type { Engine } from "../../engine.ts";
 import {
@@ -23,7 +24,7 @@ export class JobIds {
   readonly #engine: Engine;
   /** A job whose history has been pruned stays evicted, so each request only tries once. */
   readonly #restoreTried = new WeakSet<Registration>();
-  /** The requests whose ID is free despite its tombstone, because that job has expired. */
+  /** The requests whose tombstone doesn't count, because that job has expired or been pruned. */
   readonly #replacingExpired = new WeakSet<Registration>();
 
   constructor(engine: Engine) {
@@ -53,7 +54,7 @@ export class JobIds {
     const timerIndex = timers.indexOf(job.id);
     if (timerIndex !== undefined) return timers.liveRuns.get(timerIndex) > 0;
 
-    const tombstone = tombstones.get(job.id);
+    const tombstone = tombstones.get(job.id) ?? this.#reservationOf(job);
     if (tombstone === undefined) return false;
     return (isMerging && tombstone.status !== Status.CANCELLED) || checkTombstoneConflict(tombstone, job) !== undefined;
   }
@@ -97,18 +98,26 @@ export class JobIds {
   }
 
   /**
-   * Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another
+   * Whether this job already ran and has since been evicted or pruned. Throws `KRON_ID_TAKEN` if the tombstone belongs to another
    * task.
    */
   #hasTombstone(job: Registration): boolean {
     const { tombstones, timers } = this.#engine.state;
-    const tombstone = tombstones.get(job.id);
+    const evicted = this.#replacingExpired.has(job) ? undefined : tombstones.get(job.id);
+    const tombstone = evicted ?? this.#reservationOf(job);
     if (tombstone === undefined || timers.indexOf(job.id) !== undefined) return false;
-    if (this.#replacingExpired.has(job)) return false;
 
     const takenError = checkTombstoneConflict(tombstone, job);
     if (takenError !== undefined) throw takenError;
     return tombstone.status !== Status.CANCELLED;
+  }
+
+  #reservationOf(job: Registration): Reservation | undefined {
+    const { finishedTimers, taskDefaults, clock, state } = this.#engine;
+    if (state.tombstones.reservationCounts.total === 0 && !this.#replacingExpired.has(job)) return undefined;
+
+    const ageMsOf = (): number | undefined => taskDefaults.fill(job, tenantOf(job.id)).definition.history?.ageMs;
+    return finishedTimers.pruned.reservationOf(job.id, ageMsOf, clock.nowMs());
   }
 
   async #restoreJob(job: Registration): Promise<void> {

@@ -1,0 +1,126 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { type Kron, NonRetriableError, type RunContext } from "../../../src/index.ts";
+import { suite } from "../../support/suite.ts";
+import { FullHistory, historyBytes } from "./full-history.ts";
+
+const test = suite("a failed job's inputs");
+
+/** Each kind of job adds up 10 and 20, and dies until the app is repaired. */
+function createApp(padding = new Uint8Array()) {
+  const counted: number[] = [];
+  const status = { isBroken: true };
+  const parts = [{ payload: { value: 10, padding } }, { payload: { value: 20 } }];
+  const add = (outcomes: readonly { readonly result?: unknown }[]): number => {
+    if (status.isBroken) throw new NonRetriableError("The database is down");
+    return outcomes.reduce((sum, { result = 0 }) => sum + Number(result), 0);
+  };
+
+  const app = new FullHistory((kron: Kron) => {
+    kron.task("count", ({ payload: { value } }: RunContext<{ value: number }>) => counted.push(value) && value);
+    kron.task("dependent", async ({ dependencies }) => add(await dependencies()));
+    kron.task("parent", async ({ invokeMany }) => add(await invokeMany("parts", "count", parts)));
+    kron.task("grandparent", ({ invoke }) => invoke("parent", "parent"));
+  });
+
+  const enqueue = async (task: string, id: string): Promise<string> => {
+    const { kron } = app;
+    if (task === "timer") {
+      await kron.schedule(id, { task: "parent", every: "365d" });
+      return (await kron.timers.trigger(id)).id;
+    }
+    if (task === "parent" || task === "grandparent") return (await kron.enqueue(task, null, { id })).id;
+
+    const dependsOn = await kron.enqueueMany(parts.map((part) => ({ ...part, task: "count" })));
+    const job = await kron.enqueue("dependent", null, { id, dependsOn, after: task === "cancelled" ? "1h" : 0 });
+    if (task === "cancelled") await app.clock.advance("1s").then(() => job.cancel());
+    return id;
+  };
+  return { app, counted, status, enqueue };
+}
+
+function storedBytesOf({ dataDir }: FullHistory): number {
+  const directory = join(dataDir, "history");
+  return readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
+}
+
+for (const evicts of [false, true]) {
+  const where = evicts ? "evicted" : "in memory";
+
+  for (const task of ["dependent", "parent", "grandparent", "timer"]) {
+    test.slow(`outlast a full history and a restart, for a dead ${task} that's ${where}`, () => {
+      const { app, counted, status, enqueue } = createApp();
+      return app.run(evicts, async () => {
+        const id = await enqueue(task, "total");
+        await app.fill();
+        await app.restart();
+        await app.fill();
+
+        status.isBroken = false;
+        await app.kron.jobs.retry(id);
+        await app.settle();
+        const job = await app.kron.jobs.get(id);
+        assert.deepEqual([job?.state, job?.result, counted], ["completed", 30, [10, 20]]);
+      });
+    });
+  }
+
+  test.slow(
+    `are pruned along with the oldest jobs ${where} if they fill the history, and the IDs stay reserved`,
+    () => {
+      const { app, status, enqueue } = createApp(randomBytes(historyBytes / 8));
+      return app.run(evicts, async () => {
+        const ids = Array.from({ length: 12 }, (_, at) => `total:${at}`);
+        for (const id of ids) {
+          await enqueue("parent", id);
+          await app.fill(1);
+        }
+        await app.settle("2m");
+        assert.ok(storedBytesOf(app) <= historyBytes);
+
+        const { items: kept } = await app.kron.jobs.list({ task: "parent" });
+        assert.ok(kept.length >= 4 && kept.length < ids.length);
+        assert.deepEqual(kept.map(({ id }) => id).reverse(), ids.slice(-kept.length));
+        assert.strictEqual((await app.kron.enqueue("parent", null, { id: "total:0" })).isDuplicate, true);
+        const { issues } = await app.kron.health();
+        assert.ok(issues.some(({ kind }) => kind === "dead-jobs-dropped"));
+
+        status.isBroken = false;
+        await app.kron.jobs.retryMany({ task: "parent" });
+        await app.settle();
+        const { items: retried } = await app.kron.jobs.list({ task: "parent" });
+        assert.deepEqual(
+          retried.map(({ result }) => result),
+          kept.map(() => 30),
+        );
+      });
+    },
+  );
+
+  test.slow(`take a cancelled job that's ${where} with them`, () => {
+    const { app, enqueue } = createApp();
+    return app.run(evicts, async () => {
+      await enqueue("cancelled", "total");
+      await app.fill();
+      await assert.rejects(app.kron.jobs.retry("total"), { code: "KRON_JOB_NOT_FOUND" });
+    });
+  });
+}
+
+test.slow("are pruned once their job has been repaired", () => {
+  const { app, status, enqueue } = createApp();
+  return app.run(true, async () => {
+    await enqueue("parent", "total");
+    await app.fill();
+    assert.strictEqual(await app.kron.jobs.count({ task: "count" }), 2);
+
+    status.isBroken = false;
+    await app.kron.jobs.retry("total");
+    await app.fill();
+    assert.strictEqual(await app.kron.jobs.count({ task: "count" }), 0);
+  });
+});
+
+test.run();
