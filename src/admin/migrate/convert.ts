@@ -12,11 +12,12 @@ import type { TimerDefinition } from "../../core/model/timers/timer-definition.t
 import type { NamedTombstone } from "../../core/state/timers/tombstones.ts";
 import { type Archive, readAllBlocks } from "../../history/archive.ts";
 import { type Block, minBlockBytes, verifyBlock } from "../../history/block.ts";
+import { type DroppedTotals, emptyPruneRecord, type PruneRecord, removedRowsOf } from "../../history/pruning.ts";
 import { type Series, seriesNames } from "../../history/summary.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Progress, SnapshotBatch } from "../../ports.ts";
-import { isKronError, messageOf } from "../../primitives/errors.ts";
+import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { PagesWriter } from "../../snapshot/backends/pages-file.ts";
 import { commitFile } from "../../snapshot/backends/snapshot-files.ts";
 import {
@@ -156,12 +157,14 @@ class Conversion {
     this.#expectLastRuns();
 
     const builders = new Map(seriesNames.map((series) => [series, new BlockBuilder(series)]));
+    let rowCount = 0;
     const convert = (block: Block | undefined): true => {
-      if (block === undefined) throw unconvertibleError(["some of the history is damaged"]);
+      if (block === undefined) throw incompleteHistoryError();
 
       const builder = builders.get(block.header.series) as BlockBuilder;
       for (const row of readOldBlock(block)) this.#addRow(builder, row);
       this.#closeBlock(builder);
+      rowCount += block.header.rows;
       return true;
     };
 
@@ -172,7 +175,11 @@ class Conversion {
         convert("header" in block ? block : undefined);
 
     const pruned = archive === undefined ? backend.get(pruneRecordKey) : await archive.readPruneRecordJson();
-    if (pruned !== undefined) this.#batch.put(pruneRecordKey, convertPruneRecord(Buffer.from(pruned).toString()));
+    const record = pruned === undefined ? emptyPruneRecord : convertPruneRecord(Buffer.from(pruned).toString());
+    if (pruned !== undefined) this.#batch.put(pruneRecordKey, Buffer.from(JSON.stringify(record)));
+
+    // A restore would write the missing rows off. Whoever took a backup has already been warned about them.
+    if (archive !== undefined && rowCount + removedRowsOf(record) < meta.historyCount) throw incompleteHistoryError();
     return meta.historyCount;
   }
 
@@ -255,12 +262,22 @@ function seriesOf({ outcome, isManual, definition: { schedule } }: ConvertedRow)
 }
 
 /** The first version gave each total the last row that it had counted, instead of listing ranges. */
-function convertPruneRecord(text: string): Uint8Array {
-  const record = JSON.parse(text) as { dropped: { series: Series; throughN?: number }[]; ranges?: unknown };
+function convertPruneRecord(text: string): PruneRecord {
+  const record = JSON.parse(text) as { dropped: (DroppedTotals & { throughN?: number })[] };
   const ranges = seriesNames.flatMap((series) => {
     const totals = record.dropped.filter((total) => total.series === series);
     const lastSeq = Math.max(0, ...totals.map(({ throughN = 0 }) => throughN));
     return lastSeq === 0 ? [] : [{ series, firstSeq: 1, lastSeq }];
   });
-  return Buffer.from(JSON.stringify({ ranges, ...record }));
+  return { ranges, lostRows: 0, ...record };
+}
+
+function incompleteHistoryError(): KronError {
+  return new KronError(
+    "KRON_DATA_VERSION",
+    "Cannot convert this data, so nothing was changed: some history is damaged or missing",
+    {
+      hint: "To go on without that part, run `kron backup last.kron` with the version that wrote it, and add `--from last.kron` to `kron migrate`",
+    },
+  );
 }

@@ -6,7 +6,7 @@ import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/runs/outcome.ts";
 import { decodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { allRetryInheritBits } from "../../core/model/timers/retry.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
+import { isEnqueued, type TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import { convertedFormat } from "./old-snapshot.ts";
 
@@ -26,17 +26,22 @@ export function convertPackedValue(bytes: Uint8Array): EncodedValue | null {
   return value[0] === float64Type ? convertValue(decodeValue(value)) : value;
 }
 
-/** In the early layouts, one bit made a job inherit all of its task's retry options. */
 export function convertDefinition(value: unknown, isEarly: boolean): TimerDefinition {
   const stored = value as readonly unknown[];
   const definition = decodeDefinition(typeof stored[0] === "number" ? numbered(stored) : stored, convertedFormat);
+  if (!isEarly) return definition;
 
-  const { inheritedOptions = 0 } = definition;
-  if (!isEarly || (inheritedOptions & 1) === 0) return definition;
-  return { ...definition, inheritedOptions: inheritedOptions | allRetryInheritBits };
+  // One bit made a job inherit all of its task's retry options, and only `schedule` could delay it.
+  const { schedule, inheritedOptions = 0 } = definition;
+  const isDelayed = schedule.kind !== "after" || schedule.afterMs > 0;
+  return {
+    ...definition,
+    ...((inheritedOptions & 1) !== 0 && { inheritedOptions: inheritedOptions | allRetryInheritBits }),
+    ...(isDelayed && isEnqueued(definition) && { isScheduled: true }),
+  };
 }
 
-/** An unnumbered definition has its own version, ends early, and may limit its history's size, which only Kron can now. */
+/** An unnumbered definition has its own version, ends early, and may limit its history's size, which a timer no longer can. */
 function numbered([, ...fields]: readonly unknown[]): unknown[] {
   const [history, maxInterruptions = null, inherited = null] = fields.slice(13);
   const limits = Array.isArray(history) ? history.slice(0, 2) : [];

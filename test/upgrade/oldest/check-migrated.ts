@@ -114,6 +114,9 @@ async function checkShown(kron: Kron, shown: Shown): Promise<void> {
     checkHistory(await (isTimer ? kron.timers.history(id) : kron.jobs.history(id)), history, id);
   }
 
+  // Before there were queues, only `schedule` could delay a task's job, so that's still a timer too.
+  if (shown.hasTasks && shown.queues.length === 0) assert.equal((await kron.timers.get("later"))?.state, "scheduled");
+
   assert.equal((await kron.jobs.get("retrying"))?.error?.code, "E_DOWN");
   assert.equal((await kron.timers.get("broken"))?.lastError?.code, "E_DOWN");
   assert.deepEqual(JSON.parse(toJson(await kron.pauses())).map(pauseOf), shown.pauses.map(pauseOf));
