@@ -99,7 +99,7 @@ test("a tenant's issues show up when no tenant is selected, with a link to them"
 });
 
 test("an undeclared timer's issues offer to cancel it, and not to run it", async () => {
-  const kron = await startWithLeftoverTimer(freshDirectory(), "1d");
+  const kron = await startWithLeftoverTimer(freshDirectory(), "2d");
   const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
   try {
     await once(server, "listening");

@@ -23,7 +23,7 @@ import { type TestKron, VirtualClock } from "../../src/testing.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { allocatePeers, isLeader } from "../support/modes.ts";
-import { codeOf, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("NestJS module");
@@ -255,13 +255,17 @@ test("a timer is cancelled once no process has its decorator, and a rollback res
   await (await bootWith(options, [timer("kept"), timer("removed")])).app.close();
 
   const { app, kron } = await bootWith(options, [timer("kept")]);
-  const oldRelease = kron.task("timer:removed", noop);
+  const oldRelease = createKron({ dataDir: options.dataDir });
+  oldRelease.task("timer:removed", noop);
+  await oldRelease.schedule("removed", { cron: "0 9 * * *", task: "timer:removed", tags: ["nestjs:shop"] });
+  await oldRelease.start({ attach: true });
   await kron.schedule("newer", { cron: "0 9 * * *", task: "newer", tags: ["nestjs:shop"] });
   await clock.advance("5m");
   const others = { foreign: "orphaned", kept: "scheduled", newer: "orphaned" };
   assert.equal(await statesOf(kron), { ...others, removed: "scheduled" });
 
-  await oldRelease.stop();
+  await oldRelease.shutdown();
+  await until(async () => (await statesOf(kron)).removed === "orphaned", "the old release has left");
   await clock.advance("2m");
   assert.equal(await statesOf(kron), { ...others, removed: "cancelled" });
   await app.close();

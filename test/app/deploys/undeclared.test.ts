@@ -1,4 +1,4 @@
-import { equal, is, match } from "uvu/assert";
+import { equal, is, match, not } from "uvu/assert";
 import type { Kron } from "../../../src/index.ts";
 import { createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -50,7 +50,7 @@ test.slow("every view says why, and none shows a job that's waiting, late, or mi
   equal((await kron.jobs.list()).items, []);
   is(await kron.jobs.count({ state: "waiting" }), 0);
   is((await kron.queue("send").counts()).waiting, 0);
-  equal(await kron.timers.nextRuns("old", 1), []);
+  not.match(await kron.metrics(), /^kron_timer_next_run_timestamp_seconds\{/m);
 
   const { status, issues } = await kron.health();
   equal([status, ...issues.map(({ kind }) => kind)], ["warning", "undeclared"]);
