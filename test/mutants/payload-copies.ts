@@ -65,7 +65,7 @@ export const payloadCopies: readonly Mutant[] = [
   },
   {
     bug: "an export has jobs without their payloads",
-    file: "src/admin/export/export.ts",
+    file: "src/admin/export/lost-timers.ts",
     from: "isLostValue(timers.payloads.peek(timerIndex))",
     to: "false",
     killedBy: ["bin/data/payload-files.integration", "an export fails"],

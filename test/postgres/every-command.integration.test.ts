@@ -111,6 +111,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["migrate"],
   ["journal verify"],
   ["journal dump"],
+  ["journal compact", OK, UNREACHABLE],
   [`backup ${join(scratch, "backup")} --force`],
   ["export --history"],
   [`import ${writeFile("export.jsonl", exported)}`],
@@ -131,7 +132,7 @@ const unsupported = [
   ...["server start", "server status", "server shutdown"],
   ...["cluster status", "cluster join localhost:1", "cluster transfer 2", "cluster leave"],
   ...["token create ci", "token list", "token revoke ci", "audit verify", "audit tail", "audit query"],
-  ...["journal compact", "journal repair"],
+  "journal repair",
 ];
 
 /** These keep running or need an empty store, and have tests of their own. `help` opens nothing. */
@@ -159,7 +160,7 @@ test("KRON_STORE stands in for --store, unless a flag overrides it", () => {
   is(kron(["store", "migrate"], withStore).exitCode, OK);
   is(JSON.parse(kron(["timer", "list", "--json"], withStore).stdout).dataDir, null);
   is(kron(["timer", "list", "--data-dir", join(scratch, "missing")], withStore).exitCode, NOT_FOUND);
-  is(kron(["journal", "compact"], withStore).exitCode, USAGE);
+  is(kron(["journal", "repair"], withStore).exitCode, USAGE);
 });
 
 test("commands that don't support --store reject it", () => {

@@ -51,9 +51,9 @@ export function addDataCommands(program: KronCommand): void {
 
   program
     .command("export")
-    .description("Export timers as JSON Lines")
-    .option("--history", "Include run history")
-    .option("--secrets", "Include the secrets in commands and HTTP requests")
+    .description("Export jobs, timers, pauses, and limits as JSON Lines")
+    .option("--history", "Include run history, and with it every finished job")
+    .option("--secrets", "Include access tokens, and the secrets in commands and HTTP requests")
     .example("kron export > timers.jsonl", "Export all timers to a file you can edit")
     .example("kron export --history --secrets | gzip > all.jsonl.gz", "Include history and secrets")
     .handler(() => import("./export.ts"), "exportLines");
@@ -84,7 +84,6 @@ function addJournalCommands(program: KronCommand): void {
 
   group
     .command("compact")
-    .withoutStore()
     .description("Write a checkpoint and delete obsolete journal segments")
     .experimentalJson()
     .example("kron journal compact", "Reclaim disk space")
@@ -106,7 +105,7 @@ function addImportCommands(program: KronCommand): void {
   const imports = program
     .command("import [file]")
     .description("Import timers from an export or a crontab")
-    .choice("--on-conflict <choice>", "What to do if a timer already exists (default: fail)", [
+    .choice("--on-conflict <choice>", "What to do if an ID is already in use (default: fail)", [
       "fail",
       "skip",
       "replace",

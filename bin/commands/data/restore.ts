@@ -33,10 +33,15 @@ export async function restore(context: CommandContext, file: string): Promise<vo
   const { meta, state } = backup;
   try {
     warnOfLostPayloads(context, (await findLostPayloads(state)).length);
-    const { uuid, kind } =
+    const { uuid, kind, missingRows } =
       store === undefined
         ? await restoreDirectory(backup, dataDir, progress)
         : await restoreStore(backup, store, progress);
+
+    if (missingRows > 0)
+      output.message(
+        `warning: the backup lacks ${pluralize(missingRows, "row")} of history, which this copy counts as lost`,
+      );
 
     const source = hex(meta.uuid);
     const { appliedIndex: asOfEntry, atMs: asOfMs, timerCount: jobsAndTimers } = meta;

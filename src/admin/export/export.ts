@@ -11,6 +11,7 @@ import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { isEncodedState } from "../../core/model/timers/imported-state.ts";
+import type { Starts } from "../../core/state/queues/queue-starts.ts";
 import type { State } from "../../core/state/state.ts";
 import { encodeTrusted, isLostValue } from "../../core/values/encoded-value.ts";
 import { toJsonValue } from "../../core/values/json.ts";
@@ -19,9 +20,11 @@ import { hex } from "../../journal/format/base.ts";
 import type { Progress } from "../../ports.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
+import { hasUnacceptedLoss } from "../lost-history.ts";
 import type { Offline } from "../offline.ts";
 import { checkLineStructure, exportFormat, maxLineBytes } from "./export-format.ts";
 import { historyLine, inputLine, jobStatusOf, subjectOf } from "./history-line.ts";
+import { findLostTimers } from "./lost-timers.ts";
 import { Selection } from "./selection.ts";
 import { reservationLines, settingsLines } from "./settings-lines.ts";
 import { exportedStateOf, timerLine } from "./timer-line.ts";
@@ -42,7 +45,7 @@ export interface ExportOptions {
 
 /** What an export doesn't have, or doesn't have as it was. */
 export interface Omissions {
-  /** Jobs and timers that have lost their payloads. Once imported, they'd run without them. */
+  /** See `findLostTimers`. */
   readonly lostIds: string[];
   /** Jobs and timers that have a line that an import would refuse. */
   readonly oversizedIds: string[];
@@ -55,6 +58,8 @@ export interface Omissions {
   /** Notifications that haven't been delivered. They belong to this runtime's rules. */
   notifications: number;
   tokens: number;
+  /** Whether a rate limit is counting recent starts. The destination's count starts at 0. */
+  readonly hasRecentStarts: boolean;
   /** Timers whose secrets were redacted, and evicted jobs whose options were left out because of theirs. */
   redactedTimers: number;
   redactedJobs: number;
@@ -71,7 +76,8 @@ export async function writeExport(
 
   const context = createOfflineContext(source, { ...systemClock(), nowMs: () => state.atMs });
   const interrupted = interruptAttempts(context);
-  const writer = new ExportWriter(context, await Selection.of(state, history, hasHistory), options);
+  const selection = await Selection.of(state, history, hasHistory);
+  const writer = new ExportWriter(context, selection, options);
   const timerIndexes = writer.listTimers();
 
   const { recordCount, tombstones, retention } = state;
@@ -85,7 +91,8 @@ export async function writeExport(
   writer.writeTimers(timerIndexes);
   writer.write({ kind: "end", historyLines: await writer.writeHistory() });
 
-  return { ...writer.omissions, interrupted };
+  const isHistoryDamaged = selection.hasRows && (await hasUnacceptedLoss(history, history.isDamaged));
+  return { ...writer.omissions, interrupted, isHistoryDamaged };
 }
 
 /** Ends the running attempts as a crash would, since the copy can't wait for their results. Returns how many there were. */
@@ -119,6 +126,7 @@ class ExportWriter {
       ...{ lostIds: [], oversizedIds: [], isHistoryDamaged: false },
       ...{ interrupted: 0, notifications: 0, redactedTimers: 0, redactedJobs: 0 },
       finishedJobs: options.hasHistory ? 0 : completed + cancelled,
+      hasRecentStarts: hasRecentStarts(this.#state, options.nowMs),
       tokens: options.withSecrets ? 0 : tokens.length,
     };
   }
@@ -127,6 +135,7 @@ class ExportWriter {
   listTimers(): number[] {
     const state = this.#state;
     const { timers, evictable } = state;
+    const lost = findLostTimers(state);
     const listed: { readonly id: string; readonly timerIndex: number; readonly place: number }[] = [];
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       const id = timers.idOf(timerIndex);
@@ -136,7 +145,7 @@ class ExportWriter {
       const { notification, target } = state.definitionOf(timerIndex);
       if (notification !== undefined) {
         if (!evictable.has(timerIndex)) this.omissions.notifications += 1;
-      } else if (isLostValue(timers.payloads.peek(timerIndex)) || runs.some(({ payload }) => isLostValue(payload))) {
+      } else if (lost.has(timerIndex)) {
         this.omissions.lostIds.push(id);
       } else {
         const isQueued = state.isJob(timerIndex) && target.kind === "task";
@@ -173,7 +182,7 @@ class ExportWriter {
     const { history } = this.#context;
     const { progress } = this.#options;
     const selection = this.#selection;
-    if (!selection.hasRows && selection.inputRows.size === 0) return 0;
+    if (!selection.hasRows) return 0;
 
     progress.begin("writing history", "runs");
     const removed = new RemovedJobs(this.#context);
@@ -202,7 +211,6 @@ class ExportWriter {
       count += 1;
     }
 
-    this.omissions.isHistoryDamaged = (await history.gaps()).isDamaged === true;
     return count;
   }
 
@@ -230,6 +238,13 @@ class ExportWriter {
     if (isOversized || !fitsInLine(text)) this.omissions.oversizedIds.push(id);
     this.#options.write(text);
   }
+}
+
+function hasRecentStarts({ queueStarts, queues }: State, nowMs: number): boolean {
+  const isRecent = ({ withinMs, timesMs }: Starts): boolean => (timesMs.at(-1) ?? 0) + withinMs > nowMs;
+  return (
+    Array.from(queueStarts.entries()).some(([, starts]) => isRecent(starts)) || queues.groupStarts.lists().length > 0
+  );
 }
 
 function fitsInLine(text: string): boolean {

@@ -36,9 +36,9 @@ function storedFieldsOf(row: FinishedRun): object {
   // The line has these already, or they only have meaning in this log.
   const { encodedResult, log, progress, worker, token, lastSave, failures, ...detail } = { ...row.detail };
 
-  // A job's own payload is with its options. A timer's job only needs one for a retry.
-  const needsPayload = hasOwnPayload || (!isOneShot && outcome === "DEAD");
-  const payload = needsPayload ? (row.payload ?? noPayload) : undefined;
+  // A one-time job's payload is with its options.
+  const timerPayload = isOneShot ? undefined : row.payload;
+  const payload = hasOwnPayload ? (row.payload ?? noPayload) : timerPayload;
 
   return omitUndefined({
     row: seq,

@@ -43,7 +43,7 @@ export class Selection {
 
   /** Whether the export needs anything from the history. */
   get hasRows(): boolean {
-    return this.#hasHistory || this.#ids.size > 0 || this.#hasEvictedFailures;
+    return this.#hasHistory || this.#ids.size + this.inputRows.size > 0 || this.#hasEvictedFailures;
   }
 
   /** Whether a timer in the state is exported whole. Any other has finished, and only gets a line for people to read. */

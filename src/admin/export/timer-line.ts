@@ -2,6 +2,7 @@
 
 import { mapDependencies } from "../../core/model/runs/row-references.ts";
 import type { Run } from "../../core/model/runs/run.ts";
+import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
 import type { StoredDependent } from "../../core/model/timers/dependent.ts";
 import type { ImportedRun, ImportedState } from "../../core/model/timers/imported-state.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
@@ -71,6 +72,12 @@ export function exportedStateOf(state: State, timerIndex: number): ImportedState
   for (const [name, column] of exportedColumnsOf(timers))
     if (column.get(timerIndex) !== 0) numbers[name] = column.get(timerIndex);
 
+  // A recurring timer keeps its latest failure even once that job has been removed, and only knows which job if it's dead.
+  const isRemoved = hasRemovedFailure(state, timerIndex);
+  if (isRemoved) for (const name of ["reopenScheduledAtMs", "reopenKeyRun"]) delete numbers[name];
+  const mayShowError =
+    state.isJob(timerIndex) || state.tombstones.removalCount === 0 || "reopenScheduledAtMs" in numbers;
+
   const retries = timers.retryNumbers(timerIndex);
   const runs = state.runs.ofTimer(timerIndex).map(toImportedRun);
   const dependencies = state.dependencies.stored(timerIndex);
@@ -79,17 +86,27 @@ export function exportedStateOf(state: State, timerIndex: number): ImportedState
   const optional = omitUndefined({
     isKeyedByRank: timers.pendingKeyRun(timerIndex) !== 0 || undefined,
     isEdited: timers.revision.get(timerIndex) > finishedBy || undefined,
-    lastError: timers.lastErrors.get(timerIndex),
+    lastError: mayShowError ? timers.lastErrors.get(timerIndex) : undefined,
     failingSinceMs: timers.failingSinceMs.get(timerIndex),
     retries: retries.length > 0 ? retries : undefined,
     traceparent: timers.traceparents.get(timerIndex),
-    ledger: timers.reopenLedgers.get(timerIndex),
+    ledger: isRemoved ? undefined : timers.reopenLedgers.get(timerIndex),
     dependencies: dependencies && withoutFinishedRuns(state, dependencies),
     parentId: timers.children.parentIdOf(timerIndex),
     abandoned: timers.children.abandoned.get(timerIndex),
     runs: runs.length > 0 ? runs : undefined,
   });
   return { numbers, ...optional };
+}
+
+/** Whether a recurring timer's last job is dead, and has been removed. */
+function hasRemovedFailure(state: State, timerIndex: number): boolean {
+  const { ids, reopenKeyRun, reopenScheduledAtMs } = state.timers;
+  const scheduledAtMs = reopenScheduledAtMs.get(timerIndex);
+  if (scheduledAtMs === 0 || state.isJob(timerIndex)) return false;
+
+  const id = timerJobIdOf({ timerId: ids.read(timerIndex), keyRun: reopenKeyRun.get(timerIndex), scheduledAtMs });
+  return state.tombstones.isRemoved(id, 0);
 }
 
 function toImportedRun(run: Run): ImportedRun {

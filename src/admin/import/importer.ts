@@ -5,6 +5,7 @@
 
 import { maxRowsPerCall } from "../../contract/operations/admin-operations.ts";
 import { maxKeepOldMs } from "../../contract/operations/token-operations.ts";
+import type { InputOf } from "../../contract/operations.ts";
 import { roughBytes } from "../../contract/rough-bytes.ts";
 import { referencesOf } from "../../core/model/runs/row-references.ts";
 import type { LoggedToken } from "../../core/state/tokens.ts";
@@ -150,7 +151,6 @@ export class Importer {
     for (const token of added) await caller.call("token.create", { token, ...keepingOthers(token, added) });
   }
 
-  /** Rows from an earlier try count as imported. */
   async #importReservedIds(caller: Caller): Promise<void> {
     try {
       for (const ids of this.#parser.settings.reservedIds) await caller.call("ids.import", ids);
@@ -159,6 +159,7 @@ export class Importer {
     }
   }
 
+  /** Rows from an earlier try count as imported. */
   async #importHistory(caller: Caller): Promise<void> {
     const { history } = this.#parser;
     const { progress } = this.#options;
@@ -187,15 +188,15 @@ export class Importer {
     }
   }
 
-  async #importTimers({ caller, concurrency: maxConcurrency }: OpenStore): Promise<void> {
+  async #importTimers(store: OpenStore): Promise<void> {
     const { progress } = this.#options;
     progress.begin("writing timers", "timers", this.#remaining.size);
 
     const largestBytes = this.#parser.timers.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
-    const concurrency = Math.min(maxConcurrency, Math.ceil(maxBatchBytes / largestBytes));
+    const concurrency = Math.min(store.concurrency, Math.ceil(maxBatchBytes / largestBytes));
     for (const stage of splitIntoStages([...this.#remaining])) {
       await inBatches(stage, concurrency, async (timer) => {
-        const change = await this.#importTimer(caller, timer);
+        const change = await this.#importTimer(store, timer);
         if (!timer.isFinished) this.counts[change] += 1;
         this.#remaining.delete(timer);
         progress.add(1, "timers");
@@ -203,7 +204,8 @@ export class Importer {
     }
   }
 
-  async #importTimer(caller: Caller, timer: ImportedTimer): Promise<"created" | "replaced" | "skipped"> {
+  async #importTimer(store: OpenStore, timer: ImportedTimer): Promise<"created" | "replaced" | "skipped"> {
+    const { caller } = store;
     const { onConflict, isDryRun } = this.#options;
     const { id, isFinished, hasProgress, isPaused } = timer;
     const exists = isFinished ? this.#existing.has(id) : this.#isInUse(id);
@@ -211,16 +213,38 @@ export class Importer {
     if (isDryRun) return exists ? "replaced" : "created";
 
     const input = this.#parser.scheduleInputOf(timer, { exists, rowOf: (source) => this.#rows.get(source) ?? 0 });
-    const scheduled = caller.call("timer.schedule", input);
-    if (!exists) return (await scheduled).action === "unchanged" ? "skipped" : "created";
+    if (!exists) return this.#createTimer(store, timer, input);
 
     // Send both calls together, so that the timer can't fire between them.
+    const scheduled = caller.call("timer.schedule", input);
     const verb = isPaused ? "pause" : "resume";
     const status = timer.isJob
       ? caller.call("job.act", { id, action: verb })
       : caller.call(`timer.${verb}`, { id, ...(!isPaused && { catchUp: true }) });
     const [{ action }, { changed }] = await Promise.all([scheduled, status.catch(ignoreFinished)]);
     return action !== "unchanged" || changed ? "replaced" : "skipped";
+  }
+
+  /** Another import may have created it since the check, and so may a call of this one's whose response was lost. */
+  async #createTimer(
+    store: OpenStore,
+    timer: ImportedTimer,
+    input: InputOf<"timer.schedule">,
+  ): Promise<"created" | "skipped"> {
+    const { id, createdAtMs } = timer;
+    try {
+      const { action } = await store.caller.call("timer.schedule", {
+        ...input,
+        ifAbsent: input.imported?.state !== undefined,
+      });
+      return action === "unchanged" ? "skipped" : "created";
+    } catch (error) {
+      const existing = isKronError(error, "KRON_CONFLICT")
+        ? (await store.findExisting(new Set([id]))).get(id)
+        : undefined;
+      if (existing === undefined || existing.createdAtMs !== createdAtMs) throw error;
+      return "skipped";
+    }
   }
 }
 

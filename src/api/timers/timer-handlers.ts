@@ -98,8 +98,12 @@ function scheduleTimer(
   const { id, options, isDeclared, ifAbsent, imported } = input;
   const { tenant, name } = splitScopedId(id);
   const requestedAtMs = imported?.fromMs ?? engine.clock.nowMs();
-  const parse = imported === undefined ? parseRegistration : parseStoredRegistration;
-  const registration = scopeToTenant(tenant, parse(name, options, engine.recurrences, requestedAtMs));
+  const { recurrences } = engine;
+  const parsed =
+    imported === undefined
+      ? parseRegistration(name, options, recurrences, requestedAtMs)
+      : parseStoredRegistration(name, options, { compile: recurrences.compileStored.bind(recurrences) }, requestedAtMs);
+  const registration = scopeToTenant(tenant, parsed);
 
   if (registration.definition.target.kind === "callback" && imported === undefined) {
     const hint = 'Only an app can schedule its own functions. To refer to one by name, pass task: "remind"';

@@ -1,0 +1,170 @@
+import assert from "node:assert/strict";
+import { Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
+import { findChildren, packOutcome, withChildren } from "../../../src/core/model/runs/children.ts";
+import { EntryKind, encodeLedger } from "../../../src/core/model/runs/ledger.ts";
+import { outcomeCode, Status } from "../../../src/core/model/runs/outcome.ts";
+import { referencesOf, withRows } from "../../../src/core/model/runs/row-references.ts";
+import { keyRunOf, type Run } from "../../../src/core/model/runs/run.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import type { StoredDependency } from "../../../src/core/model/timers/dependent.ts";
+import {
+  findInvalidState,
+  type ImportedRun,
+  type ImportedState,
+} from "../../../src/core/model/timers/imported-state.ts";
+import { RetryWindow } from "../../../src/core/state/timers/timer-table.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
+import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("importing a timer's state");
+const dueMs = 9_000;
+const [active, completed] = [packOutcome(Status.ACTIVE, 0), packOutcome(Status.COMPLETED, 1)];
+const succeeded = { status: Status.COMPLETED, numbers: { lastOutcome: outcomeCode("SUCCEEDED") } };
+
+const waiting: ImportedRun = {
+  ...{ id: 7, isManual: false, scheduledAtMs: dueMs, dueAtMs: dueMs, missedCount: 0, payload: null, state: "waiting" },
+  ...{ attempt: 0, startedAtMs: 0, triedSinceMs: 0, progressAtMs: 0, retryAtMs: 0, interruptions: 0, failures: [] },
+  ...{ process: "", waitedFor: 0, metadata: {}, isSnoozed: false },
+};
+
+function stateRecord(timer: number, state: Partial<ImportedState>): LogRecord {
+  return [Kind.TIMER_STATE_IMPORTED, timer, encodeTrusted({ numbers: {}, ...state })];
+}
+
+/** Returns the new timer's index. */
+function importTimer(lab: StateLab, id: string, state: Partial<ImportedState>, definition = onceOf()): number {
+  const { outcomes } = lab.entry(
+    [Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, dueMs, null],
+    stateRecord(previousTimer, state),
+  );
+  assert.equal(outcomes[1]?.kind, "timer");
+  return lab.state.timers.indexOf(id) as number;
+}
+
+function importRun(lab: StateLab, id: string, run: Partial<ImportedRun>): Run {
+  return lab.state.runs.ofTimer(importTimer(lab, id, { isIdle: true, runs: [{ ...waiting, ...run }] }))[0] as Run;
+}
+
+function parentOf(outcomes: number[]): Partial<ImportedRun> {
+  const earlier = withChildren([[EntryKind.SLEEP, "nap", null]], "earlier", ["earlier:", waiting.id, [], 0], 1);
+  const ledger = encodeLedger({ entries: withChildren(earlier, "call", ["call:", 0, outcomes, 0], 1) });
+  const metadata = { ledger, waitKey: [EntryKind.CHILDREN, "call"], children: ["call", "call:", outcomes, 1] } as const;
+  return { state: "retrying", retryAtMs: 2 ** 40, metadata: metadata as unknown as ImportedRun["metadata"] };
+}
+
+test("the source's numbers only ever raise the destination's", () => {
+  const lab = new StateLab();
+  lab.do([Kind.STATE_IMPORTED, 900, 50, [0, 8]]);
+  lab.do([Kind.STATE_IMPORTED, 5, 5, [3]]);
+  lab.state.retention = null;
+  lab.do([Kind.STATE_IMPORTED, 5, 5, []]);
+  assert.deepEqual([lab.state.recordCount, lab.state.tombstones.usedThroughMs, lab.state.retention], [902, 50, null]);
+
+  for (const retention of [[0, 8], [3], [1, 1, 1]]) lab.do([Kind.STATE_IMPORTED, 0, 0, retention]);
+  assert.deepEqual(lab.state.retention, [3, 8, 1]);
+});
+
+test("a run gets a new ID and token, and keeps its key and its failures", () => {
+  const lab = new StateLab();
+  lab.do([Kind.STATE_IMPORTED, 900, 0, []]);
+  const failure = {
+    attempt: 1,
+    outcome: "FAILED",
+    endedAtMs: 5,
+    durationUs: 1,
+    error: boom,
+    worker: null,
+    token: 0,
+    termination: null,
+  } as const;
+  const run = importRun(lab, "a", {
+    isManual: true,
+    state: "retrying",
+    attempt: 1,
+    retryAtMs: 50_000,
+    failures: [failure],
+  });
+
+  assert.ok(run.id > 900);
+  assert.deepEqual([keyRunOf(run), run.token, run.failures?.list(), lab.nextAtMs("a")], [7, run.id, [failure], 0]);
+  lab.rejected(stateRecord(run.timer, {}), "KRON_CONFLICT");
+});
+
+test("a finished job stays in the state if it was edited, and a child only keeps a parent that can account for it", () => {
+  const lab = new StateLab();
+  const { evictable, timers } = lab.state;
+  const [plain, edited] = [importTimer(lab, "a", succeeded), importTimer(lab, "b", { ...succeeded, isEdited: true })];
+  assert.deepEqual([evictable.isDisposable(plain), evictable.isDisposable(edited)], [true, false]);
+  lab.rejected(stateRecord(timers.reference(plain), {}), "KRON_CONFLICT");
+
+  const states = [{}, { abandoned: 1 }, { rowCount: 1, lastRow: 1 }, succeeded] as const;
+  const children = states.map((state, at) => importTimer(lab, `child:${at}`, { ...state, parentId: "parent" }));
+  assert.deepEqual(
+    children.map((timerIndex) => timers.children.has(timerIndex)),
+    [false, true, true, false],
+  );
+});
+
+test("a due time that was edited to one that has been used still leaves a valid timer, and gives a job a new key", () => {
+  const lab = new StateLab();
+  const retries = new RetryWindow().numbers();
+  const state = { numbers: { lastScheduledAtMs: dueMs, rank: 3 }, failingSinceMs: 5, retries };
+  const [job, timer] = [importTimer(lab, "a", state), importTimer(lab, "b", state, definitionOf())];
+
+  const { timers } = lab.state;
+  assert.deepEqual(
+    [timers.pendingKeyRun(job), timers.pendingKeyRun(timer), timers.failingSinceMs.get(timer)],
+    [3, 0, 5],
+  );
+  assert.deepEqual([findInvalidState(state), findInvalidState({ ...state, retries: [1] })], [undefined, "retries"]);
+});
+
+test("a parent adopts its children, and wakes up if they finished before it arrived", () => {
+  const lab = new StateLab();
+  const { timers } = lab.state;
+  const child = importTimer(lab, "call:1", { parentId: "parent" });
+  const parent = importRun(lab, "parent", parentOf([completed, active]));
+  assert.deepEqual([timers.children.parentIdOf(child), parent.retryAtMs], ["parent", 2 ** 40]);
+  assert.equal(findChildren(parent.metadata?.ledger, "earlier")?.[1], parent.id);
+
+  const late = new StateLab();
+  late.succeed(late.due(late.state.timers.reference(importTimer(late, "call:0", { parentId: "parent" })), dueMs, 0));
+  const woken = importRun(late, "parent", parentOf([active]));
+  assert.deepEqual(
+    [findChildren(woken.metadata?.ledger, "call")?.[2], woken.retryAtMs],
+    [[completed], late.state.atMs],
+  );
+});
+
+test("a dependent is released if its dependencies finished before it arrived, and follows an earlier run's new ID", () => {
+  const lab = new StateLab();
+  const blockedBy = (...dependencies: StoredDependency[]) =>
+    ({ dependencies: ["blocked", "completed", 0, dependencies] }) as const;
+  lab.succeed(lab.due(lab.create("done", onceOf(), dueMs), dueMs, 0));
+  const released = importTimer(lab, "released", blockedBy(["done", Status.ACTIVE, 0], ["gone", Status.COMPLETED, 0]));
+  assert.equal(lab.state.dependencies.get(released)?.phase, "released");
+
+  const followed = importTimer(lab, "followed", {
+    runs: [{ ...waiting, scheduledAtMs: 1, payload: encodeTrusted(1) }],
+  });
+  const blocked = importTimer(lab, "blocked", blockedBy(["followed", Status.ACTIVE, 0, waiting.id]));
+  assert.equal(
+    lab.state.dependencies.get(blocked)?.dependencies[0]?.earlierRun,
+    lab.state.runs.ofTimer(followed)[0]?.id,
+  );
+});
+
+test("renumbering reaches every reference to a row", () => {
+  const referrer = {
+    ...parentOf([completed]).metadata,
+    dependencies: ["released", "completed", 0, [["a", 3, 2]]],
+  } as const;
+  assert.deepEqual(referencesOf(withRows(referrer, (row) => row + 10)), [
+    { id: "call:0", row: 11 },
+    { id: "call:0", row: 11 },
+    { id: "a", row: 12 },
+  ]);
+});
+
+test.run();
