@@ -76,12 +76,13 @@ class TreeChecker {
 
     const pick = (isSuited: (job: TreeJob) => boolean): TreeJob =>
       random.pick(jobs.some(isSuited) ? jobs.filter(isSuited) : jobs);
-    const failed = pick((job) => job.isFinished && job.state !== "completed");
+    const failed = pick(hasFailed);
     const waiting = pick((job) => job.state === "scheduled" || job.state === "due");
     return choose(random, [
       [15, () => this.#retry(jobs[0]?.isFinished ? jobs[0] : failed)],
       [20, () => this.#retry(failed)],
       [10, () => this.#retry(failed, random.pick(["keepProgress", "startOver", "from"] as const))],
+      [10, () => this.#retryThenRestartParent(pick((job) => hasFailed(job) && hasFailed(job.parent)))],
       [20, () => this.#cancel(random.chance(0.6) ? waiting : random.pick(jobs))],
       [10, () => this.#change("remove", random.chance(0.4) ? waiting : random.pick(jobs))],
       [4, () => this.#change("dismiss", failed)],
@@ -126,6 +127,14 @@ class TreeChecker {
     const option = choice === "from" && job.call === undefined ? "startOver" : choice;
     this.trace.push(`retry ${this.#nameOf(job)} ${option ?? ""}`);
     return expectResult(this.#deployment.api.jobs.retry(this.#idOf(job), toOptions(option)), job.retry(option));
+  }
+
+  /** Random calls would rarely find a retried child that's still unfinished. */
+  async #retryThenRestartParent(job: TreeJob): Promise<void> {
+    await this.#retry(job, "keepProgress");
+    await this.#compare();
+    if (job.parent === undefined || job.parent.state === "removed" || job.isHeldUp) return;
+    await this.#retry(job.parent, this.#random.pick(["startOver", "from"] as const));
   }
 
   async #cancel(job: TreeJob): Promise<void> {
@@ -226,6 +235,10 @@ class TreeChecker {
   #nameOf(job: TreeJob): string {
     return `${job.parent === undefined ? "" : this.#nameOf(job.parent)}/${this.#jobs.indexOf(job)}`;
   }
+}
+
+function hasFailed(job: TreeJob | undefined): boolean {
+  return job?.isFinished === true && job.state !== "completed";
 }
 
 function toOptions(option: RestartOption | undefined) {
