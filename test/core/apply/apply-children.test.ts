@@ -35,7 +35,7 @@ import { type Restart, RestartMode } from "../../../src/core/model/runs/restart.
 import type { Run } from "../../../src/core/model/runs/run.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { jobPlanOf } from "../../../src/core/plan/change-plans.ts";
-import type { PlanContext } from "../../../src/core/plan/schedule-plan.ts";
+import type { PlanContext } from "../../../src/core/plan/timer-request.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { type EncodedValue, encodeTrusted } from "../../../src/core/values/encoded-value.ts";
