@@ -13,20 +13,17 @@ import { frozenOptions, runCli } from "./frozen-data.ts";
 const test = suite("pre-release exports");
 const source = repositoryPath("test/golden/unsupported/format-6");
 
-test("names each job that has steps, a wait, or a signal, and imports nothing", async () => {
+test("keeps the steps and waits of format 1's jobs", async () => {
   const dataDir = freshDirectory();
-  const path = `${source}/export-with-steps.jsonl`;
-  const { exitCode, stdout } = await kronAsync(["import", path, "--json", "--data-dir", dataDir]);
+  await runCli("import", `${source}/export-with-steps.jsonl`, "--data-dir", dataDir);
+  await runCli("doctor", "--data-dir", dataDir);
 
-  const { problems } = JSON.parse(stdout) as { problems?: { message: string }[] };
-  assert.deepEqual(
-    problems?.map(({ message }) => /"(.+?)".*export again/.exec(message)?.[1]),
-    ["payout", "onboard-1", "refund-waiting", "refund-approved"],
-  );
-  assert.deepEqual([exitCode, existsSync(dataDir)], [2, false]);
+  await using kron = new Kron({ ...frozenOptions, dataDir });
+  await kron.start();
+  for (const id of ["onboard-1", "refund-waiting"]) assert.ok((await kron.jobs.get(id))?.waitingFor, id);
 });
 
-test("imports the rest once those are cancelled, and runs its jobs", async () => {
+test("imports format 1's timers and queues, and runs its jobs", async () => {
   const dataDir = freshDirectory();
   const summary = JSON.parse(await runCli("import", `${source}/export.jsonl`, "--json", "--data-dir", dataDir));
   assert.deepEqual([summary.created, summary.finishedTimers, summary.historyLines], [6, 7, 9]);
