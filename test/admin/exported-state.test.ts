@@ -25,7 +25,7 @@ test("the state", () => {
     exported: `definitions timers runs dependencies pauses queues tokens retention syncMarks evictable tombstones
       tenantTasks recordCount historyCount`,
     leftOut: {
-      "It isn't replicated": "limits payloadFiles changes historySink",
+      "It isn't replicated": "limits payloadFiles changes historySink isLeftOver",
       "It describes the log": "format appliedIndex appliedTerm atMs",
       "It describes the source's processes": `workers requests sessions restarts lostNodes runningCount leasedCount
         runtimeId isRunning isUnsynced process`,
@@ -49,13 +49,16 @@ test("the timers", () => {
 test("the queues", () => {
   assertAccountedFor(state.queues, {
     exported: "pauses overrides groupOverrides groupPauses",
-    leftOut: { "The code declares them again": "declarations declaredBy", "Rates' windows start over": "groupStarts" },
+    leftOut: {
+      "The code declares them again": "declarations declaredBy derivingTasks",
+      "Rates' windows start over": "groupStarts",
+    },
   });
 });
 
 test("the tombstones", () => {
   assertAccountedFor(state.tombstones, {
-    exported: "counts timerJobCounts usedThroughMs",
+    exported: "counts timerJobCounts reservationCounts usedThroughMs",
     leftOut: {
       "It isn't replicated": "failedRevision timerJobRevision removedFailureCount",
       "Notifications and health start over": "droppedDead",

@@ -166,19 +166,19 @@ export class Importer {
     if (history.rowCount > 0) progress.begin("writing history", "runs", history.rowCount);
 
     this.counts.historyImported = 0;
-    let below: number | undefined;
+    let claimedRows: readonly number[] = [];
     for (const batch of splitIntoBatches(history.rows())) {
       const references = new Set(batch.flatMap(({ row }) => referencesOf(row.detail).map(({ row }) => row)));
-      const { rows, addedCount } = await caller.call("history.import", {
+      const { rows } = await caller.call("history.import", {
         rows: batch.map(({ row }) => row),
         sourceRows: batch.map(({ sourceRow }) => sourceRow),
         knownRows: Array.from(references, (source) => [source, this.#rows.get(source) ?? 0] as const),
         // Its rows would pass for those of the job that has its ID here.
         findOnly: batch.flatMap(({ row, isOneShot }, at) => (isOneShot && this.#existing.has(row.timerId) ? at : [])),
-        below,
+        claimedRows,
       });
 
-      if (addedCount > 0) below ??= Math.max(...rows) - addedCount + 1;
+      claimedRows = rows;
       for (const [at, { row, sourceRow }] of batch.entries()) {
         this.#rows.set(sourceRow, rows[at] as number);
         if (rows[at] === 0) this.displacedIds.add(row.timerId);

@@ -73,7 +73,7 @@ export function importHistory(
 
 async function addMissingRows(
   { engine, history }: QueryContext,
-  { rows, sourceRows, knownRows = [], findOnly = [], below }: InputOf<"history.import">,
+  { rows, sourceRows, knownRows = [], findOnly = [], claimedRows = [] }: InputOf<"history.import">,
 ): Promise<OutputOf<"history.import">> {
   if (!rows.every((row) => isImportedRow(row))) throw optionError("rows", "Expected each row to be a history row");
   if (roughBytes(rows) > maxBytesPerCall) throw optionError("rows", "The rows are too large for one call");
@@ -83,12 +83,12 @@ async function addMissingRows(
   await requireImportFormat(engine);
   await history.catchingUp;
 
-  const found = await findRows(history, rows, below);
+  const found = await findRows(history, rows, new Set(claimedRows));
   const after = engine.state.historyCount;
   const excluded = new Set(findOnly);
   let count = after;
   const planned = found.map((seq, at) => seq || (excluded.has(at) ? 0 : ++count));
-  if (count === after) return { rows: planned, addedCount: 0 };
+  if (count === after) return { rows: planned };
 
   const numbers = new Map([...knownRows, ...sourceRows.map((source, at) => [source, planned[at]] as const)]);
   const missing = rows
@@ -99,17 +99,21 @@ async function addMissingRows(
   assert(outcome.kind === "accepted" && outcome.afterRow !== undefined, "the history never shrinks");
 
   const shift = outcome.afterRow - after;
-  return { rows: planned.map((seq) => (seq > after ? seq + shift : seq)), addedCount: missing.length };
+  return { rows: planned.map((seq) => (seq > after ? seq + shift : seq)) };
 }
 
 /** Resolves to each row's sequence number, or 0 if it isn't in the history. */
-async function findRows(history: HistorySource, rows: readonly ImportedRow[], below?: number): Promise<number[]> {
+async function findRows(
+  history: HistorySource,
+  rows: readonly ImportedRow[],
+  claimed: ReadonlySet<number>,
+): Promise<number[]> {
   const times = rows.map(({ finishedAtMs }) => finishedAtMs);
-  const filter = { sinceMs: Math.min(...times), beforeMs: Math.max(...times) + 1, below, includesExpired: true };
+  const filter = { sinceMs: Math.min(...times), beforeMs: Math.max(...times) + 1, includesExpired: true };
 
   const stored = new Map(rows.map((row): [string, number[]] => [identityOf(row), []]));
   for await (const batch of history.read(filter))
-    for (const row of batch.rows) stored.get(identityOf(row))?.push(row.seq);
+    for (const row of batch.rows) if (!claimed.has(row.seq)) stored.get(identityOf(row))?.push(row.seq);
 
   return rows.map((row) => stored.get(identityOf(row))?.pop() ?? 0);
 }

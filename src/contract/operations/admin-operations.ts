@@ -123,10 +123,12 @@ export const adminOperations = {
         array(typed<readonly [number, number]>(), "`[source row, row]` for the earlier rows that these refer to"),
       ),
       findOnly: optional(array(integer("", 0), "The positions of the rows to leave out if they're missing")),
-      below: optional(integer("The first row that this import added, since no later one needs checking", 1)),
+      claimedRows: optional(
+        array(integer("", 0), "The previous call's result, so that a row that looks the same gets its own"),
+      ),
     }),
-    output: typed<{ readonly rows: readonly number[]; readonly addedCount: number }>(
-      "`{ rows, addedCount }`, where `rows` has each one's number in the history, or 0 if it was left out",
+    output: typed<{ readonly rows: readonly number[] }>(
+      "`{ rows }`, with each one's number in the history, or 0 if it was left out",
     ),
   },
 } as const satisfies Operations;
