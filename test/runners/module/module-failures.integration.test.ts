@@ -337,7 +337,7 @@ test("runs TypeScript if Node.js can strip types, and otherwise says what to do"
   else
     assert.match(
       outcome,
-      /failed KRON_MODULE_UNUSABLE.*Compile it to JavaScript, use Node 22\.18 or later, or start with node --import tsx/,
+      /failed KRON_MODULE_UNUSABLE.*Install tsx, compile it to JavaScript, or use Node 22\.18 or later/,
     );
 });
 
