@@ -164,6 +164,7 @@ export const supervisor: readonly Mutant[] = [
   {
     bug: "every server event counts as listening",
     file: "src/supervisor/app-preload.cts",
+    after: 'else if (args[0] === "listening") {',
     from: 'args[0] === "listening"',
     to: "true",
     killedBy: ["supervisor/preload-messages.integration", "without socket passing, reports each server once, and"],
@@ -171,6 +172,7 @@ export const supervisor: readonly Mutant[] = [
   {
     bug: "a host name is resolved as a path",
     file: "src/supervisor/app-preload.cts",
+    after: "const name = port === -1",
     from: "port === -1",
     to: "true",
     killedBy: ["supervisor/preload-messages.integration", "asks for a host or an abstract socket"],
@@ -229,6 +231,7 @@ export const supervisor: readonly Mutant[] = [
   {
     bug: "a stopping process counts as serving",
     file: "src/supervisor/app-process.ts",
+    after: "this.#drained === undefined && !this.#isStopRequested",
     from: "!this.#isStopRequested",
     to: "true",
     killedBy: ["supervisor/app-process", "a replacement waits to listen only"],
@@ -281,7 +284,7 @@ export const supervisor: readonly Mutant[] = [
   {
     bug: "a stopping app never gets its SIGTERM",
     file: "src/supervisor/app-process.ts",
-    after: 'this.#isStopRequested || !isStopping()) connection.send({ kron: "terminate" });',
+    after: "if (!this.#isStopRequested && isStopping()) return;",
     from: "this.#isStopRequested",
     to: "false",
     killedBy: ["supervisor/app-process", "during a shutdown, an app's own SIGTERM"],
@@ -370,7 +373,7 @@ export const supervisor: readonly Mutant[] = [
   {
     bug: "an exited process is signaled after its drain",
     file: "src/supervisor/child/child-driver.ts",
-    after: 'process === this.#current) process.signal("term");',
+    after: 'process === this.#current) this.#step({ kind: "drained" });',
     from: "process === this.#current",
     to: "true",
     killedBy: ["supervisor/child/child-driver", "forgets a process that exits before"],

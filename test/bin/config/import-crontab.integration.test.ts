@@ -47,7 +47,7 @@ test("imports entries as timers, reports differences from cron, and is idempoten
     assert.ok(codes.includes(code));
 
   const exported = kron(["export", "--data-dir", fixture.dataDir]).stdout.split("\n");
-  const { options } = JSON.parse(exported.find((line) => line.includes("pg_dump")) ?? "{}");
+  const { options } = JSON.parse(exported.find((line) => line.includes("pg_dump shop")) ?? "{}");
   assert.equal(options.command, ["/bin/bash", "-c", "pg_dump shop"]);
   assert.equal([options.payload, options.cwd, options.overlap], ["input\n", "/srv", "allow"]);
   assert.equal([options.misfire.mode, options.retry], ["skip", false]);

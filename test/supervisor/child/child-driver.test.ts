@@ -274,6 +274,15 @@ test("forgets a process that exits before it has drained", async () => {
       assert.equal([old.signals, rig.clock.pendingTimeouts], [[], 0], method);
     }
   }
+
+  const rig = await ready();
+  void rig.driver.restart();
+  rig.last.exit();
+  rig.last.listener.ready();
+  void rig.driver.restart();
+  rig.drained[0]?.();
+  await rig.clock.advance(0);
+  assert.equal(rig.last.signals, [], "the end of its drain doesn't cut its successor's short");
 });
 
 test("stop() waits for a replaced process too", async () => {
