@@ -5,6 +5,7 @@ import { formatPause } from "../../src/core/state/queues/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../src/core/time/moment.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";
+import { rejectZoneAbbreviation } from "../../src/core/time/zone-abbreviations.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
 import { formatShortDuration } from "../../src/text/format.ts";
@@ -61,10 +62,12 @@ export function formatTimeInline(ms: number, zone: DisplayZone, nowMs: number): 
 }
 
 /**
- * Throws `KRON_ZONE_INVALID` if `name` isn't a time zone. `source` names the flag or environment variable in the error.
+ * Throws `KRON_ZONE_INVALID` if `name` isn't a time zone, or is an abbreviation. `source` names the flag or environment
+ * variable in the error.
  */
 export function checkZone(name: string, source: string): void {
   systemZones().get(name, source);
+  rejectZoneAbbreviation(name, source);
 }
 
 /** Warns that `expression` is interpreted in UTC, if no zone was given and the machine isn't on UTC. */

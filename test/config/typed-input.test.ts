@@ -5,6 +5,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseCrontab } from "../../bin/commands/config/crontab-lines.ts";
+import { readLines } from "../../bin/commands/data/read-lines.ts";
+import { checkZone } from "../../bin/format/times.ts";
 import { loadConfigFile } from "../../src/config/read-config.ts";
 import { parseDataDir } from "../../src/core/options/option-parser.ts";
 import { parseQueueLimits } from "../../src/core/options/queue-options.ts";
@@ -35,6 +37,14 @@ function write(name: string, content: string | Buffer): string {
 }
 
 const load = async (path: string) => (await loadConfigFile({ path, directory, clock: systemClock() }))?.exported;
+
+async function exportLines(content: Buffer) {
+  const lines = [];
+  const progress = { begin: () => undefined, add: () => undefined };
+  for await (const line of readLines(write("export.jsonl", content), progress)) lines.push(line);
+  return lines;
+}
+
 const cronOf = (expression: string, timezone = "UTC") =>
   ({ kind: "cron", expression, timezone, dst: "vixie", dayMatch: "or" }) as const;
 
@@ -64,6 +74,16 @@ for (const [how, save] of Object.entries(savers)) {
     write(tokenFileName, save(JSON.stringify({ tokens: [{ name: "ci", token, role: "admin" }] }, null, 2)));
     assert.equal(readTokenFile(nodeDisk, directory)?.[0]?.name, "ci");
   });
+
+  test(`an export with ${how} gives the clean lines`, async () => {
+    // The long line spans several reads, and in UTF-16, these characters contain a line feed's byte.
+    const texts = ['"José\ufffd"', `"${"Ċ😊ਊ".repeat(20_000)}"`, "{}"];
+    const lines = await exportLines(save(texts.join("\n")));
+    assert.deepEqual(
+      lines.map(({ text }) => text),
+      texts,
+    );
+  });
 }
 
 test("Windows-1252 is refused by name, except in a crontab's comments", async () => {
@@ -75,6 +95,11 @@ test("Windows-1252 is refused by name, except in a crontab's comments", async ()
   const bytes = latin1("# Täglich\n0 3 * * * echo a\n0 4 * * * echo Büro\n");
   const { entries, problems } = parseCrontab(createDecoder(bytes, { fatal: false }).decode(bytes), false);
   assert.deepEqual([entries.map(({ line }) => line), problems.map(({ line }) => line)], [[2], [3]]);
+});
+
+test("an export's undecodable line is named, even if it's cut off in a character", async () => {
+  await assert.rejects(exportLines(Buffer.from("1\r\n\r\nBüro\r\n4", "latin1")), /Line 3 isn't valid UTF-8/);
+  await assert.rejects(exportLines(Buffer.from("1\né").subarray(0, -1)), /Line 2 isn't valid UTF-8/);
 });
 
 test("a JSON config may be indented with no-break spaces, but may not repeat a key", async () => {
@@ -101,6 +126,7 @@ test("a crontab's no-break space is named, unless it's quoted", () => {
 
 test("a zone's abbreviation is refused in a new schedule, but a stored one still compiles", () => {
   for (const zone of ["BST", "est", "AST", "IST"]) {
+    assert.throws(() => checkZone(zone, "--tz"), { code: "KRON_ZONE_INVALID" });
     const calendar = { kind: "calendar", count: 1, unit: "day", first: 0, timezone: zone } as const;
     for (const schedule of [cronOf("0 9 * * *", zone), calendar]) {
       assert.throws(() => recurrences.compile("t", schedule), { code: "KRON_ZONE_INVALID" });
