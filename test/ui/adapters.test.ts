@@ -4,7 +4,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
 import { yieldToEventLoop } from "../../src/system/system.ts";
-import { handleNodeRequest } from "../../src/ui/adapters.ts";
+import { handleFetchRequest, handleNodeRequest } from "../../src/ui/adapters.ts";
 import type { DashboardRequest } from "../../src/ui/handler.ts";
 import { suite } from "../support/suite.ts";
 
@@ -47,6 +47,20 @@ test("aborts work that outlives its response, such as a query that timed out", a
   await handleNodeRequest({ handle }, { native: null, request: {} as IncomingMessage, response });
   response.emit("close");
   assert.is(signals[0]?.aborted, true);
+});
+
+test("a body may have a byte order mark, but no bytes that can't be decoded", async () => {
+  const handle = async ({ json }: DashboardRequest<Request>) => ({
+    status: 200,
+    headers: {},
+    body: String(await json(100).catch((error) => error.code)),
+  });
+  const post = async (text: string, encoding: BufferEncoding) => {
+    const request = new Request("http://localhost/", { method: "POST", body: Buffer.from(text, encoding) });
+    return (await handleFetchRequest({ handle }, request)).text();
+  };
+  assert.is(await post('"Büro"', "latin1"), "KRON_OPTION_INVALID");
+  assert.is(await post('\ufeff"Büro"', "utf8"), "Büro");
 });
 
 test.run();
