@@ -33,6 +33,24 @@ test("claim() returns a due run, and report() records its result in the history"
   assert.equal(checkState(rig.engine.state), []);
 });
 
+test("an empty report waits for a stalled log, as a result does", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const claim = await work.claimOne("w");
+
+  rig.log.isHeld = true;
+  const answered: string[] = [];
+  const result = work.api.report("w", undefined, [{ ...attemptRefOf(claim), outcome: "succeeded" }]);
+  const probe = work.api.report("w", undefined, []).then(() => answered.push("probe"));
+  await rig.clock.advance("10s");
+  assert.equal(answered, []);
+
+  rig.log.release();
+  await rig.settle(Promise.all([result, probe]));
+  assert.equal([answered, rig.history("t")[0]?.outcome], [["probe"], "SUCCEEDED"]);
+});
+
 test("claim() long-polls, and a due run goes straight to the longest-waiting worker", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
