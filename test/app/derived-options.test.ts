@@ -96,4 +96,17 @@ test("isn't refused during a deploy, until every process that runs the task deri
   await assert.rejects(web.enqueue("sync"), { details: { option: "group" } });
 });
 
+test("a timer that's declared above its task gets what that task derives", async () => {
+  await using kron = createKron();
+  await kron.schedule("nightly", { task: "sync", every: "1d", payload: { customer: "acme" } });
+  await kron.schedule("own", { task: "sync", every: "1d", group: "ops" });
+  kron.task("sync", { group: ({ customer }: { customer: string }) => customer, cost: () => 7 }, noop);
+  await kron.start();
+
+  for (const [id, group] of Object.entries({ nightly: "acme", own: "ops" })) {
+    const timer = await kron.timers.get(id);
+    assert.deepEqual([timer?.options.group, timer?.options.cost], [group, 7]);
+  }
+});
+
 test.run();
