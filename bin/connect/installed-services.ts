@@ -38,8 +38,9 @@ export function unitDirectory(isUser: boolean): string {
  * instead.
  */
 export function withConfiguredDirectory(context: CommandContext, { dataDir, layers }: Config): CommandContext {
-  const configured = { ...context, dataDir };
-  return layers.has("dataDir") || context.store !== undefined ? configured : withServiceDirectory(configured);
+  const isDefaultDirectory = !layers.has("dataDir") && context.store === undefined;
+  const configured = { ...context, dataDir, isDefaultDirectory };
+  return isDefaultDirectory ? withServiceDirectory(configured) : configured;
 }
 
 /**

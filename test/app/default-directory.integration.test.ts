@@ -23,6 +23,9 @@ function run(args: readonly string[], { options = {}, start = {}, env = {} } = {
     await kron.shutdown();`,
   );
 
+  const config = { timers: { nightly: { every: "1d", task: "send" } } };
+  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify(config));
+
   const environment = { ...process.env, KRON_HOME: "", KRON_STORE: "", DYNO: "worker.1", ...env };
   const { status, stderr } = spawnSync(process.execPath, args, { cwd, env: environment, timeout: 20_000 });
   return { status, stderr: String(stderr), hasDirectory: readdirSync(cwd).includes(".kron") };
@@ -33,6 +36,8 @@ const starts = {
   "kron runtime start": [programPath, "runtime", "start"],
   "kron server start": [programPath, "server", "start", "--http", "127.0.0.1:0"],
   "kron supervise": [programPath, "supervise", "app.mjs"],
+  "kron enqueue": [programPath, "enqueue", "send"],
+  "kron sync": [programPath, "sync"],
 };
 
 for (const [name, args] of Object.entries(starts)) {
@@ -47,6 +52,9 @@ test("naming the directory accepts it", () => {
   const named = { dataDir: ".kron" };
   for (const choice of [{ options: named }, { start: named }, { env: { KRON_HOME: ".kron" } }])
     assert.deepEqual(run(["app.mjs"], choice), { status: 0, stderr: "", hasDirectory: true });
+
+  const enqueued = run([...starts["kron enqueue"], "--data-dir", ".kron"]);
+  assert.deepEqual([enqueued.status, enqueued.hasDirectory], [0, true]);
 
   const supervised = run([...starts["kron supervise"], "--restart", "never", "--data-dir", ".kron"]);
   assert.deepEqual([supervised.status, supervised.hasDirectory], [0, true]);
