@@ -237,7 +237,9 @@ class RuntimeService {
     for (const { id, definition, options } of timers)
       guard?.declare({ id, definition, payload: encodePayload(options.payload) });
 
-    const request = { source, timers, prune: true, adopt: false, isDryRun: false, onRejected: "skip" } as const;
+    // As for `kron sync`, a config that has come up empty is more likely a mistake than a decision.
+    const prune = timers.length > 0;
+    const request = { source, timers, prune, adopt: false, isDryRun: false, onRejected: "skip" } as const;
     const result = await syncTimers(request, this.#store);
 
     for (const step of result.steps) {
@@ -247,11 +249,7 @@ class RuntimeService {
           "Cannot create a declared timer, because its ID is already in use",
         );
       if (step.kind === "prune") logger.info({ timerId: step.id }, "Cancelled a timer that's no longer declared");
-      if (step.kind === "keep")
-        logger.warn(
-          { timerId: step.id },
-          "Timer is no longer declared, but has been modified elsewhere; run `kron timer cancel` to cancel it",
-        );
+      if (step.kind === "keep") logger.warn({ timerId: step.id }, keptMessages[step.reason]);
     }
     return result;
   }
@@ -313,6 +311,11 @@ function changedOptions(before: Config, after: Config): string[] {
 function formatStatus(timers: number, running: number): string {
   return `${pluralize(timers, "timer")}, ${pluralize(running, "attempt")} running`;
 }
+
+const keptMessages = {
+  "changed-since": "Timer is no longer declared, but has been modified elsewhere; run `kron timer cancel` to cancel it",
+  "prune-disabled": "The config declares no timers, so this one was kept; run `kron sync --allow-empty` to cancel it",
+};
 
 /** Adapts a started `kron` to the `TimerStore` interface. */
 function asTimerStore(kron: Kron, runtime: Pick<Runtime, "execute">): TimerStore {

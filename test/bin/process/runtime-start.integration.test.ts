@@ -81,6 +81,20 @@ test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", a
   assert.is((doctor.runtime as { state: string }).state, "stopped");
 });
 
+test("doesn't cancel every timer for a config that has come up empty", async () => {
+  const fixture = createFixture({ timers: { launch: { after: "1d", command: ["true"] } } });
+  const run = start(fixture);
+  await run.waitForStderr(ready);
+
+  writeFileSync(fixture.file, JSON.stringify({ timers: {} }));
+  run.child.kill("SIGHUP");
+  await run.waitForStderr(/Configuration reloaded/);
+  run.child.kill("SIGTERM");
+  await run.exited();
+  assert.match(run.stderr, /"timerId":"launch".*--allow-empty/);
+  assert.not.match(run.stderr, /Cancelled a timer/);
+});
+
 test("keeps the previous drain timeout if a reload can't sync the timers", async () => {
   const fixture = createFixture({ drain: "20s", timers: { busy: { every: "1h", task: "mail" } } });
   const run = start(fixture);
