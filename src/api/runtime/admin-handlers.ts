@@ -1,4 +1,5 @@
 import type { adminOperations } from "../../contract/operations/admin-operations.ts";
+import { currentMarks } from "../../core/plan/sync-plan.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { saveOutboxReport } from "../health/outbox-reports.ts";
 import type { Handlers } from "../shared/handler-table.ts";
@@ -15,7 +16,7 @@ export const adminHandlers: Handlers<typeof adminOperations> = {
     engine.requireWritable();
     return { changed: await engine.clockMonitor.trust(call?.receipt({ changed: true })) };
   },
-  "sync.marks": ({ engine }) => engine.state.syncMarks.all,
+  "sync.marks": ({ engine }) => currentMarks(engine.state),
   "sync.mark": setMarks,
   "state.import": async (context, input) => (await loadImport()).importState(context, input),
   "ids.import": async (context, input) => (await loadImport()).importIds(context, input),

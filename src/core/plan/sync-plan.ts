@@ -12,8 +12,10 @@ import { definitionKey, encodeDefinition, ownDefinition } from "../model/timers/
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import type { ParsedScheduleOptions } from "../options/options.ts";
+import type { State } from "../state/state.ts";
+import type { LoggedMark } from "../state/sync-marks.ts";
 import { isEqualData } from "../values/plain-data.ts";
-import { redactDefinition, redactedOptions } from "../views/redact.ts";
+import { type RedactOptions, redactDefinition, redactedOptions } from "../views/redact.ts";
 import { isOneShot, isSameRecurrence } from "./recurrence.ts";
 
 /** A timer declared in a config file. */
@@ -110,13 +112,37 @@ export function planSync(input: SyncInput): SyncStep[] {
  * Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't
  * cryptographic.
  */
-export function fingerprint(definition: TimerDefinition, anchorMs: number | undefined): string {
+export function fingerprint(
+  definition: TimerDefinition,
+  anchorMs: number | undefined,
+  options?: RedactOptions,
+): string {
   const { inheritedOptions: _, ...stripped } = ownDefinition(definition);
   const text = JSON.stringify([
-    encodeDefinition(redactDefinition(stripped)),
+    encodeDefinition(redactDefinition(stripped, options)),
     definition.schedule.kind === "at" ? anchorMs : 0,
   ]);
   return [stableHash(text), stableHash(text, 1)].map((half) => half.toString(16).padStart(8, "0")).join("");
+}
+
+/**
+ * Returns the marks as a sync compares them. Up to format 7, a fingerprint covered the tokens in a URL's path, which a sync
+ * no longer sees, so it would take those timers for ones that have changed.
+ */
+export function currentMarks(state: State): LoggedMark[] {
+  return state.syncMarks.all.map((mark): LoggedMark => {
+    const [id, source, settled, pending] = mark;
+    const timerIndex = state.timers.indexOf(id);
+    if (timerIndex === undefined) return mark;
+
+    const definition = state.delayedDefinitionOf(timerIndex);
+    if (definition.target.kind !== "http" && definition.target.kind !== "command") return mark;
+
+    const anchorMs = state.timers.anchorMs.get(timerIndex);
+    const former = fingerprint(definition, anchorMs, { showsPaths: true });
+    const convert = (stored: string): string => (stored === former ? fingerprint(definition, anchorMs) : stored);
+    return [id, source, convert(settled), convert(pending)];
+  });
 }
 
 function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }: SyncInput): SyncStep {

@@ -81,10 +81,11 @@ function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp
 const variableAssignment = /(?<![^\s;&|("'])([A-Z_][A-Z\d_]*)=((?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])+)/g;
 
 /** Like `redactText`, but also hides every uppercase variable that the command line sets, and tokens in URL paths. */
-export function redactCommandLine(text: string): string {
+export function redactCommandLine(text: string, { showsPaths = false } = {}): string {
   const redacted = text.replace(variableAssignment, (match, name: string, value: string) =>
     isVariableReference(value) ? match : `${name}=${redactedPlaceholder}`,
   );
+  if (showsPaths) return redactText(redacted);
   return redactText(redacted).replace(/https?:\/\/[^\s?"'<>|;&()]+/gi, (url) =>
     mapPathSecrets(url, () => redactedPlaceholder),
   );

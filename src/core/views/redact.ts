@@ -12,10 +12,15 @@ import { optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 import { mapUrlSecrets } from "./url-secrets.ts";
 
+export interface RedactOptions {
+  /** Leaves the tokens in a target's URL paths. Never for display. */
+  readonly showsPaths?: boolean;
+}
+
 /** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
-export function redactDefinition(definition: TimerDefinition): TimerDefinition {
+export function redactDefinition(definition: TimerDefinition, options?: RedactOptions): TimerDefinition {
   const { heartbeat, notification } = definition;
-  const target = redactTarget(definition.target);
+  const target = redactTarget(definition.target, options);
   if (notification !== undefined) return { ...definition, target: mapStrings(target, redactUrls) };
   if (heartbeat !== undefined) return { ...definition, target, heartbeat: redactUrls(heartbeat) };
   return target === definition.target ? definition : { ...definition, target };
@@ -25,11 +30,12 @@ export function redactDefinition(definition: TimerDefinition): TimerDefinition {
  * Hides environment, header and query values, and the arguments and path segments that look like secrets. Variable
  * references stay visible.
  */
-export function redactTarget(target: TargetSpec): TargetSpec {
-  const args = target.kind === "command" ? redactArguments(target) : [];
+export function redactTarget(target: TargetSpec, options?: RedactOptions): TargetSpec {
+  const args = target.kind === "command" ? redactArguments(target, options) : [];
   return mapStrings(target, (text, option, index) => {
     if (index !== undefined) return args[index] as string;
-    return option === "http.url" ? redactUrl(text) : hide(text);
+    if (option !== "http.url") return hide(text);
+    return options?.showsPaths ? text.replace(/\?.*/s, redactUrl) : redactUrl(text);
   });
 }
 
@@ -74,14 +80,14 @@ function hide(value: string): string {
   return value === "" || isEnvReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedPlaceholder;
 }
 
-function redactArguments({ command, shell }: CommandTarget): string[] {
+function redactArguments({ command, shell }: CommandTarget, options?: RedactOptions): string[] {
   return command.map((argument, index) => {
     const flag = flagBefore(command, index);
     if (isSecretName(flag)) return hide(argument);
     // Without a shell, as in `env NAME=value`, the value is the whole rest of the argument.
     const [prefix] = shell || /^-\w*c$/.test(flag) ? [] : (/^[A-Z_][A-Z\d_]*=/.exec(argument) ?? []);
     if (prefix !== undefined) return prefix + hide(argument.slice(prefix.length));
-    return redactCommandLine(argument).replace(/(:\/\/)[^\s/?#]{1,4096}@/g, `$1${redactedPlaceholder}@`);
+    return redactCommandLine(argument, options).replace(/(:\/\/)[^\s/?#]{1,4096}@/g, `$1${redactedPlaceholder}@`);
   });
 }
 
