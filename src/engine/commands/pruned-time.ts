@@ -1,4 +1,6 @@
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import type { Reservation } from "../../core/state/timers/reservations.ts";
+import { maxInstantMs } from "../../core/time/instant.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -9,14 +11,33 @@ import type { Registration } from "./registration.ts";
  * Scheduling a finished job for the same `at` doesn't run it again, but a pruned job's is no longer known. Throws
  * `KRON_ID_TAKEN` if this could be it. A declared job is never pruned, so a declaration is always new.
  */
-export function rejectPrunedTime({ finishedTimers, taskDefaults, clock }: Engine, registration: Registration): void {
+export function rejectPrunedTime(engine: Engine, registration: Registration): void {
   const { id, atMs, isDeclared } = registration;
-  if (atMs === undefined || isDeclared === true || atMs > clock.nowMs() - minuteMs) return;
+  if (atMs === undefined || isDeclared === true || atMs > engine.clock.nowMs() - minuteMs) return;
 
-  const ageMsOf = (): number | undefined => taskDefaults.fill(registration, tenantOf(id)).definition.history?.ageMs;
-  const reservation = finishedTimers.pruned.reservationOf(id, ageMsOf, clock.nowMs());
+  const reservation = reservationOf(engine, registration);
   if (reservation === undefined || atMs > reservation.finishedByMs) return;
 
   const message = `Job ${quote(splitScopedId(id).name)} may already have run at that time, and has since been pruned`;
   throw new KronError("KRON_ID_TAKEN", message, { hint: "To run it again, pass a later time, or remove it first" });
+}
+
+/** A throttle counts from the job's last run. If that has been pruned, it counts from the latest that it could have been. */
+export function withPrunedThrottle(engine: Engine, request: Registration): Registration {
+  const [, throttleMs = 0] = request.pacing ?? [];
+  if (throttleMs === 0 || engine.state.timers.indexOf(request.id) !== undefined) return request;
+
+  const reservation = reservationOf(engine, request);
+  if (reservation === undefined) return request;
+
+  const earliestMs = Math.min(maxInstantMs, Math.min(reservation.finishedByMs, engine.clock.nowMs()) + throttleMs);
+  return { ...request, requestedAtMs: Math.max(request.requestedAtMs, earliestMs) };
+}
+
+function reservationOf(
+  { finishedTimers, taskDefaults, clock }: Engine,
+  request: Registration,
+): Reservation | undefined {
+  const ageMsOf = (): number | undefined => taskDefaults.fill(request, tenantOf(request.id)).definition.history?.ageMs;
+  return finishedTimers.pruned.reservationOf(request.id, ageMsOf, clock.nowMs());
 }

@@ -189,4 +189,23 @@ test.slow("is only freed early once there's no room for it, oldest first, and he
   });
 });
 
+test("still holds back a throttled request, but only until its window ends", () => {
+  const { shop, shipped } = createShop();
+  const request = () => shop.kron.enqueue("ship", "digest", { id: "digest", throttle: "7d" });
+  return shop.run(true, async () => {
+    await request();
+    await shop.settle();
+    await shop.fill();
+    assert.strictEqual(await shop.kron.jobs.get("digest"), undefined);
+
+    await request();
+    await request();
+    await shop.settle("1d");
+    assert.strictEqual(shipped.length, 1);
+
+    await shop.settle("7d");
+    assert.strictEqual(shipped.length, 2);
+  });
+});
+
 test.run();

@@ -74,7 +74,7 @@ test("expect, heartbeat, and onDead round-trip as part of a definition", () => {
 
 test("redaction hides every part of a webhook URL", () => {
   const rules = [{ http, headers: { "x-own": "s3cret" } }, { command: ["curl", "-d@-", http] }];
-  const redacted = [...rules.map(definitionOf), parse({ heartbeat: http })].map(redactDefinition);
+  const redacted = [...rules.map(definitionOf), parse({ heartbeat: http })].map((each) => redactDefinition(each));
   assert.not.match(JSON.stringify(redacted), "s3cret");
   assert.equal(redactedOptions({ kind: "callback" }, redacted[2]?.heartbeat), ["heartbeat"]);
   assert.is(redactDefinition(parse({ heartbeat: reference })).heartbeat, reference);
