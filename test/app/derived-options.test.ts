@@ -1,8 +1,12 @@
 /** A task's `group` and `cost` hold for a caller that only has its name. */
 
 import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { defineTask, type Kron, type TaskOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
+import { libraryPath } from "../support/library-path.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -107,6 +111,24 @@ test("a timer that's declared above its task gets what that task derives", async
     const timer = await kron.timers.get(id);
     assert.deepEqual([timer?.options.group, timer?.options.cost], [group, 7]);
   }
+});
+
+test.slow("a module's job gets what the process that runs the module derives", async () => {
+  const directory = freshDirectory();
+  mkdirSync(directory, { recursive: true });
+  const module = join(directory, "fan-out.mjs");
+  writeFileSync(
+    module,
+    `import { kron } from "${pathToFileURL(libraryPath)}";
+    export default async () => void (await kron.enqueue("sync", "acme", { id: "child" }));`,
+  );
+
+  await using kron = createKron();
+  kron.task("sync", { group: (customer: string) => customer }, noop);
+  const fanOut = kron.task("fan-out", { module, maxAttempts: 1 });
+  await kron.start();
+  await (await fanOut.enqueue(null)).result();
+  assert.strictEqual((await kron.jobs.get("child"))?.group, "acme");
 });
 
 test.run();
