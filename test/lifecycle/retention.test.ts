@@ -7,6 +7,8 @@ import { Embedded } from "./deployments.ts";
 
 const test = suite("retention model");
 
+test("pruning changes no outcome in a short sequence", () => checkRetention(seedFromEnvironment(), 8, new Embedded()));
+
 for (let round = 0; round < Number(process.env.KRON_ROUNDS ?? roundsOf(10)); round++) {
   const seed = seedFromEnvironment() + round;
   test.slow(`pruning changes no embedded job's outcome (seed ${seed})`, () => checkRetention(seed, 50, new Embedded()));

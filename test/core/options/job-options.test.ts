@@ -22,8 +22,8 @@ test("parses a single job or an array of jobs", () => {
 
 test("generates a missing ID, prefixed with the task name if that's at most 40 characters", () => {
   const idOf = (task: string) => parseJob(task, undefined, {}, random).id;
-  is(idOf("mail"), "mail:AVq_Up-To9Sn");
-  equal(parseJob("mail", 5, undefined, random), { id: "mail:AVq_Up-To9Sn", options: { task: "mail", payload: 5 } });
+  is(idOf("mail"), "mail:AVq_Up-To9SnGPRy");
+  equal(parseJob("mail", 5, undefined, random), { id: "mail:AVq_Up-To9SnGPRy", options: { task: "mail", payload: 5 } });
   match(String(idOf("x".repeat(40))), /^x{40}:/);
   match(String(idOf("x".repeat(41))), /^job:/);
 });
