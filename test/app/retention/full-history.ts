@@ -13,6 +13,7 @@ export class FullHistory {
   /** The `kron` command goes by the real time. */
   readonly clock = new VirtualClock(Date.now());
   readonly dataDir = freshDirectory();
+  readonly warnings: { readonly kind?: string }[] = [];
   readonly #define: (kron: Kron) => void;
   readonly #history: KronOptions["history"];
   #kron: Kron | undefined;
@@ -26,7 +27,7 @@ export class FullHistory {
     return this.#kron as Kron;
   }
 
-  /** With `evicts`, finished jobs leave memory at once. */
+  /** With `evicts`, the finished jobs leave memory when the first one finishes after each start. */
   run(evicts: boolean, scenario: () => Promise<void>): Promise<void> {
     return withEviction(evicts, async () => {
       await this.restart();
@@ -37,7 +38,8 @@ export class FullHistory {
   async restart(): Promise<void> {
     await this.#kron?.shutdown();
     const { clock, dataDir } = this;
-    this.#kron = new Kron({ dataDir, clock, history: this.#history, logger: quiet, snapshot: "file", ipc: false });
+    const logger = { ...quiet, warn: (fields: object) => void this.warnings.push(fields) };
+    this.#kron = new Kron({ dataDir, clock, history: this.#history, logger, snapshot: "file", ipc: false });
     this.kron.task("filler", () => randomBytes(historyBytes / 8));
     this.#define(this.kron);
     await this.kron.start();

@@ -2,7 +2,11 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { openOffline } from "../../../src/admin/offline.ts";
+import { RetryInputs } from "../../../src/history/retry-inputs.ts";
+import type { Summary } from "../../../src/history/summary.ts";
 import { type Kron, NonRetriableError, type RunContext } from "../../../src/index.ts";
+import { noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { FullHistory, historyBytes } from "./full-history.ts";
 
@@ -74,6 +78,7 @@ for (const evicts of [false, true]) {
       return app.run(evicts, async () => {
         const ids = Array.from({ length: 12 }, (_, at) => `total:${at}`);
         for (const id of ids) {
+          if (evicts) await app.restart();
           await enqueue("parent", id);
           await app.fill(1);
         }
@@ -86,6 +91,7 @@ for (const evicts of [false, true]) {
         assert.strictEqual((await app.kron.enqueue("parent", null, { id: "total:0" })).isDuplicate, true);
         const { issues } = await app.kron.health();
         assert.ok(issues.some(({ kind }) => kind === "dead-jobs-dropped"));
+        assert.ok(app.warnings.some(({ kind }) => kind === "dead-runs-pruned"));
 
         status.isBroken = false;
         await app.kron.jobs.retryMany({ task: "parent" });
@@ -120,6 +126,37 @@ test.slow("are pruned once their job has been repaired", () => {
     await app.kron.jobs.retry("total");
     await app.fill();
     assert.strictEqual(await app.kron.jobs.count({ task: "count" }), 0);
+  });
+});
+
+test("are still found after the archive has regrouped its blocks, as PostgreSQL does for each pruning", () => {
+  const { app, enqueue } = createApp();
+  return app.run(true, async () => {
+    await app.fill(1);
+    await enqueue("parent", "total");
+    await app.settle();
+    await app.restart();
+    await app.fill(1);
+    await app.kron.shutdown();
+
+    const nowMs = () => app.clock.nowMs();
+    const { state, history, close } = await openOffline({
+      dataDir: app.dataDir,
+      progress: { begin: noop, add: noop },
+      nowMs,
+    });
+    const inputs = new RetryInputs(state, history);
+    const findHeld = async (...ranges: [number, number][]): Promise<number[]> => {
+      const segments = ranges.map(([firstSeq, lastSeq]) => ({ series: "jobs", firstSeq, lastSeq }) as Summary);
+      const held = await inputs.find(segments, nowMs(), history.count);
+      return Array.from(held.keys(), ({ firstSeq }) => firstSeq);
+    };
+
+    assert.strictEqual(state.timers.indexOf("total"), undefined);
+    // The children have rows 2 and 3.
+    const found = [await findHeld([1, 3]), await findHeld([1, 1], [2, 3]), await findHeld([1, 2], [3, 3])];
+    await close();
+    assert.deepEqual(found, [[1], [2], [1, 3]]);
   });
 });
 
