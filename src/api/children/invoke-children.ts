@@ -115,6 +115,8 @@ function createChildren(engine: Engine, line: readonly Run[], input: Input, reco
 
 /** A customer's filter has to find the children of their jobs, but in an ordered queue, a group could deadlock them. */
 function withGroup(engine: Engine, child: Registration, group: string | undefined): Registration {
+  // An ancestor's group mustn't stand in for one that the task derives.
+  engine.queues.derivingTasks.requireOptions(child);
   return child.group === undefined && orderedGroupOf(engine, child) === undefined ? { ...child, group } : child;
 }
 

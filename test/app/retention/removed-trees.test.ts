@@ -138,4 +138,21 @@ test("a child inherits the nearest group, unless it has its own or its queue is 
   assert.deepEqual(groups, { root: "4711", plain: "4711", own: "smtp", ordered: undefined, nested: "4711" });
 });
 
+test("a child whose task derives a group is refused without one, rather than given its parent's", async () => {
+  const options = { dataDir: freshDirectory(), logger: quiet, snapshot: "file" } as const;
+  const mailer = new Kron(options);
+  mailer.task("mail", { group: (address: string) => address }, () => undefined);
+  await mailer.start();
+  await (await mailer.enqueue("mail", email)).result();
+  await mailer.shutdown();
+
+  await using kron = new Kron(options);
+  kron.task("order", { retry: false }, ({ invoke }) => invoke("mail", "mail", email));
+  await kron.start();
+  const order = await kron.enqueue("order", null, { group: 4711 });
+  const hasDied = async () => (await order.get())?.state === "dead";
+  await until(async () => (await hasDied()) || hasMail(kron, "waiting")(), "the call has been answered");
+  assert.strictEqual((await order.get())?.error?.code, "KRON_OPTION_INVALID");
+});
+
 test.run();
