@@ -13,6 +13,7 @@ import { Status } from "../../core/model/runs/outcome.ts";
 import { isEncodedState } from "../../core/model/timers/imported-state.ts";
 import type { Starts } from "../../core/state/queues/queue-starts.ts";
 import type { State } from "../../core/state/state.ts";
+import { withCorrectedTimes } from "../../core/state/timers/reservations.ts";
 import { encodeTrusted, isLostValue } from "../../core/values/encoded-value.ts";
 import { toJsonValue } from "../../core/values/json.ts";
 import { createOfflineContext } from "../../host/storage/offline-engine.ts";
@@ -76,6 +77,7 @@ export async function writeExport(
 
   const context = createOfflineContext(source, { ...systemClock(), nowMs: () => state.atMs });
   const interrupted = interruptAttempts(context);
+  if (hasHistory) await reservePrunedIds(state, history);
   const selection = await Selection.of(state, history, hasHistory);
   const writer = new ExportWriter(context, selection, options);
   const timerIndexes = writer.listTimers();
@@ -105,6 +107,13 @@ function interruptAttempts({ engine }: QueryContext): number {
 
   apply(state, state.appliedIndex + 1, state.appliedTerm, [state.atMs, ...records]);
   return records.length;
+}
+
+/** A job that was evicted after its rows were pruned has neither a row nor a reservation, until the next pruning. */
+async function reservePrunedIds({ tombstones, clockCorrections }: State, history: Offline["history"]): Promise<void> {
+  await history.verify();
+  const pruned = withCorrectedTimes(history.pruned, clockCorrections);
+  tombstones.drop(0, 0, 0, 0, { pruned, cutoff: { completedMs: 0, failedMs: 0 } });
 }
 
 class ExportWriter {

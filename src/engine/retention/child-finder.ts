@@ -32,7 +32,9 @@ export class ChildFinder {
     const { timers, tombstones, runs } = this.#state;
     const timerIndex = timers.indexOf(id);
     if (timerIdOfJob(id) !== undefined || tombstones.get(id) !== undefined) return true;
-    if (timerIndex === undefined || !this.#state.isJob(timerIndex)) return false;
+    // A dead child outlasts its pruned parent.
+    if (timerIndex === undefined) return tombstones.reservationOf(id) !== undefined;
+    if (!this.#state.isJob(timerIndex)) return false;
 
     const hasLedger = runs.ofTimer(timerIndex).some(({ metadata }) => metadata?.ledger !== undefined);
     return hasLedger || timers.lastFinishedAtMs.get(timerIndex) !== 0;

@@ -7,12 +7,12 @@ import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { type HistorySource, type RetriableJob, retentionMsOf } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { Retention } from "../../core/model/timers/definition.ts";
-import { correctedMs } from "../../core/state/clock-corrections.ts";
 import {
   type PrunedRows,
   type Reservation,
   type ReservationCutoff,
   reservationsSinceFormat,
+  withCorrectedTimes,
 } from "../../core/state/timers/reservations.ts";
 import { entryBytes } from "../../core/state/timers/tombstone-entries.ts";
 import type { LogWriter } from "../log-writer.ts";
@@ -151,12 +151,8 @@ export class PrunedJobs {
     return { completedMs: cutoffOf(true), failedMs: cutoffOf(false) };
   }
 
-  #corrected({ jobs, dead }: PrunedRows): PrunedRows {
-    const { clockCorrections } = this.#logWriter.state;
-    return {
-      jobs: { ...jobs, untilMs: correctedMs(clockCorrections, jobs.untilMs) },
-      dead: { ...dead, untilMs: correctedMs(clockCorrections, dead.untilMs) },
-    };
+  #corrected(pruned: PrunedRows): PrunedRows {
+    return withCorrectedTimes(pruned, this.#logWriter.state.clockCorrections);
   }
 }
 

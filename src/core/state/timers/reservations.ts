@@ -6,6 +6,7 @@
 import { increment } from "../../../primitives/maps.ts";
 import { Status } from "../../model/runs/outcome.ts";
 import { minuteMs } from "../../time/units.ts";
+import { type ClockCorrection, correctedMs } from "../clock-corrections.ts";
 
 export const reservationsSinceFormat = 8;
 
@@ -38,6 +39,14 @@ export interface ReservationCutoff {
 
 export function hasEnded({ finishedByMs, status }: Reservation, cutoff: ReservationCutoff): boolean {
   return finishedByMs < (status === Status.COMPLETED ? cutoff.completedMs : cutoff.failedMs);
+}
+
+/** The history's times are as logged, and a reservation's are corrected. */
+export function withCorrectedTimes({ jobs, dead }: PrunedRows, corrections: readonly ClockCorrection[]): PrunedRows {
+  return {
+    jobs: { ...jobs, untilMs: correctedMs(corrections, jobs.untilMs) },
+    dead: { ...dead, untilMs: correctedMs(corrections, dead.untilMs) },
+  };
 }
 
 export function isInRanges(ranges: readonly number[], row: number): boolean {
