@@ -58,7 +58,7 @@ test("an export reserves an ID that was evicted after its row was pruned from be
 
     const lines: { kind: string; key: [number, number]; entries: string }[] = [];
     const write = (text: string): void => void lines.push(JSON.parse(text));
-    const contents = { version: "1.0.0", uuid: undefined, hasHistory: true, withSecrets: false };
+    const contents = { version: 1, uuid: undefined, hasHistory: true, withSecrets: false };
     await writeExport(source, { ...contents, nowMs, progress, format: JSON.stringify, write }).finally(source.close);
 
     const imported = new Tombstones();
