@@ -1,6 +1,6 @@
 /** The operations that check on Kron and keep it in order. */
 
-import { maxSkippedRecordNumber } from "../../core/model/record.ts";
+import { maxImportedCount } from "../../core/model/field-checks.ts";
 import type { ImportedRow } from "../../core/model/runs/imported-row.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
@@ -96,7 +96,7 @@ export const adminOperations = {
     ...serverAdmin,
     summary: "Prepare for an export's jobs, by raising these numbers to at least its own, for `kron import`",
     input: changeInput({
-      recordCount: integer("How many records its log had", 0, maxSkippedRecordNumber),
+      recordCount: integer("How many records its log had", 0, maxImportedCount),
       usedThroughMs: integer("The latest due time that a forgotten job's idempotency key has", 0, maxInstantMs),
       retention: array(integer("", 0), "Its retention limits, as in `RETENTION_SET`", 100),
     }),

@@ -3,6 +3,9 @@
 import { isNonNegativeInteger, isPlainObject } from "../../primitives/guards.ts";
 import { maxInstantMs } from "../time/instant.ts";
 
+/** A history block can't hold a number from 2^52 up, and the log goes on counting from an imported record number. */
+export const maxImportedCount = 2 ** 52 - 2 ** 48;
+
 export type Check = (value: unknown) => boolean;
 
 /** One check for each field, so that a new field doesn't compile until an import accepts it. */
@@ -25,7 +28,7 @@ export const isText: Check = (value) => typeof value === "string" && value.isWel
 export const isBoolean: Check = (value) => typeof value === "boolean";
 export const isTrue: Check = (value) => value === true;
 export const isTime: Check = (value) => upTo(maxInstantMs)(value);
-export const isCount: Check = (value) => upTo(2 ** 52)(value);
+export const isCount: Check = (value) => upTo(maxImportedCount)(value);
 
 /** Returns the name of an object's first invalid or unknown field, or `whole` if it isn't an object. */
 export function findInvalid(value: unknown, checks: Checks, whole = "row"): string | undefined {

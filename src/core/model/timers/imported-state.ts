@@ -97,8 +97,13 @@ const runChecks: ChecksOf<ImportedRun> = {
 /** The latest hour, and a count for each of a week's. */
 const retryNumberCount = 1 + 7 * 24;
 
+function isColumnValue([name, value]: readonly [string, unknown]): boolean {
+  if (name === "declaredTime") return upTo(Number.MAX_SAFE_INTEGER)(value);
+  return name.endsWith("Ms") ? isTime(value) : isCount(value);
+}
+
 const stateChecks: ChecksOf<ImportedState> = {
-  numbers: (value) => isPlainObject(value) && Object.values(value).every(upTo(Number.MAX_SAFE_INTEGER)),
+  numbers: (value) => isPlainObject(value) && Object.entries(value).every(isColumnValue),
   isKeyedByRank: optional(isTrue),
   isEdited: optional(isTrue),
   lastError: optional(isLoggedError),
