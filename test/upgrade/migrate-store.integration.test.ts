@@ -96,6 +96,13 @@ test("changes nothing if the swap fails, and starts over after a crash", () =>
     assert.equal(await schemas(), "kron kron_before_migration");
   }));
 
+test("leaves an app's tables in the schema, though earlier layouts had their names", () =>
+  withOldStore("format-2", async ({ server, migrate }) => {
+    await server.sql("create table kron.space (); create table kron.node (); create table kron.log_1 ()");
+    await runCli(...migrate);
+    await server.sql("select from kron.space, kron.node, kron.log_1");
+  }));
+
 test("lets one of two operators migrate a store", () =>
   withOldStore("format-2", async ({ server, migrate, schemas }) => {
     const results = await Promise.all([kronAsync(migrate), kronAsync(migrate)]);

@@ -28,6 +28,9 @@ import type { OldSnapshot } from "./old-snapshot.ts";
 const relationPattern =
   "^(store|head|space|node|history|witness|queue_counts|relay_connection|relay_chunk|lease(_[0-9]+)?|(space_[0-9]+_)?(log|snapshot)(_[01])?)$";
 
+/** The names that were given up when `head` was added. Beside that table, they aren't Kron's. */
+const retiredPattern = /^(space|node)$|_\d/;
+
 /** PostgreSQL cuts longer names short. */
 const maxSchemaLength = 63;
 
@@ -159,7 +162,8 @@ async function listRelations(query: Query, schema: string, kinds = ["r", "S"]): 
        where nspname = $1 and relkind::text = any($2) and relname::text ~ $3 order by 1`,
     [schema, kinds, relationPattern],
   );
-  return rows.map(({ name }) => name as string);
+  const names = rows.map(({ name }) => name as string);
+  return names.includes("head") ? names.filter((name) => !retiredPattern.test(name)) : names;
 }
 
 /** Keeps any version of Kron from taking over or appending, until the tables have moved. */
