@@ -431,7 +431,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   async "a stopped task finishes its running job, takes no more, and can be defined again"({ kron }) {
     let finish: ((result: string) => void) | undefined;
     const old = kron.task(
-      "relay",
+      "handover",
       { concurrency: 1 },
       () =>
         new Promise((resolve) => {
@@ -448,9 +448,12 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await stopped;
     assert.strictEqual((await kron.jobs.get(first.id))?.result, "old");
 
-    assert.strictEqual(await codeOf(async () => kron.task("relay", { queue: "typo" }, () => 0)), "KRON_OPTION_INVALID");
+    assert.strictEqual(
+      await codeOf(async () => kron.task("handover", { queue: "typo" }, () => 0)),
+      "KRON_OPTION_INVALID",
+    );
     let startedCount = 0;
-    kron.task("relay", async () => {
+    kron.task("handover", async () => {
       startedCount += 1;
       await until(() => startedCount === 2, "the old limit is gone");
       return "new";
@@ -513,7 +516,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "stop() resolves after abandoning a handler that hangs, and its job runs again"({ kron }) {
     let hasStarted = false;
-    const task = kron.task("stuck", () => {
+    const task = kron.task("hung", () => {
       hasStarted = true;
       return new Promise(() => undefined);
     });
@@ -521,7 +524,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await until(() => hasStarted, "the job is running");
 
     await task.stop({ drain: 0 });
-    kron.task("stuck", () => "new");
+    kron.task("hung", () => "new");
     assert.strictEqual(await job.result(), "new");
   },
 

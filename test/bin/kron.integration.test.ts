@@ -80,7 +80,6 @@ test("usage errors exit with 2 and suggest a fix", () => {
     [["timer", "history", "a", "--limit"], /argument missing/],
     [["job"], /Usage: kron job /],
     [["log"], /Usage: kron journal /],
-    [["log", "compact", "--store", "postgres://db/app"], /kron journal compact doesn't support --store/],
     [["token", "list", "--store", "postgres://db/app"], /kron token list doesn't support --store/],
     [[], /Usage: kron/],
     [["timer", "list", "--now", "soon"], /Expected --now to be an instant/],

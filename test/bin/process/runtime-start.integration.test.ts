@@ -97,14 +97,22 @@ test("doesn't cancel every timer for a config that has come up empty", async () 
 
 test("keeps the previous drain timeout if a reload can't sync the timers", async () => {
   const fixture = createFixture({ drain: "20s", timers: { busy: { every: "1h", task: "mail" } } });
-  const run = start(fixture);
+  // Simulates a disk that fills up after startup.
+  const preload = join(fixture.directory, "preload.mjs");
+  writeFileSync(
+    preload,
+    `import { Kron, KronError } from ${JSON.stringify(libraryPath)};
+    const { schedule } = Kron.prototype;
+    Kron.prototype.schedule = async function (id, options) {
+      if (id === "added") throw new KronError("KRON_DISK_FULL", "The disk is full");
+      return schedule.call(this, id, options);
+    };`,
+  );
+  const run = start(fixture, { NODE_OPTIONS: `--import ${JSON.stringify(preload)}` });
   await run.waitForStderr(ready);
-  // A waiting run with a payload blocks the switch to a command.
-  const triggered = await kronAsync(["timer", "trigger", "busy", "--payload", "1", "--data-dir", fixture.dataDir]);
-  assert.is(triggered.exitCode, 0, triggered.stderr);
-  writeFileSync(fixture.file, JSON.stringify({ drain: "40s", timers: { busy: { every: "1h", command: ["true"] } } }));
+  writeFileSync(fixture.file, JSON.stringify({ drain: "40s", timers: { added: { every: "1h", command: ["true"] } } }));
   run.child.kill("SIGHUP");
-  await run.waitForStderr(/KRON_TIMER_STATE/);
+  await run.waitForStderr(/KRON_DISK_FULL/);
   run.child.kill("SIGTERM");
   await run.exited();
   assert.match(run.stderr, /"by":"SIGTERM".*"drainMs":20000/);
