@@ -49,19 +49,25 @@ test("the leader and a follower repeat their lost declarations, and no others, a
 });
 
 test("a declaration that can't be repeated is an error, and the others come back", async () => {
-  const kron = await boot(stores.createFactory({}, "2s")());
-  await kron.schedule("taken", { every: "2h", task: "other" });
-  await kron.timers.trigger("taken", { payload: "for the task" });
+  const create = stores.createFactory({}, "2s");
+  const kron = await boot(create());
+  const deployTask = async (options: object) => {
+    const worker = create();
+    worker.task("other", options, () => undefined);
+    await (await boot(worker)).shutdown();
+  };
+  await deployTask({ group: () => "acme" });
+  await kron.schedule("taken", { every: "2h", task: "other", group: "acme" });
   const dump = await stores.server.dump(stores.schema);
 
-  // A command can't take over a timer whose unfinished job has a payload.
-  await kron.timers.cancel("taken");
-  await kron.schedule("taken", { every: "1h", declare: true, command: ["true"] });
+  // In the dump, this task's timers need a group.
+  await deployTask({});
+  await kron.schedule("taken", { every: "1h", declare: true, task: "other" });
   await kron.schedule("free", { every: "1h", declare: true }, () => "free");
 
   await stores.server.restore(stores.schema, dump);
   await until(() => errors.length > 0, "the error is emitted");
-  await untilTimersAre(kron, "free 1h scheduled, taken 2h waiting");
+  await untilTimersAre(kron, "free 1h scheduled, taken 2h scheduled");
   equal(errors, ["KRON_CHANGES_LOST"]);
 });
 
