@@ -142,9 +142,14 @@ export class AdmissionQueue {
       return ticket;
     }
 
+    // Waiting for the last of a series is enough. Otherwise, memory would grow with its length times the later calls.
+    let awaited: Scope | undefined;
     for (let at = this.#keyless.length - 1; at >= 0; at--) {
       const earlier = this.#keyless[at] as Ticket;
-      if (overlaps(earlier.scope, scope)) waitFor(earlier, ticket);
+      if (overlaps(earlier.scope, scope) && (awaited === undefined || !covers(awaited, earlier.scope))) {
+        waitFor(earlier, ticket);
+        awaited = earlier.scope;
+      }
       if (covers(earlier.scope, scope)) break;
     }
     if (scope.keys.length > 0) ticket.lines = this.#joinLines(ticket, scope.keys);

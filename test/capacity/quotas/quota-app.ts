@@ -3,6 +3,7 @@
  * a PostgreSQL URL, and optionally some text from the quotas' names.
  */
 
+import { mkdirSync } from "node:fs";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { Kron, type RunContext } from "../../../src/index.ts";
@@ -38,6 +39,7 @@ async function openApp(): Promise<Caller> {
 }
 
 async function openWorker(): Promise<Caller> {
+  mkdirSync(storage, { recursive: true });
   const server = new ServerRig(storage);
   await server.start();
 
