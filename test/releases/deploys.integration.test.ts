@@ -93,7 +93,7 @@ async function playMonth(app: DeployedApp): Promise<void> {
     3 * minuteMs,
   );
   assert.match(await print("health"), "kron timer cancel old-report");
-  assert.match(await print("timer", "status", "old-report"), /state: +scheduled/);
+  assert.match(await print("timer", "status", "old-report"), /state: +orphaned/);
 
   await app.command("timer", "cancel", "old-report");
   await until(async () => !(await print("health")).includes("cancel old-report"), "the warning clears");
