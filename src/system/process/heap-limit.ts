@@ -5,9 +5,9 @@ const maxPendingCallCount = 100_000;
 
 let heapBytes: number | undefined;
 
-/** Returns how many changes may wait for earlier ones in this process. */
+/** Returns how many changes may wait for earlier ones in this process. Async hooks make each take over 4 KB. */
 export function maxWaitingChanges(): number {
-  return maxPendingCalls(4 * 1024);
+  return maxPendingCalls(8 * 1024);
 }
 
 /** Returns how many `finished()` calls may wait for a leader in another process or thread. */
