@@ -347,7 +347,10 @@ export class JobMatcher {
     if (job === undefined || !states.includes(job.state)) return undefined;
     if (!this.hasTerms) return job;
 
-    const detail = { failures: row.detail?.failures?.slice(-1) ?? [] };
+    // Reading the detail inflates the block's body, which holds all of its payloads.
+    const { text, error, fingerprint } = this.#terms.filter;
+    const readsErrors = (text ?? error ?? fingerprint) !== undefined;
+    const detail = readsErrors ? { failures: row.detail?.failures?.slice(-1) ?? [] } : undefined;
     const searchable = { timerId: jobIdOfRow(row), task: row.task, group: row.group, tags: row.tags, detail };
     return this.#terms.matchesText(searchable, () => current.payload) ? job : undefined;
   }
@@ -393,8 +396,10 @@ export class JobMatcher {
     // The rest needs the ID and maybe the payload, which are slow to decode.
     if ((filter.prefix ?? filter.text ?? filter.error ?? filter.fingerprint) === undefined) return true;
 
-    const timerId = timerJob?.id ?? state.timers.ids.read(timerIndex);
     const error = timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex);
+    if (!error && (filter.error || filter.fingerprint)) return false;
+
+    const timerId = timerJob?.id ?? state.timers.ids.read(timerIndex);
     const searchable = {
       timerId,
       task,
