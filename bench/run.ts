@@ -39,18 +39,24 @@ import { workload as latency } from "./workloads/latency.ts";
 import { workload as ordered } from "./workloads/ordered.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
+import { workload as pools } from "./workloads/pools.ts";
 import { workload as producer } from "./workloads/producer.ts";
 import { workload as rates } from "./workloads/rates.ts";
 import { workload as restart } from "./workloads/restart.ts";
+import { workload as routes } from "./workloads/routes.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
 import { workload as steps } from "./workloads/steps.ts";
 import { workload as takeover } from "./workloads/takeover.ts";
+import { workload as targets } from "./workloads/targets.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
 const workloads = [
   payloads2Kb,
   payloads10Kb,
+  routes,
+  pools,
+  targets,
   slowDisk,
   latency,
   httpDuringDrain,

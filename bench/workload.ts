@@ -3,6 +3,7 @@
  * process.
  */
 
+import { cpus } from "node:os";
 import { median } from "./stats.ts";
 
 /** Every published number is the median of at least this many. */
@@ -41,6 +42,8 @@ export interface Workload {
   readonly columns: Readonly<Record<string, Column>>;
   /** Row titles, by row ID. */
   readonly rows: Readonly<Record<string, string>>;
+  /** For a row whose rates are also shown as multiples, the ID of the row that it's compared with. */
+  readonly baselines?: Readonly<Record<string, string>>;
   /** Added to every disk sync, in the app and in the servers. */
   readonly syncDelayMs?: number;
   /** Takes all samples at once, each in its own process and directory. For long workloads that barely use the CPU. */
@@ -61,6 +64,21 @@ export async function timeMs(action: () => Promise<unknown>): Promise<number> {
   const startMs = performance.now();
   await action();
   return performance.now() - startMs;
+}
+
+export interface Cost {
+  /** Per second. */
+  readonly rate: number;
+  /** For each one, over the whole machine. */
+  readonly cpuUs: number;
+}
+
+/** Measures an `action` that does something `count` times. */
+export async function measureCost(count: number, action: (count: number) => Promise<unknown>): Promise<Cost> {
+  const busyMs = () => cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0);
+  const beforeMs = busyMs();
+  const elapsedMs = await timeMs(() => action(count));
+  return { rate: (count * 1_000) / elapsedMs, cpuUs: ((busyMs() - beforeMs) * 1_000) / count };
 }
 
 /** This process's resident set size. */

@@ -141,7 +141,8 @@ export function loaderOf(id: string): NodeJS.Require {
 }
 
 function packagesOf(id: string): readonly string[] {
-  return id === "dbos" ? [dbosPackage] : (peers[id]?.packages ?? []);
+  if (id === "dbos") return [dbosPackage];
+  return peers[id.replace(/-(thread|process)$/, "")]?.packages ?? [];
 }
 
 function directoryOf(packages: readonly string[]): string {

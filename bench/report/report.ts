@@ -58,6 +58,8 @@ export function writeReport(root: string, workloads: readonly Workload[], result
     renderLosses(workloads, results, "kron", ["bunqueue"]),
     "On PostgreSQL, compared with the best of the other PostgreSQL queues:",
     renderLosses(workloads, results, "kron-postgres", ["graphile-worker", "pg-boss"]),
+    "By other routes, as a multiple of BullMQ's rate:",
+    renderRouteLosses(workloads, results),
     ...workloads.flatMap((workload) => [
       `## ${workload.title}`,
       workload.description,
@@ -180,7 +182,8 @@ function renderRuns(workloads: readonly Workload[], results: Results): string[] 
   return [...titlesByRun].map(([run, titles]) => `**${titles.join("; ")}.**\n${run}`);
 }
 
-function renderWorkload({ name, columns, rows }: Workload, results: Results | undefined): string {
+function renderWorkload(workload: Workload, results: Results | undefined): string {
+  const { name, columns, rows } = workload;
   const result = results?.workloads[name];
   if (result === undefined) return notMeasured;
 
@@ -188,7 +191,10 @@ function renderWorkload({ name, columns, rows }: Workload, results: Results | un
   const renderCell = (row: string, column: string): string => {
     const summary = summarize(results, name, row, column);
     if (summary === undefined) return "–";
-    return `${formatValue(summary.median, columns[column]?.unit)} (${formatValue(summary.min)}–${formatValue(summary.max)})`;
+
+    const cell = `${formatValue(summary.median, columns[column]?.unit)} (${formatValue(summary.min)}–${formatValue(summary.max)})`;
+    const multiple = multipleOf(workload, results, row, column);
+    return multiple === undefined ? cell : `${cell}, **${formatValue(multiple)}×**`;
   };
   const tables = [...new Set(Object.values(columns).map(({ table }) => table))].map((table) => {
     const shown = Object.entries(columns).filter(([, column]) => column.table === table);
@@ -202,6 +208,28 @@ function renderWorkload({ name, columns, rows }: Workload, results: Results | un
     error === undefined ? [] : `**${rows[row]} failed:** \`${error.replaceAll("`", "'")}\``,
   );
   return [...tables, ...failures].join("\n\n");
+}
+
+/** Returns a rate's median over its baseline's, if the row has one. */
+function multipleOf(workload: Workload, results: Results | undefined, row: string, column: string): number | undefined {
+  const medianOf = (id = "") => summarize(results, workload.name, id, column)?.median;
+  const [own, baseline] = [medianOf(row), medianOf(workload.baselines?.[row])];
+  return workload.columns[column]?.unit === "/s" && own && baseline ? own / baseline : undefined;
+}
+
+function renderRouteLosses(workloads: readonly Workload[], results: Results | undefined): string {
+  const items = workloads.flatMap((workload) =>
+    Object.keys(workload.baselines ?? {}).flatMap((row) => {
+      const losses = Object.entries(workload.columns).flatMap(([id, { title }]) => {
+        const multiple = multipleOf(workload, results, row, id) ?? 1;
+        return multiple < 1
+          ? `${title.replace(/^./, (letter) => letter.toLowerCase())} (${formatValue(multiple)}×)`
+          : [];
+      });
+      return losses.length === 0 || row === "kron" ? [] : `- **${workload.rows[row]}:** ${losses.join("; ")}.`;
+    }),
+  );
+  return items.join("\n") || "Kron didn't lose in this run.";
 }
 
 function renderLosses(
