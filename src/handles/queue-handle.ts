@@ -13,6 +13,7 @@ import { parseGroup } from "../core/model/group.ts";
 import { missingRetryAfterMs, parseRetryDelay } from "../core/model/timers/retry.ts";
 import { optionError, rejectUndefined, validateOptions } from "../core/options/option-parser.ts";
 import { parseQueueChanges, type QueueChanges } from "../core/options/queue-options.ts";
+import { parseTaskName } from "../core/options/target-options.ts";
 import { type DurationInput, formatDuration } from "../core/time/duration.ts";
 import { parseInstant } from "../core/time/instant.ts";
 import { withCallerStacks } from "../system/caller-stack.ts";
@@ -30,6 +31,11 @@ export interface QueuePauseOptions extends Omit<PauseAllOptions, "for" | "dryRun
    * the whole queue.
    */
   readonly group?: string | number | undefined;
+  /**
+   * Like `group`, for one of the queue's tasks, given its name or handle. The pause follows the task if a deploy moves it
+   * to another queue.
+   */
+  readonly task?: string | { readonly name: string } | undefined;
 }
 
 /** Options for a queue's `clear()`. */
@@ -61,13 +67,14 @@ export interface Queue {
   status(options?: { readonly group?: string | number }): Promise<QueueView>;
   /**
    * Stops the queue from starting attempts, even after a restart. Running attempts continue, while retries and new jobs
-   * wait. Calling it again can extend the pause, but never shortens it. With `group`, the other groups keep running.
+   * wait. Calling it again can extend the pause, but never shortens it. With `group` or `task`, the rest of the queue
+   * keeps running.
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_LIMIT_REACHED` if 10,000 groups are already paused.
    */
   pause(options?: QueuePauseOptions): Promise<QueueChangeResult>;
-  /** Ends the queue's pause or, with `group`, that group's. Each is independent of the other. */
-  resume(options?: Pick<QueuePauseOptions, "group">): Promise<QueueChangeResult>;
+  /** Ends the queue's pause or, with `group` or `task`, that one's. Each is independent of the others. */
+  resume(options?: Pick<QueuePauseOptions, "group" | "task">): Promise<QueueChangeResult>;
   /**
    * Overrides limits. An override survives restarts and deploys until you set it to null. Lowering a limit doesn't stop
    * running attempts.
@@ -99,7 +106,8 @@ export type QueueCaller = <Name extends QueueOperationName>(
 ) => Promise<OutputOf<Name>>;
 
 const clearOptionNames: ReadonlySet<string> = new Set(["state", "allTenants", "dryRun"]);
-const pauseOptionNames: ReadonlySet<string> = new Set(["group", "for", "until", "reason"]);
+const pauseOptionNames: ReadonlySet<string> = new Set(["group", "task", "for", "until", "reason"]);
+const resumeOptionNames: ReadonlySet<string> = new Set(["group", "task"]);
 const groupOptionNames: ReadonlySet<string> = new Set(["group"]);
 
 /** Creates the handle for a queue whose name has been validated. */
@@ -122,11 +130,11 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
         for: lengthOf(options),
         until: until === undefined ? undefined : parseInstant(until, "until"),
       };
-      return call("queue.pause", parseInput("queue.pause", { queue, reason, ...groupOf(options), ...times }));
+      return call("queue.pause", parseInput("queue.pause", { queue, reason, ...partOf(options), ...times }));
     },
     async resume(options = {}) {
-      validateOptions(options, "the resume() options", "", groupOptionNames);
-      return call("queue.resume", { queue, ...groupOf(options) });
+      validateOptions(options, "the resume() options", "", resumeOptionNames);
+      return call("queue.resume", { queue, ...partOf(options) });
     },
     async clear(options = {}) {
       const { state, ...flags } = validateOptions(options, "the clear() options", "", clearOptionNames);
@@ -142,6 +150,13 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
       return call("queue.update", { queue, limits, ...groupOf(changes) });
     },
   });
+}
+
+function partOf(options: QueuePauseOptions): { readonly group?: string; readonly task?: string } {
+  if (!("task" in options)) return groupOf(options);
+
+  const { task } = options;
+  return { ...groupOf(options), task: parseTaskName(typeof task === "object" ? task?.name : task, "task") };
 }
 
 function groupOf(options: QueuePauseOptions): { readonly group?: string } {

@@ -48,7 +48,7 @@ test("the timers", () => {
 
 test("the queues", () => {
   assertAccountedFor(state.queues, {
-    exported: "pauses overrides groupOverrides groupPauses",
+    exported: "pauses overrides groupOverrides groupPauses taskPauses",
     leftOut: {
       "The code declares them again": "declarations declaredBy derivingTasks",
       "Rates' windows start over": "groupStarts",

@@ -141,6 +141,15 @@ export const scripts: Readonly<Record<string, Script>> = {
     await note("resumed", held.result());
   },
 
+  async "a paused task holds its future jobs"({ writer, kron, note }) {
+    await kron.queue("mirror").pause({ task: "mirror" });
+    const held = await writer.enqueue("mirror", 1);
+    await note("held", held.get());
+
+    await kron.queue("mirror").resume({ task: "mirror" });
+    await note("resumed", held.result());
+  },
+
   async "a batch gets several jobs in one call"({ writer }) {
     const jobs = await writer.enqueueMany(Array.from({ length: 6 }, () => ({ task: "triple" })));
     assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [3, 3, 3, 3, 3, 3]);

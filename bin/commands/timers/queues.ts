@@ -8,7 +8,7 @@ import type {
 } from "../../../src/contract/schemas/queue-schemas.ts";
 import { formatLimits } from "../../../src/contract/text/queue-text.ts";
 import { parseQueueChanges, type QueueChanges } from "../../../src/core/options/queue-options.ts";
-import { formatQueuePause } from "../../../src/core/policy/queue.ts";
+import { formatQueuePart, formatQueuePause, type QueuePart } from "../../../src/core/policy/queue.ts";
 import { queueLimitNames } from "../../../src/core/policy/queue-limits.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
@@ -62,35 +62,35 @@ export function queuesTable(queues: readonly QueueView[], group?: string): Table
   return { columns, rows: queues.map((queue) => rowOf(queue, group)) };
 }
 
-/** Pauses a queue or a group. */
+/** Pauses a queue, a group, or a task. */
 export async function queuePause(
   context: CommandContext,
   queue: string,
-  options: TenantOption & Options<"group" | "for" | "until" | "reason">,
+  options: TenantOption & Options<"group" | "task" | "for" | "until" | "reason">,
 ): Promise<void> {
-  const { tenant, group, reason } = options;
+  const { tenant, group, task, reason } = options;
   if (options.for !== undefined) parseDuration(options.for, "--for", { minMs: 1, timeOption: "--until" });
   const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
 
-  const input = { queue, tenant, group, reason, for: options.for, until, by: currentUser() };
+  const input = { queue, tenant, group, task, reason, for: options.for, until, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.pause", input));
-  printPauseState(context, result, group, "");
+  printPauseState(context, result, { group, task }, "");
 }
 
-/** Resumes a queue or a group. */
+/** Resumes a queue, a group, or a task. */
 export async function queueResume(
   context: CommandContext,
   queue: string,
-  { tenant, group }: Options<"tenant" | "group">,
+  { tenant, group, task }: Options<"tenant" | "group" | "task">,
 ): Promise<void> {
   const result = await withConnection(context, "write", ({ client }) =>
-    client.call("queue.resume", { queue, tenant, group }),
+    client.call("queue.resume", { queue, tenant, group, task }),
   );
   printPauseState(
     context,
     result,
-    group,
-    `${subjectOf(queue, group)} ${result.changed ? "resumed" : "was not paused"}`,
+    { group, task },
+    `${printable(formatQueuePart(queue, { group, task }))} ${result.changed ? "resumed" : "was not paused"}`,
   );
 }
 
@@ -110,7 +110,7 @@ export async function queueUpdate(
   printResult(context, result, () => {
     const summary = summarizeLimits(result.queue, group);
     const verb = result.changed ? "updated" : "is unchanged";
-    context.output.line(`${subjectOf(queue, group)} ${verb}: ${summary || "no limits"}`);
+    context.output.line(`${printable(formatQueuePart(queue, { group }))} ${verb}: ${summary || "no limits"}`);
   });
 }
 
@@ -161,16 +161,16 @@ function clearVerbs(states: readonly string[] = []): readonly [verb: string, pas
 function printPauseState(
   context: CommandContext,
   result: QueueChangeResult,
-  group: string | undefined,
+  part: QueuePart,
   unpausedText: string,
 ): void {
   const { name, tenant } = result.queue;
-  const pause = group === undefined ? result.queue.pause : result.groupPause;
+  const pause = (part.group ?? part.task) === undefined ? result.queue.pause : (result.groupPause ?? result.taskPause);
   const formatTime = (ms: number): string => formatTimeInline(ms, displayZone(context), context.nowMs());
 
   printResult(context, result, () =>
     context.output.line(
-      pause === undefined ? unpausedText : printable(formatQueuePause(name, { ...pause, group }, formatTime, tenant)),
+      pause === undefined ? unpausedText : printable(formatQueuePause(name, { ...pause, ...part }, formatTime, tenant)),
     ),
   );
 }
@@ -183,10 +183,6 @@ function parseLimitFlag(text: string): string | number | null {
 
 function currentUser(): string {
   return userName().slice(0, 100);
-}
-
-function subjectOf(queue: string, group: string | undefined): string {
-  return `${group === undefined ? "" : `group ${quote(group)} in `}queue ${quote(queue)}`;
 }
 
 /** Formats the limits that apply to `group` or, without one, the queue's limits and how many groups have their own. */
@@ -203,10 +199,14 @@ function summarizeLimits(
 
 function rowOf(queue: QueueView, group: string | undefined): Cell[] {
   const { name, isPaused, waiting, running, scheduled, blocked, retrying, dead, oldestWaitingMs } = queue;
-  const pausedGroups = queue.pausedGroupCount && `${pluralize(queue.pausedGroupCount, "group")} paused`;
+  const pausedParts = [
+    queue.pausedTasks && pluralize(queue.pausedTasks.length, "task"),
+    queue.pausedGroupCount && pluralize(queue.pausedGroupCount, "group"),
+  ].filter(Boolean);
+  const unpausedState = pausedParts.length === 0 ? "active" : `${pausedParts.join(" and ")} paused`;
   return [
     name,
-    isPaused ? ["paused", "warn"] : pausedGroups || "active",
+    isPaused ? ["paused", "warn"] : unpausedState,
     ...[waiting, running, scheduled, blocked, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
     summarizeLimits(queue, group) || "-",

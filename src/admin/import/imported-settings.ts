@@ -8,6 +8,8 @@ import { parseScopedId, scopedId, splitScopedId } from "../../core/model/ids.ts"
 import { isLoggedMark, isLoggedToken } from "../../core/model/record-shape.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
+import { parseTaskName } from "../../core/options/target-options.ts";
+import type { QueuePart } from "../../core/policy/queue.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
 import { parseReservations } from "../../core/state/timers/exported-reservations.ts";
 import { type LoggedToken, maxTokens, type Token, toLoggedToken } from "../../core/state/tokens.ts";
@@ -20,9 +22,18 @@ export interface ImportedQueue {
   readonly updates: readonly InputOf<"queue.update">[];
 }
 
-const queueFields: ReadonlySet<string> = new Set(["kind", "name", "pause", "pausedGroups", "override", "groupLimits"]);
+const queueFields: ReadonlySet<string> = new Set([
+  "kind",
+  "name",
+  "pause",
+  "pausedGroups",
+  "pausedTasks",
+  "override",
+  "groupLimits",
+]);
 const pauseFields: ReadonlySet<string> = new Set(["untilMs", "reason", "by"]);
 const groupPauseFields: ReadonlySet<string> = new Set([...pauseFields, "group"]);
+const taskPauseFields: ReadonlySet<string> = new Set([...pauseFields, "task"]);
 const overrideFields: ReadonlySet<string> = new Set(["limits", "by"]);
 const groupOverrideFields: ReadonlySet<string> = new Set([...overrideFields, "group"]);
 
@@ -87,17 +98,23 @@ export class ImportedSettings {
 function parseQueue(line: RawOptions): ImportedQueue {
   const { tenant, name } = splitScopedId(parseScopedId(line.name));
   const queue = { queue: parseQueueName(name), ...(tenant !== null && { tenant }) };
-  const parsePause = ({ untilMs, reason, by }: RawOptions, group?: string): InputOf<"queue.pause"> => {
+  const parsePause = ({ untilMs, reason, by }: RawOptions, part: QueuePart = {}): InputOf<"queue.pause"> => {
     const fields = { reason: reason ?? undefined, by: by ?? undefined, until: parseTime(untilMs, "pause.untilMs", 1) };
-    return parseInput("queue.pause", { ...queue, ...fields, group });
+    return parseInput("queue.pause", { ...queue, ...fields, ...part });
   };
 
-  const { pause, pausedGroups = [], override, groupLimits = [] } = line;
+  const { pause, pausedGroups = [], pausedTasks = [], override, groupLimits = [] } = line;
   if (!Array.isArray(pausedGroups)) throw optionError("pausedGroups", "Expected pausedGroups to be an array");
   const pauses = pausedGroups.map((each) => {
     const fields = validateOptions(each, "a paused group", "pausedGroups.", groupPauseFields);
-    return parsePause(fields, parseGroup(fields.group));
+    return parsePause(fields, { group: parseGroup(fields.group) });
   });
+
+  if (!Array.isArray(pausedTasks)) throw optionError("pausedTasks", "Expected pausedTasks to be an array");
+  for (const each of pausedTasks) {
+    const fields = validateOptions(each, "a paused task", "pausedTasks.", taskPauseFields);
+    pauses.push(parsePause(fields, { task: parseTaskName(fields.task, "pausedTasks.task") }));
+  }
   if (pause !== undefined) pauses.push(parsePause(validateOptions(pause, "pause", "pause.", pauseFields)));
 
   const parseUpdate = ({ limits, by }: RawOptions, group?: string): InputOf<"queue.update"> => {

@@ -139,6 +139,8 @@ export interface QueueEvent {
   readonly tenant?: string;
   /** Set if only this group was paused or resumed. */
   readonly group?: string;
+  /** Set if only this task was paused or resumed. */
+  readonly task?: string;
   readonly atMs: number;
   /** The pause's end time. This and `reason` are set for `QUEUE_PAUSED`, if the pause has them. */
   readonly untilMs?: number;

@@ -25,10 +25,11 @@ export const queueOperations = {
   "queue.pause": {
     ...change,
     outboxWait: "none",
-    summary: "Pause a queue, or one of its groups. Running attempts continue, while retries and new jobs wait",
+    summary: "Pause a queue, or one of its groups or tasks. Running attempts continue, while retries and new jobs wait",
     input: changeInput({
       ...queueInput,
       group: optional(groupName("Pause only this group's jobs, including its future ones")),
+      task: optional(string("Pause only this task's jobs, including its future ones")),
       for: optional(duration("How long to pause: `2h`, or a `Retry-After` value. Defaults to pausing until resumed")),
       until: timeParam("When to resume automatically. An alternative to `for`"),
       reason: optional(string("A note to display with the pause", { max: 200 })),
@@ -40,10 +41,11 @@ export const queueOperations = {
   },
   "queue.resume": {
     ...change,
-    summary: "Resume a paused queue, or one of its groups",
+    summary: "Resume a paused queue, or one of its groups or tasks",
     input: changeInput({
       ...queueInput,
       group: optional(groupName("End this group's pause instead of the queue's")),
+      task: optional(string("End this task's pause instead of the queue's")),
       dryRun: pauseDryRun,
     }),
     output: queueChangeResult,

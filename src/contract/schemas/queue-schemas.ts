@@ -45,6 +45,8 @@ export interface QueueView extends QueueCounts {
   /** Up to 100 of its paused groups, and how many there are in all. Both are absent if there are none. */
   readonly pausedGroups?: readonly GroupPause[];
   readonly pausedGroupCount?: number;
+  /** Its paused tasks. Absent if there are none. */
+  readonly pausedTasks?: readonly TaskPause[];
   /**
    * Up to 100 of the groups that have limits of their own or, if the call named a group, only that one. Absent if
    * there are none. A tenant doesn't see those of a shared queue.
@@ -72,6 +74,13 @@ export interface GroupPause extends QueuePause {
   readonly tenant: Tenant;
 }
 
+/** The pause of one task in a queue. */
+export interface TaskPause extends QueuePause {
+  readonly task: string;
+  /** The tenant that it was made for, or null if it covers every tenant's jobs. */
+  readonly tenant: Tenant;
+}
+
 /** The result of pausing, resuming, or updating a queue. */
 export interface QueueChangeResult {
   /** False if the queue was already in that state. */
@@ -79,6 +88,8 @@ export interface QueueChangeResult {
   readonly queue: QueueView;
   /** If the call named a group: the pause that now covers it, if any. */
   readonly groupPause?: QueuePause | undefined;
+  /** Likewise, if it named a task. */
+  readonly taskPause?: QueuePause | undefined;
 }
 
 /** The result of clearing a queue. */
@@ -122,6 +133,7 @@ const queuePause = object({
 });
 
 const groupPause = object({ group: string(), tenant: nullable(string()), ...queuePause.fields });
+const taskPause = object({ task: string(), tenant: nullable(string()), ...queuePause.fields });
 const groupLimits = object({ group: string(), limits: object({ groupConcurrency, groupRate }) });
 
 export const queueView = schemaOf<QueueView>()(
@@ -143,6 +155,7 @@ export const queueView = schemaOf<QueueView>()(
     pause: optional(queuePause),
     pausedGroups: optional(array(groupPause, "Up to 100 of its paused groups")),
     pausedGroupCount: optional(integer()),
+    pausedTasks: optional(array(taskPause)),
     groupLimits: optional(array(groupLimits, "Up to 100 groups' own limits, or only those of the requested group")),
     groupLimitCount: optional(integer("How many groups have limits of their own")),
     processCount: integer("Live processes and workers that handle at least one of its tasks"),
@@ -155,5 +168,6 @@ export const queueChangeResult = schemaOf<QueueChangeResult>()(
     changed: boolean("False if the request was a no-op"),
     queue: queueView,
     groupPause: optional(queuePause),
+    taskPause: optional(queuePause),
   }),
 );

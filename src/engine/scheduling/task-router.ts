@@ -41,9 +41,9 @@ export function isTaskRoute(route: string): boolean {
   return route.charCodeAt(0) !== 0;
 }
 
-/** Whether a task's queue is paused, or may be once the task's move has been logged. */
-export function isHeld({ pause, isMoving }: ResolvedQueue): boolean {
-  return pause !== undefined || isMoving === true;
+/** Whether a task or its queue is paused, or may be once the task's move has been logged. */
+export function isHeld({ pause, taskPause, isMoving }: ResolvedQueue): boolean {
+  return pause !== undefined || taskPause !== undefined || isMoving === true;
 }
 
 export interface LaneAddress extends GroupAddress {
@@ -139,7 +139,7 @@ export class TaskRouter {
     return queue.batch && this.#deps.queues.limitsIn(worker, task)?.batch?.size;
   }
 
-  /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
+  /** Whether the task's pause, its queue's, or `pauseAll` applies to a tenant's jobs. */
   isPaused(queue: ResolvedQueue, tenant: Tenant): boolean {
     return isHeld(queue) || this.#state.pauses.of(tenant) !== undefined;
   }

@@ -567,6 +567,7 @@ test("export redacts secrets with a note, and import rejects the placeholders", 
 test("queue pauses, overridden limits, and a timer's run count survive a round trip", () => {
   const queues = [
     { kind: "queue", name: "acme\u241fown", override: { limits: { groupConcurrency: 2 }, by: null } },
+    { kind: "queue", name: "acme\u241fsync", pausedTasks: [{ task: "sync", reason: "bad deploy", by: "ada" }] },
     {
       kind: "queue",
       name: "media",

@@ -87,6 +87,8 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.HISTORY_IMPORTED, 0, [importedRowOf()]],
   [Kind.STATE_IMPORTED, 900, 5, [0, 2 ** 35]],
   [Kind.TIMER_STATE_IMPORTED, -1, encodeTrusted({ numbers: { rank: 7 } })],
+  [Kind.TASK_PAUSED, "transcode", "media", 0, "", ""],
+  [Kind.TASK_RESUMED, "transcode", "media", 0],
   [Kind.TASKS_DECLARED, "acme", ["sync"], ["ask"]],
   [Kind.SYNC_MARKED, [["a", "main", "", "f00d"]]],
   [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 1, 5, "acme", "q", "t", "id", "running", "Hung", "Fix"],
