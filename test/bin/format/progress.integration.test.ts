@@ -2,6 +2,7 @@ import { spawnSync } from "node:child_process";
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { withConnection } from "../../../bin/connect/connect.ts";
 import { createContext } from "../../../bin/context.ts";
 import { formatProgressLine, ProgressLine, type ProgressState } from "../../../bin/format/progress.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -160,6 +161,15 @@ test("shows progress on a pipe only with --progress, and never with --json", asy
     contexts.map(({ output }) => output.options.showsProgress),
     [false, true, false],
   );
+});
+
+test("a command has a phase to show while it connects, and while it works", async () => {
+  const phases: string[] = [];
+  const progress = { begin: (phase: string) => void phases.push(phase), add: () => undefined };
+  const context = { ...createContext({ dataDir: await exampleDirectory() }), progress };
+
+  assert.is(await withConnection(context, "read", async () => phases.at(-1)), "working");
+  assert.is(phases[0], "connecting");
 });
 
 test.run();
