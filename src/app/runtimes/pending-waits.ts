@@ -6,7 +6,7 @@
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { linkSignals } from "../../system/link-signals.ts";
-import { maxPendingWaits } from "../../system/process/heap-limit.ts";
+import { maxWaitingChanges } from "../../system/process/heap-limit.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 
 /** Returns the jobs whose waits have no answer yet. */
@@ -38,8 +38,8 @@ export class PendingWaits {
     callerSignal: AbortSignal | undefined,
     send: (signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
-    if (this.#waits.size > 0 && this.#waits.size >= maxPendingWaits()) {
-      const message = `Too many calls are waiting (limit: ${maxPendingWaits()})`;
+    if (this.#waits.size > 0 && this.#waits.size >= maxWaitingChanges()) {
+      const message = `Too many calls are waiting (limit: ${maxWaitingChanges()})`;
       throw new KronError("KRON_IPC_OVERLOADED", message, { hint: "Wait for fewer jobs at a time" });
     }
 

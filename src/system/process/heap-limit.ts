@@ -1,24 +1,15 @@
+import { maxWaitingCalls } from "../../primitives/admission-queue.ts";
 import { isBun } from "./bun.ts";
 
-/** However large the heap is. */
-const maxPendingCallCount = 100_000;
+/** Async hooks make each waiting call take over 4 KB. */
+const bytesPerCall = 8 * 1024;
 
 let heapBytes: number | undefined;
 
-/** Returns how many changes may wait for earlier ones in this process. Async hooks make each take over 4 KB. */
+/** Returns how many calls may wait in one of this process's queues. They may fill half of the heap. */
 export function maxWaitingChanges(): number {
-  return maxPendingCalls(8 * 1024);
-}
-
-/** Returns how many `finished()` calls may wait for a leader in another process or thread. */
-export function maxPendingWaits(): number {
-  return maxPendingCalls(8 * 1024);
-}
-
-/** Calls that are waiting may fill half of the heap. */
-function maxPendingCalls(bytesPerCall: number): number {
   heapBytes ??= maxHeapBytes();
-  return Math.min(maxPendingCallCount, Math.floor(heapBytes / 2 / bytesPerCall));
+  return Math.min(maxWaitingCalls, Math.floor(heapBytes / 2 / bytesPerCall));
 }
 
 /**
