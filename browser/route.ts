@@ -4,6 +4,9 @@
  */
 
 import type { GroupKey } from "../src/contract/results/dashboard-views.ts";
+import { searchTerm } from "../src/contract/text/search-term.ts";
+
+export { searchTerm };
 
 /**
  * A parsed URL fragment. `#/timer/report?zone=UTC` has the screen `timer`, the ID `report`, and one query parameter.
@@ -99,11 +102,6 @@ export function timerGroupHref(timerGroup: GroupKey): string {
 export function timerGroupSearchTerm({ kind, id }: GroupKey): string {
   if (kind === "others") return "";
   return searchTerm(kind === "task" ? "task" : "id", kind === "prefix" ? `${id}*` : id);
-}
-
-/** Formats a search term, such as `error:"timed out"`. The value can't contain quotes. */
-export function searchTerm(name: string, value: string): string {
-  return `${name}:${/\s/.test(value) ? `"${value}"` : value}`;
 }
 
 function encode(text: string): string {

@@ -10,6 +10,7 @@ import {
   type JobAction,
   jobActions,
   minCountForTypedConfirmation,
+  warnOfDependents,
 } from "../../src/contract/text/job-text.ts";
 import { describeSkippedRetries } from "../../src/contract/text/step-text.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
@@ -32,18 +33,23 @@ export interface JobSelection {
   readonly isAnyState?: boolean;
   readonly query?: string | undefined;
   readonly ids?: readonly string[] | undefined;
+  /** Without `ids`, the matches to leave out. */
+  readonly exceptIds?: readonly string[] | undefined;
+  /** With one ID, refuses the action if that job has changed since it had this version. */
+  readonly version?: string | undefined;
   /** The jobs on screen, so that the dialog can warn about the waits of those in `ids`. */
   readonly rows?: readonly JobRow[];
   /** Excludes jobs that entered `state` after this. Defaults to when the dialog opens. Ignored with `ids`. */
   readonly asOfMs?: number | undefined;
 }
 
-/** The jobs that a plain retry would skip. */
-interface RetryPreview {
+/** What a dry run found. */
+interface Preview {
+  readonly result: BulkResult;
   /** How many need a restart option, and some of those. */
   readonly choiceCount: number;
   readonly choiceItems: readonly BulkItem[];
-  /** How many can't be retried at all, and why one of them can't. */
+  /** How many the action doesn't apply to at all, and why not, for one of them. */
   readonly refusedCount: number;
   readonly reason: string | undefined;
 }
@@ -53,42 +59,55 @@ const maxLinkedJobs = 5;
 /** Applies an action, or reports what it would change. */
 export function changeJobs(
   action: JobAction,
-  { queue, state, isAnyState, query, ids, asOfMs }: JobSelection,
+  { queue, state, isAnyState, query, ids, exceptIds, version, asOfMs }: JobSelection,
   options: { readonly timezone: string } & (
     | { readonly dryRun: true; readonly keepProgress?: true }
     | { readonly requestId: string }
   ),
 ): Promise<BulkResult> {
-  const filter = ids === undefined ? { query: query || undefined, asOf: asOfMs } : { ids: [...ids] };
-  const input = { ...jobActions[action].change, queue, state: isAnyState ? undefined : [state], ...filter, ...options };
+  const filter =
+    ids === undefined
+      ? { queue, query: query || undefined, asOf: asOfMs, exceptIds: exceptIds && [...exceptIds] }
+      : { ids: [...ids], version };
+  const input = { ...jobActions[action].change, state: isAnyState ? undefined : [state], ...filter, ...options };
   return callApi("job.change", input);
 }
 
-/** Asks once what a retry would skip. It's undefined until Kron answers. If Kron doesn't, the retry has the last word. */
-export function useRetryPreview(selection: JobSelection | undefined): RetryPreview | undefined {
+/** Asks Kron once what an action would do. Both are undefined until it answers. */
+export function usePreview(
+  action: JobAction,
+  selection: JobSelection | undefined,
+): { readonly preview?: Preview; readonly error?: string } {
   const timezone = usePageState().times.zone.name;
-  const [preview, setPreview] = useState<RetryPreview>();
+  const [answer, setAnswer] = useState<ReturnType<typeof usePreview>>({});
   useEffect(() => {
     if (selection === undefined) return;
-    changeJobs("retry", selection, { timezone, dryRun: true })
-      .then((plain) => previewRetry(selection, plain, timezone))
-      .then(setPreview, () => setPreview(undefined));
+    fetchPreview(action, selection, timezone).then(
+      (preview) => setAnswer({ preview }),
+      (error: unknown) => setAnswer({ error: formatApiError(toApiError(error)) }),
+    );
   }, []);
-  return preview;
+  return answer;
 }
 
-/** Sorts out what a plain retry skipped. */
-async function previewRetry(selection: JobSelection, plain: BulkResult, timezone: string): Promise<RetryPreview> {
+async function fetchPreview(action: JobAction, selection: JobSelection, timezone: string): Promise<Preview> {
+  const plain = await changeJobs(action, selection, { timezone, dryRun: true });
   const skipped = plain.items.filter(({ changed }) => !changed);
   const choiceItems = skipped.filter(({ details }) => details !== undefined);
   const reason = skipped.find(({ details }) => details === undefined)?.reason;
 
   // A response only lists some of the matches. The rest are counted by what `keepProgress` still skips.
   const refusedCount =
-    skipped.length === plain.skippedCount
-      ? skipped.length - choiceItems.length
+    action !== "retry" || skipped.length === plain.skippedCount
+      ? plain.skippedCount - choiceItems.length
       : (await changeJobs("retry", selection, { timezone, dryRun: true, keepProgress: true })).skippedCount;
-  return { choiceCount: Math.max(0, plain.skippedCount - refusedCount), choiceItems, refusedCount, reason };
+  return {
+    result: plain,
+    choiceCount: Math.max(0, plain.skippedCount - refusedCount),
+    choiceItems,
+    refusedCount,
+    reason,
+  };
 }
 
 /** Confirms an action with the exact number of jobs that it will change, then reports the result to `onResult`. */
@@ -108,23 +127,13 @@ export function JobActionDialog(
     selection: { ...props.selection, asOfMs: props.selection.asOfMs ?? connection.nowMs() },
     requestId: newRequestId(),
   }));
-  const { queue, state, query, ids, rows = [], asOfMs } = selection;
+  const { queue, state, query, ids, exceptIds, rows = [], asOfMs } = selection;
   const id = ids?.length === 1 ? ids[0] : undefined;
 
-  const [count, setCount] = useState<number>();
-  const [countError, setCountError] = useState("");
   const [typed, setTyped] = useState("");
-  const [preview, setPreview] = useState<RetryPreview>();
-  useEffect(() => {
-    if (id !== undefined && action !== "retry") return;
-
-    const countJobs = async (): Promise<void> => {
-      const result = await changeJobs(action, selection, { timezone, dryRun: true });
-      if (action === "retry") setPreview(await previewRetry(selection, result, timezone));
-      setCount(result.changedCount);
-    };
-    countJobs().catch((error: unknown) => setCountError(formatApiError(toApiError(error))));
-  }, []);
+  const { preview, error: countError } = usePreview(action, selection);
+  const count = preview?.result.changedCount;
+  const dependentsWarning = preview && warnOfDependents(preview.result);
 
   const jobs = id ?? count;
   const text = confirmJobAction(action, state, jobs ?? 0, ids && rows.filter((row) => ids.includes(row.id)));
@@ -132,11 +141,10 @@ export function JobActionDialog(
   const scope = queue ?? "all queues";
   const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
   const confirm = async (): Promise<void> => {
-    const { changedCount, items } = await changeJobs(action, selection, { timezone, requestId });
-    // One job can be confirmed before the dry run has answered.
-    if (id !== undefined && items[0]?.details !== undefined) return onResult(describeSkippedRetries(1, items));
-
-    const done = describeJobResult(action, state, jobs ?? 0, changedCount);
+    const result = await changeJobs(action, selection, { timezone, requestId });
+    const { items } = result;
+    const done = describeJobResult(action, state, jobs ?? 0, result);
+    if (id !== undefined && result.changedCount === 0) throw new Error(done);
     onResult(sentences(done, choiceCount > 0 && describeSkippedRetries(choiceCount, items)));
   };
 
@@ -148,9 +156,12 @@ export function JobActionDialog(
         confirmLabel: jobActions[action].label,
       })}
       {...(countError && { description: countError })}
-      {...(count === 0 && { title: "No jobs to change", description: "This action no longer applies to any of them." })}
+      {...(count === 0 && {
+        title: "No jobs to change",
+        description: preview?.reason ? "" : "No job matches anymore.",
+      })}
       {...(count === 0 && choiceCount > 0 && { title: "Nothing to retry from here", description: "" })}
-      isDisabled={!jobs || count === 0 || (needsTyping && typed !== scope)}
+      isDisabled={!count || (needsTyping && typed !== scope)}
       close={close}
       onConfirm={confirm}
     >
@@ -160,9 +171,15 @@ export function JobActionDialog(
             ["Queue", scope],
             ["State", state],
             ["Filter", query && <code>{query}</code>],
+            ["Except", exceptIds?.length && pluralize(exceptIds.length, "job")],
             ["As of", ids === undefined && `${times.when(asOfMs, { hasSeconds: true })}. Newer jobs aren't affected.`],
           ]}
         />
+      )}
+      {dependentsWarning && (
+        <p class="box warn" role="status">
+          {dependentsWarning}
+        </p>
       )}
       {preview !== undefined && <SkippedJobs {...preview} />}
       {queue !== undefined && count !== 0 && action !== "cancel" && action !== "dismiss" && (
@@ -178,8 +195,8 @@ export function JobActionDialog(
   );
 }
 
-/** Says which jobs a retry leaves out, with links to those that can be retried from their own page. */
-function SkippedJobs({ choiceCount, choiceItems, refusedCount, reason }: RetryPreview): VNode | null {
+/** Says which jobs an action leaves out, with links to those that can be retried from their own page. */
+function SkippedJobs({ choiceCount, choiceItems, refusedCount, reason }: Preview): VNode | null {
   if (choiceCount + refusedCount === 0) return null;
   return (
     <div class="box anywhere" role="status">
@@ -191,7 +208,7 @@ function SkippedJobs({ choiceCount, choiceItems, refusedCount, reason }: RetryPr
       ))}
       {refusedCount > 0 && (
         <p class="warn">
-          Skips {pluralize(refusedCount, "job")} that can't be retried. {sentence(reason)}
+          Skips {pluralize(refusedCount, "job")}. {sentence(reason)}
         </p>
       )}
     </div>

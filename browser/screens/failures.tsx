@@ -6,15 +6,15 @@
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { FailureGroup, FailureList } from "../../src/contract/results/dashboard-views.ts";
-import { describeSkippedRetries } from "../../src/contract/text/step-text.ts";
 import { fingerprintTerm } from "../../src/core/model/runs/error-fingerprint.ts";
-import { formatCount, pluralize } from "../../src/text/format.ts";
+import { pluralize } from "../../src/text/format.ts";
 import { sentences } from "../../src/text/prose.ts";
-import { ConfirmButton } from "../actions.tsx";
+import { ActionButton } from "../actions.tsx";
 import { describeAfterStart, formatNames } from "../causes.ts";
 import { Icon, type ScreenView, StableList, Title } from "../components.tsx";
-import { callApi, newRequestId } from "../connection.ts";
+import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
+import { JobActionDialog, type JobSelection } from "../queues/job-actions.tsx";
 import { jobHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
 import type { TimeFormatter } from "../text.ts";
@@ -85,24 +85,8 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((a, b) => b.atMs - a.atMs);
 
-  const retryLabel = `Retry ${pluralize(openIds.length, "job")}`;
-  const retry = async (requestId: string): Promise<void> => {
-    const { changedCount, items } = await callApi("job.change", {
-      action: "retry",
-      ids: [...openIds],
-      requestId,
-    });
-
-    const choiceCount = items.filter(({ details }) => details !== undefined).length;
-    const refusedCount = openIds.length - changedCount - choiceCount;
-    const reason = items.find(({ changed, details }) => !changed && details === undefined)?.reason;
-    const skippedText = sentences(
-      choiceCount > 0 && describeSkippedRetries(choiceCount, items),
-      refusedCount > 0 && `${formatCount(refusedCount)} couldn't be retried${reason ? `: ${reason}` : ""}.`,
-    );
-    setResult(sentences(`You retried ${pluralize(changedCount, "job")} ${times.at(times.nowMs)}.`, skippedText));
-  };
-  const [requestId] = useState(newRequestId);
+  // The dialog keeps the jobs that the button counted, however many more die while it's open.
+  const [selection, setSelection] = useState<JobSelection>();
 
   return (
     <li class={isQuiet ? "quiet" : undefined}>
@@ -128,18 +112,17 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
       <FailureCounts counts={counts} isQuiet={isQuiet} />
       <div class="actions">
         {openIds.length > 0 && (
-          <ConfirmButton
-            title={`${retryLabel}?`}
-            description={sentences(
-              `Retries ${formatNames(openIds.map((id) => ({ kind: "timer", id })))} with the same idempotency key.`,
-              openCount > openIds.length &&
-                `You can retry the remaining ${formatCount(openCount - openIds.length)} afterward.`,
-            )}
-            confirmLabel={retryLabel}
-            onConfirm={() => retry(`${requestId}-${group.lastAtMs}-${openCount}`)}
-          >
-            {retryLabel}…
-          </ConfirmButton>
+          <ActionButton onClick={() => setSelection({ queue: undefined, state: "dead", ids: openIds })}>
+            Retry {pluralize(openIds.length, "job")}…
+          </ActionButton>
+        )}
+        {selection !== undefined && (
+          <JobActionDialog
+            action="retry"
+            selection={selection}
+            onResult={setResult}
+            close={() => setSelection(undefined)}
+          />
         )}
       </div>
     </li>

@@ -47,9 +47,10 @@ export type MethodName<Kind extends Operation["kind"] = Operation["kind"]> = {
     : never;
 }[OperationName];
 
-export type BulkInput = Omit<InputOf<"timer.change">, "action"> & {
-  readonly action: InputOf<"job.change" | "timer.change">["action"];
-};
+export type BulkInput = Omit<InputOf<"timer.change">, "action"> &
+  Pick<InputOf<"job.change">, "exceptIds" | "version"> & {
+    readonly action: InputOf<"job.change" | "timer.change">["action"];
+  };
 
 export type InputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["input"]>;
 

@@ -12,7 +12,7 @@ import type { RunOutcome } from "../core/model/runs/outcome.ts";
 import type { RestartOptions } from "../core/model/runs/restart.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
 
-/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.retry`, and `jobs.change`. */
+/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.previewCancel`, `job.retry`, and `jobs.change`. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "timer.change"; readonly input: InputOf<"timer.change"> }
@@ -20,7 +20,15 @@ export type Action =
   | { readonly kind: "queue.pause"; readonly input: InputOf<"queue.pause"> }
   | { readonly kind: "queue.update"; readonly input: InputOf<"queue.update"> }
   | { readonly kind: "queue.resume"; readonly queue: string }
-  | { readonly kind: "job.change"; readonly action: JobAction; readonly state: JobState; readonly id: string }
+  | {
+      readonly kind: "job.change";
+      readonly action: JobAction;
+      readonly state: JobState;
+      readonly id: string;
+      readonly version?: string;
+    }
+  /** Finds out what cancelling a job would do to others, and adds that to `confirmation`. */
+  | { readonly kind: "job.previewCancel"; readonly id: string; readonly confirmation: Confirmation }
   /** Without `restart`, this only finds out how the job can be retried. `json` is a new payload. */
   | {
       readonly kind: "job.retry";
@@ -28,11 +36,17 @@ export type Action =
       readonly state: JobState;
       readonly json?: string;
       readonly restart?: RestartOptions;
-      /** Whether the user was told that its parent isn't waiting for it. */
-      readonly isUnwantedChild?: boolean;
+      /** The job as it was when the user was asked. */
+      readonly version?: string;
     }
   | { readonly kind: "job.copy"; readonly id: string; readonly task: string }
-  | { readonly kind: "job.signal"; readonly id: string; readonly name: string; readonly json: string }
+  | {
+      readonly kind: "job.signal";
+      readonly id: string;
+      readonly name: string;
+      readonly json: string;
+      readonly version: string | undefined;
+    }
   /** Without `confirmedCount`, this only counts the jobs. */
   | {
       readonly kind: "jobs.change";

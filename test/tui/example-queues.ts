@@ -233,6 +233,7 @@ export function jobResponse(job: JobRow, overrides: Partial<JobInfo> = {}): TuiE
     payload: undefined,
     tags: [],
     history: isDead ? [{ attempts: 3, failures: [1, 2, 3].map(failure), log } as never] : [],
+    version: "seen",
     snoozeCount: 0,
     conditions: isDead
       ? []

@@ -9,6 +9,7 @@ import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
 import { openTimer } from "../../src/tui/model/model.ts";
 import { openQueue, selectedJob, selectedQueue } from "../../src/tui/model/queues.ts";
 import { subscriptionsFor } from "../../src/tui/model/update.ts";
+import type { Action } from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
 import { after, connected, detail, effectsOf, keys, modelOf, nowMs } from "./example.ts";
 import { healthy, jobAt, jobResponse, jobsResponse, overviewResponses, queues, unhealthy } from "./example-queues.ts";
@@ -170,9 +171,17 @@ test("offers the dashboard's actions in each state, for one job or for the whole
       const { id } = jobAt(0, state);
       // Without `restart`, a retry only fetches its question.
       const asked = action === "retry" ? [{ kind: "job.retry", id, state }] : [];
+      if (action === "cancel") {
+        // Its confirmation comes back with what the engine says about the job's dependents.
+        const [preview, ...others] = actionsOf(model, key, "y") as Action[];
+        const confirmed = preview?.kind === "job.previewCancel" && preview.confirmation.action;
+        equal([confirmed, others], [{ kind: "job.change", action, state, id }, []]);
+      }
       const confirmed = action && action !== "retry" ? [{ kind: "job.change", action, state, id }] : [];
-      equal(actionsOf(model, key), asked, "a live list always asks first");
-      equal(actionsOf(model, key, "y"), [...asked, ...confirmed]);
+      if (action !== "cancel") {
+        equal(actionsOf(model, key), asked, "a live list always asks first");
+        equal(actionsOf(model, key, "y"), [...asked, ...confirmed]);
+      }
       equal(actionsOf(model, key.toUpperCase()), action ? [{ kind: "jobs.change", action, state, jobs }] : []);
       equal(actionsOf(after(model, { kind: "lost", reason: "gone" }), key, "y", key.toUpperCase()), []);
     }
@@ -183,7 +192,10 @@ test("a job's view acts on its current state", () => {
   const job = jobAt(0, "waiting");
   const model = after(listOf("waiting"), ...keys("enter"), jobResponse({ ...job, state: "retrying" }));
   equal(actionsOf(model, "r"), [{ kind: "job.change", action: "retryNow", state: "retrying", id: job.id }]);
-  equal(actionsOf(model, "x"), []);
+  equal(
+    (actionsOf(model, "x") as Action[]).map(({ kind }) => kind),
+    ["job.previewCancel"],
+  );
   equal(actionsOf(after(model, { kind: "noDetail", id: job.id, reason: "gone" }), "r"), []);
 });
 
@@ -246,7 +258,7 @@ test("a waiting job shows its steps, takes a signal, and asks before it's timed 
   const model = after(opened, jobResponse(job, { run }));
   match(text(model), /ask +Completed.*\n.*approval +Waiting/);
 
-  const signal = { kind: "job.signal", id: job.id, name: "approval" };
+  const signal = { kind: "job.signal", id: job.id, name: "approval", version: "seen" };
   equal(actionsOf(model, "s", "enter", "y"), [{ ...signal, json: "true" }]);
   equal(actionsOf(model, "s", "7", "enter", "y"), [{ ...signal, json: "7" }]);
   equal(actionsOf(model, "r"), []);

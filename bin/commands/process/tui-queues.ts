@@ -7,10 +7,12 @@ import {
   describeJobResult,
   jobActions,
   minCountForTypedConfirmation,
+  warnOfDependents,
 } from "../../../src/contract/text/job-text.ts";
-import { describeSkippedRetries, followUpNote } from "../../../src/contract/text/step-text.ts";
+import { currentRunOf, describeSkippedRetries, followUpNote } from "../../../src/contract/text/step-text.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
+import { sentence, sentences } from "../../../src/text/prose.ts";
 import type { Action, Confirmation, JobsQuery, QueryResult } from "../../../src/tui/source.ts";
 import { formatJson } from "../../format/output.ts";
 import { printable, truncateText } from "../../format/printable.ts";
@@ -40,15 +42,11 @@ export async function fetchJobs(
 }
 
 /** Returns the labeled lines in a job's Details section. */
-export function jobDetailRows(
-  { job, payload, followUp, tags, run, conditions, idempotencyKey, history, snoozeCount }: JobDetails,
-  zone: DisplayZone,
-): (readonly [name: string, value: string])[] {
+export function jobDetailRows(details: JobDetails, zone: DisplayZone): (readonly [name: string, value: string])[] {
+  const { job, payload, followUp, tags, idempotencyKey, history, snoozeCount } = details;
   const json = (value: unknown): string | false =>
     value !== undefined && value !== null && truncateText(formatJson(value), maxValueLength);
   const placement = [job.queue && `queue ${job.queue}`, job.group && `group ${job.group}`, `priority ${job.priority}`];
-  // A pending job's history is from before it was retried or replaced.
-  const current = run ?? (conditions.length === 0 ? history[0] : undefined);
 
   const facts = {
     parent: job.parentId,
@@ -59,7 +57,7 @@ export function jobDetailRows(
     "follow-up": followUp && `${json(followUp.payload) || "no payload"} (${followUpNote})`,
     result: job.state === "completed" && json(history[0]?.result),
     progress: json(job.progress),
-    cursor: json(current?.cursor),
+    cursor: json(currentRunOf(details)?.cursor),
     attempts: `${job.attempt} of ${job.maxAttempts}${snoozeCount === 0 ? "" : `, snoozes: ${snoozeCount}`}`,
     enqueued: formatLocalTime(job.createdAtMs, zone),
     tags: tags.join(", "),
@@ -71,11 +69,20 @@ export function jobDetailRows(
 /** Changes one job, unless it has left the state that the user saw it in. */
 export async function changeJob(
   client: OperationClient,
-  { action, state, id }: Extract<Action, { readonly kind: "job.change" }>,
+  { action, state, id, version }: Extract<Action, { readonly kind: "job.change" }>,
 ): Promise<string> {
-  const input = { ...jobActions[action].change, ids: [id], state: [state], allTenants: true, by: userName() };
-  const { changedCount } = await client.call("job.change", input);
-  return describeJobResult(action, state, id, changedCount);
+  const input = { ...jobActions[action].change, ids: [id], state: [state], version, allTenants: true, by: userName() };
+  return describeJobResult(action, state, id, await client.call("job.change", input));
+}
+
+/** Returns the confirmation for cancelling a job, with a warning if others would die of that. */
+export async function previewCancel(
+  client: OperationClient,
+  { id, confirmation }: Extract<Action, { readonly kind: "job.previewCancel" }>,
+): Promise<Confirmation> {
+  const input = { ...jobActions.cancel.change, ids: [id], allTenants: true, dryRun: true };
+  const warning = warnOfDependents(await client.call("job.change", input));
+  return { ...confirmation, details: [...(confirmation.details ?? []), warning].filter(Boolean) };
 }
 
 /**
@@ -100,21 +107,22 @@ export async function changeJobs(
   };
 
   const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
-  const { changedCount, skippedCount, items } = await client.call("job.change", input, { deadlineMs });
-  if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, changedCount);
+  const result = await client.call("job.change", input, { deadlineMs });
+  if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, result);
 
+  const { changedCount, skippedCount, items } = result;
   const needsChoices = items.some(({ details }) => details !== undefined);
   const skipped = needsChoices
     ? [describeSkippedRetries(skippedCount, items, changedCount === 0 ? "Skipped" : "Skips")]
     : [];
-  if (changedCount === 0) return skipped[0] ?? `No ${state} jobs to change.`;
+  if (changedCount === 0) return skipped[0] ?? sentences(`No ${state} jobs to change.`, sentence(items[0]?.reason));
 
   const { title, description } = confirmJobAction(action, state, changedCount);
   const where = queue ?? "all queues";
   const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;
   return {
     prompt: title,
-    details: [scope, description, ...skipped],
+    details: [scope, description, ...skipped, warnOfDependents(result)].filter(Boolean),
     ...(action === "cancel" && changedCount >= minCountForTypedConfirmation && { textToType: where }),
     action: { ...change, confirmedCount: changedCount },
   };

@@ -59,7 +59,7 @@ import {
 } from "../../format/timer-text.ts";
 import { type DisplayZone, formatLocalTime } from "../../format/times.ts";
 import { parsePayloadOption } from "../timers/payload-json.ts";
-import { changeJob, changeJobs, fetchJobs, jobDetailRows } from "./tui-queues.ts";
+import { changeJob, changeJobs, fetchJobs, jobDetailRows, previewCancel } from "./tui-queues.ts";
 import { retryJob } from "./tui-retry.ts";
 
 const nextRunCount = 10;
@@ -122,15 +122,16 @@ export class LiveSource implements Source {
         return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: longCallTimeoutMs }));
       case "job.change":
         return changeJob(client, action);
+      case "job.previewCancel":
+        return previewCancel(client, action);
       case "job.retry":
         return retryJob(client, action);
       case "jobs.change":
         return changeJobs(client, action, this.#zone);
       case "job.signal": {
-        const { id, name, json } = action;
+        const { id, name, json, version } = action;
         const value = parsePayloadOption(json, "the value");
-        const { changed, waitingFor } = await client.call(action.kind, { id, name, value });
-        return describeSignalResult(name, changed, waitingFor);
+        return describeSignalResult(name, await client.call(action.kind, { id, name, value, version }));
       }
       case "job.copy": {
         const copyId = `${action.task.slice(0, 100)}:copy:${randomId(systemRandom(), 6)}`;

@@ -1,7 +1,8 @@
 /** `--from`, `--start-over`, and `--keep-progress`, which say what a retry or an edit does with a job's progress. */
 
-import type { JobView } from "../../../src/contract/results/job-views.ts";
-import { describeRestart, hasProgress } from "../../../src/contract/text/step-text.ts";
+import type { JobDetails } from "../../../src/contract/results/job-views.ts";
+import { warnOfFailedChildren } from "../../../src/contract/text/children-text.ts";
+import { describeRestart, progressOf } from "../../../src/contract/text/step-text.ts";
 import type { RestartOptions } from "../../../src/core/model/runs/restart.ts";
 import { omitUndefined } from "../../../src/primitives/omit-undefined.ts";
 import { shellQuote } from "../../../src/text/shell.ts";
@@ -25,10 +26,13 @@ export function toRestartFlag({ from, startOver }: RestartOptions): string {
 }
 
 /** Says what a retry skips and repeats. `job` is from before the retry. */
-export function printRetryPlan({ output }: CommandContext, job: JobView, restart: RestartOptions): void {
-  if (!hasProgress(job)) return;
+export function printRetryPlan({ output }: CommandContext, job: JobDetails, restart: RestartOptions): void {
+  const progress = progressOf(job);
+  if (progress === undefined) return;
 
-  output.line(printable(`  ${describeRestart(job, restart)}`));
-  if (Object.keys(restart).length === 0 && job.steps !== undefined)
+  output.line(printable(`  ${describeRestart(progress, restart)}`));
+  const warning = restart.from === undefined && !restart.startOver && warnOfFailedChildren(progress.failedCalls);
+  if (warning) output.message(`warning: ${printable(warning)}`);
+  if (Object.keys(restart).length === 0 && progress.steps !== undefined)
     output.message("note: to run finished steps again, retry with --from <step> or --start-over");
 }

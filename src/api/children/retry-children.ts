@@ -18,7 +18,7 @@ import type { QueryContext } from "../shared/query-context.ts";
 import { heldGroupOf, rejectDeadlock } from "./ordered-groups.ts";
 
 /** Someone who dismissed a child has dealt with it, perhaps by doing its work by hand. */
-const retriedStatuses: readonly number[] = [Status.DEAD, Status.CANCELLED, Status.MISSED];
+export const retriedStatuses: readonly number[] = [Status.DEAD, Status.CANCELLED, Status.MISSED];
 
 /**
  * Retries the children that didn't complete, in one batch with `invoked`, so that none runs without its parent following it.

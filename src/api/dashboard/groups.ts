@@ -188,11 +188,14 @@ function generationOf({ timers }: State, timerIndex: number): number {
 const dead = outcomeCode("DEAD");
 
 /**
- * Whether the timer's latest run is dead and the timer hasn't been cancelled or dismissed. This holds until another run
- * finishes.
+ * Whether the timer's latest run is dead, and nobody has dealt with that. A recurring timer stays dead until another run
+ * finishes, but a job only until it's retried.
  */
-export function isDead({ timers }: State, timerIndex: number): boolean {
+export function isDead(state: State, timerIndex: number): boolean {
+  const { timers } = state;
   if (timers.lastOutcome.get(timerIndex) !== dead || timers.dismissedAtMs.get(timerIndex) !== 0) return false;
+
   const status = timers.status.get(timerIndex);
+  if (state.isJob(timerIndex)) return status === Status.DEAD;
   return status !== Status.CANCELLED && status !== Status.DISMISSED;
 }

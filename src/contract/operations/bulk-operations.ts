@@ -1,5 +1,6 @@
 /** The changes to every job or timer that matches a filter. */
 
+import { maxJobsPerEnqueue } from "../../core/options/batch-size.ts";
 import { timerStates } from "../../core/views/views.ts";
 import type { BulkResult } from "../results/change-results.ts";
 import { clearableStates, type QueueClearResult } from "../schemas/queue-schemas.ts";
@@ -14,6 +15,7 @@ import {
   queueInput,
   runId,
   timerActionNames,
+  version,
 } from "./fields.ts";
 import { change, type Operations } from "./operation.ts";
 
@@ -38,6 +40,9 @@ const bulkResult = schemaOf<BulkResult>()(
     matchedCount: integer(),
     changedCount: integer("Items that were changed, or would be in a dry run"),
     skippedCount: integer("Items that the action didn't apply to"),
+    dependentCount: optional(
+      integer("In a dry run of `cancel`, how many other jobs would die because they depend on these"),
+    ),
     items: array(bulkItem, "One for each of `ids`, or else up to 100 of the matches"),
   }),
 );
@@ -60,7 +65,12 @@ export const bulkOperations = {
     outboxWait: "bulk-change",
     summary:
       "Retry, cancel, promote, pause, resume, prioritize, dismiss or remove all matching jobs. By default, `retry` selects dead and retrying jobs, and the rest every state that they apply to",
-    input: changeInput({ action: oneOf(jobActionNames), ...bulkChange }),
+    input: changeInput({
+      action: oneOf(jobActionNames),
+      ...bulkChange,
+      exceptIds: optional(array(string(), "Leave out these IDs", maxJobsPerEnqueue)),
+      version,
+    }),
     output: bulkResult,
     http: "POST /v1/job-changes",
   },

@@ -22,6 +22,8 @@ export interface ChangeResult {
 export interface SignalResult extends ChangeResult {
   /** The signal that the job is waiting for, if it has another name. Yours is kept for a later wait. */
   readonly waitingFor?: string | undefined;
+  /** Set if the job's wait for this signal has already timed out. Yours only counts if the job waits for it again. */
+  readonly hasTimedOut?: boolean | undefined;
 }
 
 /** What an `enqueue` call did. */
@@ -55,6 +57,8 @@ export interface BulkResult {
   readonly changedCount: number;
   /** How many the action didn't apply to, including any of `ids` that don't exist. */
   readonly skippedCount: number;
+  /** In a dry run of `cancel`, how many other jobs would die because they depend on these. Absent if none would. */
+  readonly dependentCount?: number | undefined;
   /** One for each of `ids`, in the same order. Without `ids`, up to 100 of the matches, sorted by ID. */
   readonly items: readonly BulkItem[];
 }

@@ -3,7 +3,9 @@
 import type { ChildrenView, TimelineEntry } from "../../core/views/views.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import type { Tone } from "../../text/palette.ts";
-import { shortId } from "../../text/prose.ts";
+import { bidiIsolate, sentences, shortId } from "../../text/prose.ts";
+import type { FailedCall } from "../results/job-views.ts";
+import { searchTerm } from "./search-term.ts";
 
 /** Returns text like `12 of 40 children finished`, and `2 failed` if any did. They're apart so that each can be a link. */
 export function describeChildren({ count, finishedCount, failedCount }: ChildrenView): readonly [string, string?] {
@@ -34,14 +36,12 @@ export function onlyChildOf({ prefix, count }: ChildrenView): string | undefined
 
 /** Returns the search term for a call's children and their descendants. */
 export function childrenTerm({ prefix }: ChildrenView): string {
-  // A term can't contain a quote. The random end of the prefix is just as unique, but takes a scan to find.
-  if (prefix.includes('"')) return prefix.slice(prefix.lastIndexOf("."));
-  return /\s/.test(prefix) ? `id:"${prefix}*"` : `id:${prefix}*`;
+  return searchTerm("id", `${prefix}*`);
 }
 
 /** Says why a plain retry of a child is refused. */
 export function describeUnwantedChild(parentId: string): string {
-  return `Its parent, ${shortId(parentId)}, isn't waiting for it, and may have already acted on its failure. If the parent is dead, retry that instead.`;
+  return `Its parent, ${shortId(parentId)}, isn't waiting for it, and may have already acted on its failure. For the parent to see another result, retry it from the call that started this job.`;
 }
 
 /** The choice that retries such a child with `keepProgress`. */
@@ -49,3 +49,27 @@ export const retryAnyway = {
   label: "Retry anyway",
   description: "Runs this job by itself. Nothing that its parent did is undone.",
 } as const;
+
+/** Says which failed children a parent's resume retries. */
+export function describeRetriedChildren(calls: readonly FailedCall[] = []): string {
+  const retried = calls.filter(({ isSettled, retriedCount }) => !isSettled && retriedCount > 0);
+  return sentences(
+    ...retried.map(({ name, retriedCount }) => `Retries ${countFailed(retriedCount)} of "${bidiIsolate(name)}".`),
+  );
+}
+
+/** Warns that a parent's resume would see the same failed children. It's empty if it wouldn't. */
+export function warnOfFailedChildren(calls: readonly FailedCall[] = []): string {
+  const call = calls.findLast(({ isSettled, stuckCount }) => isSettled || stuckCount > 0);
+  if (call === undefined) return "";
+
+  const name = `"${bidiIsolate(call.name)}"`;
+  const problem = call.isSettled
+    ? `The job has already acted on the failed children of ${name}. Resuming won't run them again, and sees the same failures even if they've completed since.`
+    : `Resuming won't run ${countFailed(call.stuckCount)} of ${name} again, so the job sees the same failures. They were dismissed or removed, or can't be retried.`;
+  return `${problem} To start new children, retry from ${name}.`;
+}
+
+function countFailed(count: number): string {
+  return pluralize(count, "failed child", "failed children");
+}

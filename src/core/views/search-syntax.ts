@@ -86,6 +86,7 @@ const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>
 
 /**
  * Matches non-whitespace and double-quoted strings. The closing quote is optional, since the user may still be typing.
+ * Within quotes, two stand for one.
  */
 const termPattern = /(?:[^\s"]|"[^"]*"?)+/g;
 
@@ -112,7 +113,7 @@ export function mergeFilters(base: SearchFilter, extra: SearchFilter): SearchFil
 }
 
 function parseTerm(word: string, context: TimeContext): SearchFilter {
-  const text = word.replaceAll('"', "");
+  const text = word.replace(/"((?:[^"]|"")*)"?/g, (_, quoted: string) => quoted.replaceAll('""', '"'));
   const [, name = ""] = /^([a-z]+):/i.exec(word) ?? [];
   const parse = termParsers.get(name.toLowerCase());
   // Fall back to a text search if the value is unknown, since a payload may have such a field, as in `state:ohio`.

@@ -134,12 +134,16 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
 
   if (action === "retry") return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state });
 
-  const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job) };
+  // Running a job now ends whichever wait it's in by then.
+  const version = action === "runNow" && model.view === "job" && model.job?.data?.version;
+  const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job), ...(version && { version }) };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !needsConfirmation(job, action)) return runAction(model, change);
 
   const { title, description } = confirmJobAction(action, job.state, change.id, [job]);
-  return askToConfirm(model, { prompt: title, details: [description], action: change });
+  const confirmation = { prompt: title, details: [description], action: change };
+  if (action !== "cancel") return askToConfirm(model, confirmation);
+  return runAction(model, { kind: "job.previewCancel", id: change.id, confirmation });
 }
 
 /** Whether `c` applies to the selected job. */
@@ -188,7 +192,7 @@ export function signalJob(model: Model, json: string): UpdateResult {
   if (job === undefined || name === undefined)
     return showNotice(model, "Open a job that's waiting for a signal first", { isError: true });
 
-  const action = { kind: "job.signal", id: jobId(job), name, json } as const;
+  const action = { kind: "job.signal", id: jobId(job), name, json, version: model.job?.data?.version } as const;
   const { title, description } = confirmSignal(action.id, name);
   return askToConfirm(model, { prompt: title, details: [`Value: ${json}`, description], action });
 }

@@ -2,40 +2,35 @@
 
 import type { VNode } from "preact";
 import { useId, useMemo, useState } from "preact/hooks";
-import type { JobRow } from "../../src/contract/results/job-views.ts";
-import { describeUnwantedChild, retryAnyway } from "../../src/contract/text/children-text.ts";
+import type { JobDetails } from "../../src/contract/results/job-views.ts";
+import { describeUnwantedChild, retryAnyway, warnOfFailedChildren } from "../../src/contract/text/children-text.ts";
 import { describeJobResult } from "../../src/contract/text/job-text.ts";
-import { describeReplayedFailure, describeRestart } from "../../src/contract/text/step-text.ts";
+import { describeReplayedFailure, describeRestart, progressOf } from "../../src/contract/text/step-text.ts";
 import type { RestartOptions } from "../../src/core/model/runs/restart.ts";
-import type { LedgerView } from "../../src/core/views/views.ts";
 import { shortId, withoutBidiControls } from "../../src/text/prose.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import type { WithChildren } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
-import { StartNote, useRetryPreview } from "../queues/job-actions.tsx";
+import { StartNote, usePreview } from "../queues/job-actions.tsx";
 import { jobHref } from "../route.ts";
 
 type Choice = "resume" | "from" | "startOver";
 
 /** Retries a job that has progress or a parent. */
 export function RetryDialog(
-  props: DialogProps & {
-    readonly job: JobRow;
-    readonly progress: LedgerView | undefined;
-    readonly onResult: (message: string) => void;
-  },
+  props: DialogProps & { readonly details: JobDetails; readonly onResult: (message: string) => void },
 ): VNode {
-  // The choices describe the job as it was when the dialog opened.
-  const [{ job, progress }] = useState(props);
+  const { job, version } = props.details;
   const { id, queue, state } = job;
-  const { restart, fields } = useRestart(job, progress, "retry");
+  const { restart, fields } = useRestart(props.details, "retry");
   const requestId = useMemo(newRequestId, [JSON.stringify(restart)]);
 
   const retry = async (): Promise<void> => {
-    const [item] = (await callApi("job.change", { action: "retry", ids: [id], state: [state], ...restart, requestId }))
-      .items;
-    if (item?.changed !== true) throw new Error(item?.reason ?? describeJobResult("retry", state, id, 0));
-    props.onResult(describeJobResult("retry", state, id, 1));
+    const input = { ids: [id], state: [state], version, ...restart, requestId };
+    const result = await callApi("job.change", { action: "retry", ...input });
+    const message = describeJobResult("retry", state, id, result);
+    if (result.changedCount === 0) throw new Error(message);
+    props.onResult(message);
   };
 
   return (
@@ -55,31 +50,34 @@ export function RetryDialog(
 
 /**
  * Returns the fields, and the options that they select, which are undefined until the user has chosen. Only a retry that
- * can resume has a default, since Kron can't know which steps used the old payload, or which ones were undone. Nor does
- * a child that its parent isn't waiting for.
+ * can resume has a default, and no step ever is one, since Kron can't know which steps used the old payload, or which ones
+ * were undone.
  */
 export function useRestart(
-  job: JobRow,
-  progress: LedgerView | undefined,
+  details: JobDetails | undefined,
   purpose: "retry" | "edit",
-): {
-  readonly restart: RestartOptions | undefined;
-  readonly fields: VNode | undefined;
-  readonly isUnwantedChild?: boolean;
-} {
-  const { id, queue, state, timerId, parentId, error } = job;
-  const { restartPoints = [] } = progress ?? {};
+): { readonly restart: RestartOptions | undefined; readonly fields: VNode | undefined } {
+  const job = details?.job;
+  const progress = details && progressOf(details);
+  const hasChoices = job !== undefined && (progress ?? job.parentId) !== undefined;
+  const { preview } = usePreview(
+    "retry",
+    hasChoices ? { queue: job.queue, state: job.state, ids: [job.id] } : undefined,
+  );
   const name = useId();
-  const preview = useRetryPreview((progress ?? parentId) === undefined ? undefined : { queue, state, ids: [id] });
   const [picked, setPicked] = useState<Choice>();
-  const [from, setFrom] = useState(restartPoints.find((step) => step === error?.step) ?? restartPoints.at(-1));
+  const [from, setFrom] = useState<string>();
+
   const needs = preview?.choiceItems[0]?.details?.needs;
   const isUnwantedChild = needs === "keepProgress";
-  if (progress === undefined && !isUnwantedChild) return { restart: {}, fields: undefined };
+  if (job === undefined || (progress === undefined && !isUnwantedChild)) return { restart: {}, fields: undefined };
 
+  const { timerId, parentId, error } = job;
+  const { restartPoints = [], failedCalls } = progress ?? {};
+  const warning = warnOfFailedChildren(failedCalls);
   const canResume = needs !== "restart";
   const isPlain = purpose === "retry" && !isUnwantedChild;
-  const wanted = picked ?? (isPlain ? "resume" : undefined);
+  const wanted = picked ?? (isPlain && !warning ? "resume" : undefined);
   const choice = wanted === "resume" && !canResume ? undefined : wanted;
   const options: Record<Choice, RestartOptions> = {
     resume: isPlain ? {} : { keepProgress: true },
@@ -90,7 +88,10 @@ export function useRestart(
   const radio = (value: Choice) => ({
     name,
     isChecked: choice === value,
-    description: describeRestart(progress ?? {}, options[value]),
+    description:
+      value === "from" && from === undefined
+        ? "Runs that step again, and whatever began after it."
+        : describeRestart(progress ?? {}, options[value]),
     onPick: () => setPicked(value),
   });
   const pickStep = (step: string): void => {
@@ -107,16 +108,24 @@ export function useRestart(
         </p>
       )}
       {purpose === "edit" && progress && <p class="soft">Anything that it skips was done with the old payload.</p>}
+      {warning && canResume && (
+        <p class="box warn" role="status">
+          {warning}
+        </p>
+      )}
       {canResume ? (
         <Radio {...radio("resume")} label="Resume" {...(isUnwantedChild && retryAnyway)} />
       ) : (
         <p class="box warn" role="status">
-          {describeReplayedFailure(error?.step)}
+          {warning || describeReplayedFailure(error?.step)}
         </p>
       )}
-      {from !== undefined && (
+      {restartPoints.length > 0 && (
         <Radio {...radio("from")} label="From a step">
-          <select aria-label="Step" value={from} onChange={({ currentTarget }) => pickStep(currentTarget.value)}>
+          <select aria-label="Step" value={from ?? ""} onChange={({ currentTarget }) => pickStep(currentTarget.value)}>
+            <option value="" disabled>
+              Choose a step
+            </option>
             {restartPoints.map((step) => (
               <option key={step} value={step}>
                 {withoutBidiControls(step)}
@@ -130,7 +139,8 @@ export function useRestart(
       {timerId === undefined && progress && <Radio {...radio("startOver")} label="Start over" />}
     </fieldset>
   );
-  return { restart: choice && options[choice], fields, isUnwantedChild };
+  const isIncomplete = choice === undefined || (choice === "from" && from === undefined);
+  return { restart: isIncomplete ? undefined : options[choice], fields };
 }
 
 function Radio(

@@ -1,14 +1,11 @@
-/** The parts of the Job screen for steps and waits: the timeline, and the dialog that sends a signal. */
+/** A job's steps and waits. */
 
 import type { VNode } from "preact";
-import { useMemo, useState } from "preact/hooks";
 import { childrenTerm, describeChildren, onlyChildOf } from "../../src/contract/text/children-text.ts";
-import { confirmSignal, describeSignalResult, type TimelineLine } from "../../src/contract/text/step-text.ts";
+import type { TimelineLine } from "../../src/contract/text/step-text.ts";
 import type { ChildrenView } from "../../src/core/views/views.ts";
 import { withoutBidiControls } from "../../src/text/prose.ts";
-import { ConfirmDialog, type DialogProps } from "../actions.tsx";
-import { bindText, Icon, type IconName, Section, Time } from "../components.tsx";
-import { callApi, newRequestId } from "../connection.ts";
+import { Icon, type IconName, Section, Time } from "../components.tsx";
 import { usePageState } from "../live.ts";
 import { href, jobHref, searchHref } from "../route.ts";
 
@@ -66,29 +63,5 @@ function ChildLinks(call: ChildrenView): VNode {
         </a>
       )}
     </>
-  );
-}
-
-/** Sends a signal. Like an edited payload, its value is tagged JSON. */
-export function SignalDialog(
-  props: DialogProps & { readonly id: string; readonly name: string; readonly onResult: (message: string) => void },
-): VNode {
-  const { id, name, onResult, close } = props;
-  const [text, setText] = useState("true");
-  // After a lost response, resubmitting gets the first answer, even if the job has since finished.
-  const requestId = useMemo(newRequestId, [text]);
-
-  const send = async (): Promise<void> => {
-    const { changed, waitingFor } = await callApi("job.signal", { id, name, value: JSON.parse(text), requestId });
-    onResult(describeSignalResult(name, changed, waitingFor));
-  };
-
-  return (
-    <ConfirmDialog {...confirmSignal(id, name)} close={close} onConfirm={send}>
-      <label class="field">
-        <span>Value (JSON)</span>
-        <textarea rows={4} required spellcheck={false} {...bindText(text, setText)} />
-      </label>
-    </ConfirmDialog>
   );
 }

@@ -1,0 +1,65 @@
+/** Runs a job again with an edited payload. */
+
+import type { VNode } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import type { JobDetails } from "../../src/contract/results/job-views.ts";
+import { formatIndentedJson } from "../../src/text/format.ts";
+import { ConfirmDialog, type DialogProps } from "../actions.tsx";
+import { bindText } from "../components.tsx";
+import { callApi, newRequestId } from "../connection.ts";
+import { useRestart } from "./retry-dialog.tsx";
+
+/** The text is tagged JSON, so dates, bigints, and bytes keep their types. */
+export function EditDialog(
+  props: DialogProps & { readonly details: JobDetails; readonly onRun: (jobId: string) => void },
+): VNode {
+  const { details, onRun, close } = props;
+  const { job, version } = details;
+  const { id, timerId } = job;
+  const isJob = timerId === undefined;
+  const { restart, fields } = useRestart(isJob ? details : undefined, "edit");
+  const [text, setText] = useState(details.payload === undefined ? "" : formatIndentedJson(details.payload));
+  const [group, setGroup] = useState(job.group ?? "");
+  const hasGroup = isJob && job.group !== undefined;
+  // Resubmitting the same payload after a lost response must not start a second run.
+  const requestId = useMemo(newRequestId, [text, group, JSON.stringify(restart)]);
+
+  const submit = async (): Promise<void> => {
+    const payload: unknown = text.trim() === "" ? undefined : JSON.parse(text);
+    if (!isJob) return onRun((await callApi("timer.trigger", { id: timerId, payload, requestId })).jobId);
+
+    const options = hasGroup ? { payload, group } : { payload };
+    await callApi("job.update", { id, options, ...restart, andRetry: true, version, requestId });
+    onRun(id);
+  };
+
+  return (
+    <ConfirmDialog
+      title="Edit payload and run"
+      description={
+        isJob ? "This replaces the job's payload and retries it." : "This creates a new job. The timer isn't changed."
+      }
+      confirmLabel="Run"
+      isDisabled={restart === undefined}
+      close={close}
+      onConfirm={submit}
+    >
+      <label class="field">
+        <span>Payload (JSON)</span>
+        <textarea
+          rows={fields === undefined ? 8 : 5}
+          required={details.payload !== undefined}
+          spellcheck={false}
+          {...bindText(text, setText)}
+        />
+      </label>
+      {hasGroup && (
+        <label class="field">
+          <span>Group</span>
+          <input required spellcheck={false} {...bindText(group, setGroup)} />
+        </label>
+      )}
+      {fields}
+    </ConfirmDialog>
+  );
+}

@@ -1,0 +1,84 @@
+/**
+ * A job's version stands for what someone saw of it: how it ended, its payload and group, and its steps and wait. An action
+ * that names a version is refused once any of those has changed, so a dialog that was left open can't undo a later repair.
+ */
+
+import { createHash } from "node:crypto";
+import { progressOfJob, progressOfRun } from "../../core/apply/apply-restart.ts";
+import { timerIdOfJob } from "../../core/model/ids.ts";
+import { finishedStateOf, isFinishedStatus } from "../../core/model/runs/outcome.ts";
+import type { Progress } from "../../core/model/runs/restart.ts";
+import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { currentRowOf, lastRowOf } from "../../engine/retention/evicted-timers.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { QueryContext } from "./query-context.ts";
+import { fetchPayload } from "./stored-payload.ts";
+import { findLiveJob } from "./timer-jobs.ts";
+
+interface Seen extends Partial<Pick<Progress, "ledger" | "waitKey">> {
+  readonly state: string;
+  readonly lastRow: number;
+  readonly payload?: Uint8Array | undefined;
+  readonly group?: string | undefined;
+}
+
+const unfinished = "unfinished";
+
+/** Returns a job's version, which stays the same when it's evicted or restored. */
+export async function readVersion({ engine, history }: QueryContext, id: string): Promise<string> {
+  const { state } = engine;
+  await fetchPayload(state, id);
+
+  const tombstone = state.timers.indexOf(id) === undefined ? state.tombstones.get(id) : undefined;
+  const last = tombstone && (await lastRowOf(state, history, id));
+  if (tombstone === undefined || last === undefined) return versionOf(engine, id);
+
+  const { payload, group, detail } = await currentRowOf(state, history, last);
+  return format({ state: stateOfTombstone(tombstone), lastRow: last.seq, payload, group, ledger: detail?.ledger });
+}
+
+/** Throws `KRON_TIMER_STATE` if the job has changed since `version`. Call it from a plan, once the job has been restored. */
+export function requireVersion(engine: Engine, id: string, version: string | undefined): void {
+  if (version !== undefined && version !== versionOf(engine, id)) throw changedError(engine, id, version);
+}
+
+function changedError(engine: Engine, id: string, version: string): KronError {
+  const [seenState] = version.split(":");
+  const hasMovedOn = seenState !== unfinished && seenState !== seenOf(engine, id).state;
+  const message = hasMovedOn ? `This job is no longer ${seenState}` : "This job has changed since you opened it";
+  return new KronError("KRON_TIMER_STATE", message, { hint: "Nothing was changed. Look at the job again" });
+}
+
+function versionOf(engine: Engine, id: string): string {
+  return format(seenOf(engine, id));
+}
+
+function seenOf(engine: Engine, id: string): Seen {
+  const { state } = engine;
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined) {
+    // A recurring timer's job can't be edited.
+    const live = timerIdOfJob(id) === undefined ? undefined : findLiveJob(engine, id);
+    if (live !== undefined) return { state: unfinished, lastRow: 0, ...(live.run && progressOfRun(live.run)) };
+
+    const tombstone = state.tombstones.ofTimerJob(id);
+    return { state: tombstone ? stateOfTombstone(tombstone) : "finished", lastRow: tombstone?.lastRow ?? 0 };
+  }
+
+  const { status, lastRow, payloads, groups } = state.timers;
+  const code = status.get(timerIndex);
+  return {
+    state: isFinishedStatus(code) ? finishedStateOf(code) : unfinished,
+    lastRow: lastRow.get(timerIndex),
+    payload: payloads.get(timerIndex),
+    group: groups.get(timerIndex),
+    ...progressOfJob(state, timerIndex),
+  };
+}
+
+function format({ state, lastRow, payload, group, ledger, waitKey }: Seen): string {
+  const hash = createHash("sha256").update(JSON.stringify([lastRow, group, waitKey, payload?.length ?? 0]));
+  for (const bytes of [payload, ledger]) if (bytes !== undefined) hash.update(bytes);
+  return `${state}:${hash.digest("hex").slice(0, 16)}`;
+}
