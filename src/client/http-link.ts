@@ -6,6 +6,7 @@
  */
 
 import type { IncomingMessage } from "node:http";
+import type { BatchedPath } from "../contract/batch.ts";
 import { formatAddress } from "../core/options/option-parser.ts";
 import { jsonStyleHeader, stringifyJson } from "../core/values/json.ts";
 import type { Clock, Random } from "../ports.ts";
@@ -18,12 +19,8 @@ import {
   type KronErrorCode,
   outcomeUnknown,
 } from "../primitives/errors.ts";
-import {
-  ExchangeError,
-  type HttpConnections,
-  type HttpResponse,
-  readResponse,
-} from "../system/net/http-connections.ts";
+import type { RawOptions } from "../primitives/guards.ts";
+import { ExchangeError, type HttpConnections, type HttpMessage, readResponse } from "../system/net/http-connections.ts";
 import { sleep } from "../system/waiting.ts";
 import { leaderAddress, type ServerAddress } from "./connection-options.ts";
 import {
@@ -33,7 +30,11 @@ import {
   isTransientError,
   parseErrorBody,
   parseJsonBody,
+  type ResponseContent,
+  transientStatuses,
 } from "./http-errors.ts";
+import { toPlainBody } from "./plain-bodies.ts";
+import { RequestBatcher } from "./request-batcher.ts";
 
 export interface HttpLinkDeps {
   readonly addresses: readonly ServerAddress[];
@@ -51,6 +52,8 @@ export interface ApiRequest {
   readonly body?: unknown;
   /** Whether it's safe to send twice, because it's a read, is idempotent, or has a request ID. */
   readonly isRepeatable: boolean;
+  /** For a repeatable call to a route that a batch may have. Its `body` may then use the fields in `plain-bodies.ts`. */
+  readonly batching?: Batching | undefined;
   /** Returns what to send once an earlier try may have taken effect. Defaults to the same path and body. */
   readonly rebuild?: (() => Pick<ApiRequest, "path" | "body">) | undefined;
   readonly deadlineMs: number;
@@ -67,14 +70,18 @@ export interface ApiRequest {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface Batching {
+  readonly path: BatchedPath;
+  /** `optional` joins a batch if other calls are made in the same turn, and `preferred` starts one regardless. */
+  readonly use: "never" | "optional" | "preferred";
+}
+
 /** A response with a status below 300. */
-export interface ApiResponse extends Pick<HttpResponse, "status" | "headers" | "body"> {
+export interface ApiResponse extends ResponseContent {
   /** The response stream, if the request was for one. */
   readonly stream?: IncomingMessage;
 }
 
-/** Statuses that mean the server, or a proxy in front of it, is temporarily unavailable or never read the request. */
-const transientStatuses: ReadonlySet<number> = new Set([408, 429, 502, 503, 504]);
 /** Errors from a node that lost its quorum and doesn't know the outcome. They're treated like a lost response. */
 const unknownOutcomeCodes: ReadonlySet<unknown> = new Set<KronErrorCode>([
   "KRON_OUTCOME_UNKNOWN",
@@ -91,6 +98,7 @@ const avoidForMs = 30_000;
 
 /** Routes requests to a cluster's leader, with failover and retries. */
 export class HttpLink {
+  readonly batcher: RequestBatcher;
   readonly #deps: HttpLinkDeps;
   #leader: ServerAddress | undefined;
   #next = 0;
@@ -102,6 +110,11 @@ export class HttpLink {
 
   constructor(deps: HttpLinkDeps) {
     this.#deps = deps;
+    this.batcher = new RequestBatcher({
+      clock: deps.clock,
+      post: async ({ to, bearer }, path, body, signal) =>
+        readBody(await deps.connections.send(createMessage(to, bearer, { method: "POST", path }, body), signal)),
+    });
   }
 
   /** Sends a request and returns the response's JSON. Rejects like `exchange`. */
@@ -182,13 +195,21 @@ export class HttpLink {
   }
 }
 
+/** One try of a request. See `HttpConnections.send` for its signals. */
+interface Attempt {
+  readonly signal: AbortSignal;
+  readonly connecting?: AbortSignal;
+  readonly end: () => void;
+}
+
 class RetryLoop {
   readonly #link: HttpLink;
   readonly #deps: HttpLinkDeps;
   readonly #request: ApiRequest;
   readonly #signal: AbortSignal;
-  readonly #body: Buffer | undefined;
-  readonly #backoff: Backoff;
+  /** The body of a request that's sent alone, once it has been encoded. */
+  #body: Buffer | undefined;
+  #backoff: Backoff | undefined;
   /** Addresses that couldn't be connected to since the last redirect. */
   readonly #unreachable = new Set<string>();
   /** How the last connection was lost, used as the hint for a timeout error. */
@@ -205,8 +226,7 @@ class RetryLoop {
     this.#deps = deps;
     this.#request = request;
     this.#signal = signal;
-    this.#body = encodeBody(request.body);
-    this.#backoff = new Backoff(deps.random);
+    if (request.batching === undefined) this.#body = this.#encode(request.body);
   }
 
   async run(): Promise<ApiResponse> {
@@ -221,34 +241,12 @@ class RetryLoop {
 
   /** Returns the response, or undefined if the request needs to be retried. */
   async #send(to: ServerAddress): Promise<ApiResponse | undefined> {
-    const { connections } = this.#deps;
-    const { method, isStream = false, lastEventId } = this.#request;
+    const { method } = this.#request;
     const bearer = await this.#token();
-    const rebuilt = this.mayHaveApplied ? this.#request.rebuild?.() : undefined;
-    const body = rebuilt === undefined ? this.#body : encodeBody(rebuilt.body);
-
-    const headers = {
-      // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
-      "user-agent": "kron",
-      [jsonStyleHeader]: "tagged",
-      accept: isStream ? "text/event-stream" : "application/json",
-      ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
-      ...(bearer !== undefined && { authorization: `Bearer ${bearer}` }),
-      ...(body !== undefined && { "content-type": "application/json", "content-length": String(body.length) }),
-    };
 
     const attempt = this.#attempt(to);
     try {
-      const { basePath, ...server } = to;
-      const message = { ...server, method, path: basePath + this.#pathOf(rebuilt ?? this.#request), headers, body };
-      const stream = await connections.send(message, attempt.signal, attempt.connecting);
-      if (isStream && stream.statusCode === 200) {
-        return { status: stream.statusCode, headers: stream.headers, body: Buffer.alloc(0), stream };
-      }
-
-      const response = await readResponse(stream, maxResponseBytes);
-      if (!response.isTruncated) return response;
-      throw new KronError("KRON_HTTP_FAILED", `The server's response is too large (limit: ${maxResponseBytes} bytes)`);
+      return (await this.#sendInBatch(to, bearer, attempt.signal)) ?? (await this.#sendAlone(to, bearer, attempt));
     } catch (error) {
       const isLost = error instanceof ExchangeError;
       // Keep later requests from waiting on this server.
@@ -265,6 +263,46 @@ class RetryLoop {
     } finally {
       attempt.end();
     }
+  }
+
+  /**
+   * Returns or resolves to undefined if the call has to be sent alone. A resend is, in case a neighbor's content is why it
+   * got no response. So is a call for a follower to forward, whose leader may be an older version.
+   */
+  #sendInBatch(
+    to: ServerAddress,
+    bearer: string | undefined,
+    signal: AbortSignal,
+  ): Promise<ResponseContent | undefined> | undefined {
+    const { batching, path, body } = this.#request;
+    if (batching === undefined || batching.use === "never" || this.mayHaveApplied || this.#isForwarded)
+      return undefined;
+
+    const query = path.slice(batching.path.length);
+    const json = stringifyJson(body, "tagged");
+    const prefersBatch = batching.use === "preferred";
+    return this.#link.batcher.send({ to, bearer, query, path: batching.path, json, prefersBatch, signal });
+  }
+
+  async #sendAlone(
+    to: ServerAddress,
+    bearer: string | undefined,
+    { signal, connecting }: Attempt,
+  ): Promise<ApiResponse> {
+    const rebuilt = this.mayHaveApplied ? this.#request.rebuild?.() : undefined;
+    this.#body = rebuilt === undefined ? (this.#body ?? this.#encode(this.#request.body)) : this.#encode(rebuilt.body);
+
+    const path = this.#pathOf(rebuilt ?? this.#request);
+    const message = createMessage(to, bearer, { ...this.#request, path }, this.#body);
+    const stream = await this.#deps.connections.send(message, signal, connecting);
+    if (!this.#request.isStream || stream.statusCode !== 200) return readBody(stream);
+    return { status: stream.statusCode, headers: stream.headers, body: Buffer.alloc(0), stream };
+  }
+
+  #encode(body: unknown): Buffer | undefined {
+    const { batching } = this.#request;
+    const plain = batching === undefined ? body : toPlainBody[batching.path](body as RawOptions);
+    return plain === undefined ? undefined : Buffer.from(stringifyJson(plain, "tagged"));
   }
 
   /** A token function may hang, so the request's deadline and signal apply to it too. */
@@ -290,11 +328,7 @@ class RetryLoop {
    * Creates the abort signals for one try. If there's another server to fall back on, they fire before the request's
    * own deadline.
    */
-  #attempt(to: ServerAddress): {
-    readonly signal: AbortSignal;
-    readonly connecting?: AbortSignal;
-    readonly end: () => void;
-  } {
+  #attempt(to: ServerAddress): Attempt {
     const { responseTimeoutMs, isRepeatable } = this.#request;
     const { addresses, clock } = this.#deps;
     if (responseTimeoutMs === undefined || (addresses.length === 1 && addresses[0] === to)) {
@@ -372,13 +406,34 @@ class RetryLoop {
 
   async #wait(ms = 0): Promise<void> {
     const atLeastMs = Number.isFinite(ms) ? Math.min(maxRetryAfterMs, ms) : 0;
+    this.#backoff ??= new Backoff(this.#deps.random);
     await sleep(this.#deps.clock, Math.max(atLeastMs, this.#backoff.nextDelayMs()), this.#signal);
     this.#signal.throwIfAborted();
   }
 }
 
-function encodeBody(body: unknown): Buffer | undefined {
-  return body === undefined ? undefined : Buffer.from(stringifyJson(body, "tagged"));
+function createMessage(
+  { basePath, ...server }: ServerAddress,
+  bearer: string | undefined,
+  { method, path, isStream, lastEventId }: Pick<ApiRequest, "method" | "path" | "isStream" | "lastEventId">,
+  body: Buffer | undefined,
+): HttpMessage {
+  const headers = {
+    // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
+    "user-agent": "kron",
+    [jsonStyleHeader]: "tagged",
+    accept: isStream ? "text/event-stream" : "application/json",
+    ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
+    ...(bearer !== undefined && { authorization: `Bearer ${bearer}` }),
+    ...(body !== undefined && { "content-type": "application/json", "content-length": String(body.length) }),
+  };
+  return { ...server, method, path: basePath + path, headers, body };
+}
+
+async function readBody(stream: IncomingMessage): Promise<ResponseContent> {
+  const response = await readResponse(stream, maxResponseBytes);
+  if (!response.isTruncated) return response;
+  throw new KronError("KRON_HTTP_FAILED", `The server's response is too large (limit: ${maxResponseBytes} bytes)`);
 }
 
 /** TLS errors for a certificate that no trusted CA has signed. */

@@ -211,7 +211,7 @@ export const authentication: readonly Mutant[] = [
   {
     bug: "a follower doesn't check a token after catching up",
     file: "src/server/http/served-route.ts",
-    from: "done(this.#admit(request))",
+    from: "done(this.#admit(request, reply))",
     to: "done()",
     killedBy: ["server/http/guards", "only a follower catches up"],
   },

@@ -3,7 +3,9 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
-import { decodeValue, type EncodedValue, encodeValue } from "../values/encoded-value.ts";
+import { asBuffer, parseBase64 } from "../values/built-ins.ts";
+import { decodeValue, type EncodedValue, encodeValue, parseUntrustedValue } from "../values/encoded-value.ts";
+import { tooLargeError } from "../values/plain-data.ts";
 
 /** The size limit for an encoded payload. */
 export const maxPayloadBytes = 4 * 1024 * 1024;
@@ -21,6 +23,28 @@ export function encodePayload(payload: unknown, label = "payload"): EncodedValue
  */
 export function copyPayload(payload: unknown): unknown {
   return decodeValue(encodePayload(payload));
+}
+
+/** Returns a payload's bytes in base64, which is how Kron's own clients and workers carry it in JSON. */
+export function formatPayloadText(payload: EncodedValue | undefined): string | undefined {
+  return payload?.length ? asBuffer(payload).toString("base64") : undefined;
+}
+
+/** The inverse of `formatPayloadText`, for text from anyone. Throws `KRON_PAYLOAD_INVALID`. */
+export function parsePayloadText(text: unknown): EncodedValue {
+  if (typeof text === "string" && text.length > 4 * Math.ceil(maxPayloadBytes / 3))
+    throw tooLargeError("payload", maxPayloadBytes);
+
+  const bytes = typeof text === "string" ? parseBase64(text) : undefined;
+  if (bytes === undefined)
+    throw new KronError("KRON_PAYLOAD_INVALID", "Expected an encoded payload to be padded base64");
+  // Copy it, because a small Buffer keeps its whole pool in memory.
+  return parseUntrustedValue(new Uint8Array(bytes), "payload", maxPayloadBytes);
+}
+
+/** Decodes the payload in text that this process formatted. */
+export function decodePayloadText(text: string): unknown {
+  return decodeValue(parseBase64(text) as EncodedValue);
 }
 
 /**

@@ -20,6 +20,8 @@ export type ScanFault =
   | "trailing bytes"
   | "nested too deeply"
   | "too many arrays and maps"
+  | "too many properties"
+  | "number is not finite"
   | "reserved byte 0xc1"
   | "extension type"
   | "bad timestamp"
@@ -69,6 +71,10 @@ const extension = 33;
 /** msgpackr encodes `undefined` as a one-byte extension of type 0. */
 const fixExtension1 = 0xd4;
 const undefinedType = 0;
+const float32 = 0xca;
+const float64 = 0xcb;
+const uint64 = 0xcf;
+const int64 = 0xd3;
 
 const actions = createActions();
 /** Width in bytes of the length prefix, by action. */
@@ -96,7 +102,8 @@ function createActions(): Uint8Array {
  *
  * `maxContainers` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes
  * about 60 bytes once decoded. `allowUndefined` accepts msgpackr's extension for `undefined`. `depthLimit` can't exceed
- * `maxDepth`.
+ * `maxDepth`. `maxProperties` is for an application's value, so with it, the rules in `plain-data.ts` apply too:
+ * numbers and dates must be finite, and bigints, dates, and bytes count as containers.
  */
 export function scanMsgpack(
   bytes: Uint8Array,
@@ -105,9 +112,12 @@ export function scanMsgpack(
   maxContainers = Number.POSITIVE_INFINITY,
   allowUndefined = false,
   depthLimit = maxDepth,
+  maxProperties?: number,
 ): ScanFault | undefined {
   if (start >= end) return "empty";
 
+  const isValue = maxProperties !== undefined;
+  let properties = 0;
   let containers = 0;
   let at = start;
   let depth = 0;
@@ -132,6 +142,10 @@ export function scanMsgpack(
     const expectsKey = isMap[depth] === 1 && (remaining & 1) === 1;
     if (action < fixString) {
       if (expectsKey) return "key is not a string";
+      if (isValue && action >= 4) {
+        if (isNonFinite(bytes, at, first)) return "number is not finite";
+        if ((first === uint64 || first === int64) && ++containers > maxContainers) return "too many arrays and maps";
+      }
       at += action;
       if (at > end) return "truncated";
       continue;
@@ -146,6 +160,8 @@ export function scanMsgpack(
       }
       const fault = scanTimestamp(bytes, at, end, action);
       if (fault !== undefined) return fault;
+      if (isValue && action === timestamp12 && !isValidDate(bytes, at + 2)) return "bad timestamp";
+      if (isValue && ++containers > maxContainers) return "too many arrays and maps";
       at += timestampBytes(action);
       continue;
     }
@@ -167,6 +183,7 @@ export function scanMsgpack(
     if (expectsKey) return "key is not a string";
     if (action >= binary8 && action <= binary32) {
       if (length > end - at) return "truncated";
+      if (isValue && ++containers > maxContainers) return "too many arrays and maps";
       at += length;
       continue;
     }
@@ -177,6 +194,8 @@ export function scanMsgpack(
     if (depth === depthLimit) return "nested too deeply";
     containers += 1;
     if (containers > maxContainers) return "too many arrays and maps";
+    if (isMapHeader) properties += length;
+    if (isValue && properties > maxProperties) return "too many properties";
 
     depth += 1;
     itemsLeft[depth] = items;
@@ -238,6 +257,19 @@ function readU32(bytes: Uint8Array, at: number): number {
     (bytes[at] as number) * 0x100_0000 +
     (((bytes[at + 1] as number) << 16) | ((bytes[at + 2] as number) << 8) | (bytes[at + 3] as number))
   );
+}
+
+/** Whether a number is a float with every bit of its exponent set. `at` points just past its `first` byte. */
+function isNonFinite(bytes: Uint8Array, at: number, first: number): boolean {
+  if (first !== float32 && first !== float64) return false;
+  const exponent = first === float32 ? 0x7f80 : 0x7ff0;
+  return (readLength(bytes, at, 2) & exponent) === exponent;
+}
+
+/** Whether the 96-bit timestamp at `at` is within the range of `Date`. */
+function isValidDate(bytes: Uint8Array, at: number): boolean {
+  const seconds = (readU32(bytes, at + 4) | 0) * 2 ** 32 + readU32(bytes, at + 8);
+  return Math.abs(seconds * 1_000 + readU32(bytes, at) / 1e6) <= 8.64e15;
 }
 
 /** `at` points just past the first byte. Any number of seconds is valid, but nanoseconds must be in range. */

@@ -114,30 +114,16 @@ export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, now
 /** Hashes the fields as compact JSON with sorted keys, with the timestamp's `Z` written as `+00:00`. */
 export function hashRecord(fields: AuditFields): string {
   const { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id, ts } = fields;
-  const sorted = { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id };
-  return hash("sha256", JSON.stringify({ ...sorted, ts: ts.replace(/Z$/, "+00:00") }), "hex");
+  const sorted = { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id, ts };
+  sorted.ts = ts.replace(/Z$/, "+00:00");
+  return hash("sha256", JSON.stringify(sorted), "hex");
 }
-
-/** The fields of a line, in the order they're written. */
-const lineFields: (keyof AuditRecord)[] = [
-  "seq",
-  "ts",
-  "node_id",
-  "action",
-  "outcome",
-  "status",
-  "actor",
-  "role",
-  "tenant_id",
-  "reason",
-  "target",
-  "prev_hash",
-  "hash",
-];
 
 /** Serializes a record as one line, without the trailing newline. */
 export function formatAuditLine(record: AuditRecord): string {
-  return JSON.stringify(record, lineFields);
+  const { seq, ts, node_id, action, outcome, status, actor, role, tenant_id, reason, target, prev_hash, hash } = record;
+  const line = { seq, ts, node_id, action, outcome, status, actor, role, tenant_id, reason, target, prev_hash, hash };
+  return JSON.stringify(line);
 }
 
 /** Parses a line, or returns an error message if it's malformed. Doesn't verify hashes; `AuditChain` does that. */
@@ -168,7 +154,7 @@ function isRecord(value: unknown): value is AuditRecord {
 
 /** Truncates a string and replaces lone surrogates, which UTF-8 can't encode. */
 function sanitize(text: string): string {
-  return Buffer.from(text.slice(0, maxStringLength), "utf8").toString("utf8");
+  return text.slice(0, maxStringLength).toWellFormed();
 }
 
 /** A verified record, or a description of what's wrong with the line. */

@@ -38,9 +38,7 @@ const changeFields = Object.values<Operation>(operations)
   .flatMap(({ input }) => Object.keys(input?.json.properties ?? {}))
   .filter((field) => !excludedFields.has(field));
 
-const recordedFields = new Map(
-  [...Object.keys(labels), ...changeFields].map((field) => [field, labels[field] ?? toSnakeCase(field)]),
-);
+const recordedNames = [...new Set([...Object.keys(labels), ...changeFields])];
 
 const maxValuesPerLabel = 10;
 const maxValueLength = 200;
@@ -52,20 +50,24 @@ const maxShortLength = 50;
  */
 export function auditTarget(input: unknown, tenant: unknown, operation?: string): string | undefined {
   const request = isPlainObject(input) ? input : {};
-  const items = [request, request.jobs, request.runs].flat().filter(isPlainObject);
+  const items = ([request] as unknown[]).concat(request.jobs, request.runs).filter(isPlainObject);
+  const present = new Set<string>();
+  for (const item of items) for (const field in item) present.add(field);
 
   const values = new Map<string, Set<string>>();
   if (typeof tenant === "string" && tenant !== "") values.set("tenant", new Set([tenant]));
-  for (const [field, usualLabel] of recordedFields) {
-    const label = field === "name" && operation === "job.signal" ? "signal" : usualLabel;
+  for (const field of recordedNames.filter((name) => present.has(name))) {
+    const label = field === "name" && operation === "job.signal" ? "signal" : (labels[field] ?? toSnakeCase(field));
     // In a selection, `error` is a filter. In a worker's report, it's the failure message.
     if (field === "error" && request.action === undefined) continue;
     // An empty list isn't the same as no condition.
     if (field === "ids" && Array.isArray(request.ids) && !values.has(label)) values.set(label, new Set());
 
-    for (const value of items.filter((item) => field in item).flatMap((item) => item[field])) {
-      if (typeof value === "string" || typeof value === "number" || value === true)
-        values.set(label, (values.get(label) ?? new Set()).add(String(value)));
+    for (const { [field]: content } of items) {
+      for (const value of Array.isArray(content) ? content : [content]) {
+        if (typeof value === "string" || typeof value === "number" || value === true)
+          values.set(label, (values.get(label) ?? new Set()).add(String(value)));
+      }
     }
   }
 

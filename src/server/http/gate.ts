@@ -54,7 +54,7 @@ export function admit(
   { headers, socket }: IncomingRequest,
   route: Pick<Route, "role" | "scope"> | undefined,
 ): GateDecision {
-  const { hostNames, authenticator, unauthenticated, authenticated } = deps;
+  const { hostNames, authenticator, unauthenticated } = deps;
   if (hostNames !== undefined && !isAllowedHostName(headers.host, hostNames)) {
     const hint = "Use the server's IP address, or start it with --host-name";
     return rejectWith(421, "unknown host name", { hint });
@@ -73,20 +73,28 @@ export function admit(
     return { identity: undefined, rejection: unauthorized(auth.failure) };
   }
 
-  const limited = applyRateLimit(authenticated, `token:${auth.actor}`, auth);
+  const limited = chargeToken(deps, auth);
   if (limited.rejection !== undefined) return limited;
   if (!markAuthenticated(socket, auth.tenant)) {
     const responseHeaders = { "retry-after": "1", connection: "close" };
     return rejectWith(429, "too many open connections for this tenant", {}, responseHeaders);
   }
 
-  if (route === undefined) return limited;
-  const { role, scope } = route;
-  const isInScope = scope !== "server" || auth.tenant === null;
-  if (allows(auth.role, role) && isInScope) return limited;
+  return { identity: auth, rejection: route && authorize(auth, route) };
+}
+
+/** Counts one call toward its token's rate limit. */
+export function chargeToken({ authenticated }: GateDeps, identity: Identity): GateDecision {
+  return applyRateLimit(authenticated, `token:${identity.actor}`, identity);
+}
+
+/** Returns a 403 response if the token's role or tenant doesn't allow the route. */
+export function authorize(identity: Identity, { role, scope }: Pick<Route, "role" | "scope">): HttpError | undefined {
+  const isInScope = scope !== "server" || identity.tenant === null;
+  if (role === "anyone" || (allows(identity.role, role) && isInScope)) return undefined;
 
   const body = { error: "forbidden", required_role: role, ...(!isInScope && { hint: "Use a token without a tenant" }) };
-  return { identity: auth, rejection: new HttpError(403, body, {}, { outcome: "forbidden", reason: role }) };
+  return new HttpError(403, body, {}, { outcome: "forbidden", reason: role });
 }
 
 /** Creates a 401 response. The reason goes only to the audit log. */
@@ -153,9 +161,17 @@ export class OpenSessions {
     this.#clock = clock;
   }
 
-  /** Issues the `OpenSession` for a request that was just admitted to a route requiring the `required` role. */
-  issue({ headers: { authorization } }: IncomingRequest, admitted: Identity, required: Role | "anyone"): OpenSession {
-    let checkedAtMs = this.#clock.monotonicMs();
+  /**
+   * Issues the `OpenSession` for a request that was admitted to a route requiring the `required` role. Pass `isStale`
+   * unless that has only just happened.
+   */
+  issue(
+    { headers: { authorization } }: IncomingRequest,
+    admitted: Identity,
+    required: Role | "anyone",
+    { isStale = false } = {},
+  ): OpenSession {
+    let checkedAtMs = isStale ? Number.NEGATIVE_INFINITY : this.#clock.monotonicMs();
     let rejection: HttpError | undefined;
 
     const check = (cache?: AuthCache): HttpError | undefined => {
