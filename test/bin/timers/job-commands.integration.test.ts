@@ -52,6 +52,17 @@ test("status prints a job's pipeline as a tree", async () => {
   );
 });
 
+test("list applies its limit to the timers too", async () => {
+  await createJobs();
+  for (const id of ["x", "y"]) json(`timer add ${id} --every 1d --task digest`);
+
+  const { stdout, stderr } = run("job list -n 2");
+  is(stdout.match(/^(weekly|x|y) /gm)?.length, 2);
+  match(stderr, "for more timers, run `kron timer list`");
+  is(idsOf(json("job list -n 2").timers).length, 2);
+  equal(idsOf(json("job list").timers), ["weekly", "x", "y"]);
+});
+
 test("list pages through jobs, and starts with the timers unless it's filtered", async () => {
   await createJobs();
   const first = json("job list -n 1");
