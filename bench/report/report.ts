@@ -22,10 +22,10 @@ const throughputMetrics: readonly Metric[] = [
 ];
 const headlineMetrics: readonly Metric[] = [
   ["payloads-2kb", "one", "Enqueue, one caller"],
-  ...throughputMetrics,
-  ["payloads-2kb", "coldLife", "Whole life, cold"],
-  ["payloads-2kb", "delay", "Event loop delay, p99"],
+  ["payloads-2kb", "enqueue", "Enqueue"],
+  ["payloads-2kb", "drain", "Process"],
 ];
+const headlineRows = ["kron", "bullmq"];
 const chartTitle = "Jobs per second with 2 KB payloads, in a warm process (higher is better)";
 const chartPath = "docs/images/bench-throughput.svg";
 const markedBlock = /(?<=<!-- bench:start.*-->\n)[\s\S]*(?=<!-- bench:end -->)/;
@@ -128,19 +128,15 @@ function renderHeadline(results: Results | undefined): string {
   const machine = results?.workloads["payloads-2kb"]?.machine;
   if (machine === undefined) return notMeasured;
 
-  const rows = Object.entries(peers).map(([id, { title, packages }]) => [
-    title,
-    versionOf(packages),
+  const rows = headlineRows.map((id) => [
+    peers[id]?.title ?? id,
     ...headlineMetrics.map(([workload, column]) => {
       const summary = summarize(results, workload, id, column);
-      return summary === undefined ? "–" : formatValue(summary.median, column === "delay" ? "ms" : "/s");
+      return summary === undefined ? "–" : formatValue(summary.median, "/s");
     }),
   ]);
-  const table = formatTable(["Queue", "Version", ...headlineMetrics.map(([, , title]) => title)], rows, 2);
-
-  return `Medians for 2 KB jobs, 64 at a time, in a warm process with Kron's default settings, on ${machine.description}.
-Every queue but bunqueue is set to sync a job to disk before acknowledging it, which takes ${formatValue(machine.syncMs, "ms")} here. A job's whole life is its
-enqueue, by the faster method, and then its processing. plainjob and bunqueue get a smaller backlog, and bunqueue runs on Bun.\n\n${table}`;
+  const table = formatTable(["", ...headlineMetrics.map(([, , title]) => title)], rows);
+  return `Medians for 2 KB jobs, 64 at a time, each synced to disk, on ${machine.description}.\n\n${table}`;
 }
 
 function versionOf(packages: readonly string[]): string {

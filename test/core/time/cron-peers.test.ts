@@ -140,7 +140,7 @@ test("next() agrees with cron-parser on n#k, nL, and leap days", () => {
   fc.assert(property, { numRuns: roundsOf(60) });
 });
 
-test.slow("next() agrees with the cron package, except for two cases in docs/migrate/cron.md", () => {
+test.slow("next() agrees with the cron package, except for two cases in docs/migrate/node-cron.md", () => {
   const newYork = systemZones().get("America/New_York");
   const both = (expression: string, from: string): [ours: string[], theirs: string[]] => {
     const cron = compileCron(expression, { zone: newYork });

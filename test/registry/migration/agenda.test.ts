@@ -165,7 +165,7 @@ test.scenario("saving a unique job again moves it", {
 
 test.scenario("insertOnly runs a job once", {
   quotes: [
-    "| `job.unique(query, { insertOnly: true })` | `{ id }`, which stays taken for 30 days after the job finishes |",
+    "| `job.unique(query, { insertOnly: true })` | `{ id }`, which stays taken for `history.age` after the job finishes |",
   ],
   async peer(context) {
     const { agenda, runJobs } = await open(context);

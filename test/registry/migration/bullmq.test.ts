@@ -327,7 +327,7 @@ test.scenario("a step in the day of the month only narrows the weekday in Kron",
 
 test.scenario("only BullMQ removes a failed job along with a completed one", {
   quotes: [
-    "| `removeOnComplete`, `removeOnFail` | `history: { age }`, of a minute or more. There's no count, and dead jobs stay for at least 30 days |",
+    "| `removeOnComplete`, `removeOnFail` | `history: { age }`, of a minute or more. There's no count, and dead jobs stay longer |",
   ],
   async peer(context) {
     const { queue, runJobs } = open(context);

@@ -2,7 +2,7 @@ import { throws } from "node:assert/strict";
 import { guideSuite, importPeer } from "./guide.ts";
 import { Calls, kronDays, peerDays } from "./timers.ts";
 
-const test = guideSuite("cron");
+const test = guideSuite("cron", "node-cron");
 
 const { CronJob, CronTime } = await importPeer<{
   CronJob: { from(options: object): { fireOnTick(): Promise<void> } };

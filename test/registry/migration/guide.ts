@@ -40,9 +40,9 @@ export interface GuideSuite extends Suite {
   scenario(title: string, scenario: Scenario): void;
 }
 
-/** Creates the suite for `docs/migrate/<page>.md`. */
-export function guideSuite(page: string): GuideSuite {
-  const test = suite(`migrating from ${page}`, 300_000);
+/** Creates the suite for a library that `docs/migrate/<page>.md` covers. */
+export function guideSuite(library: string, page = library): GuideSuite {
+  const test = suite(`migrating from ${library}`, 300_000);
   const text = toPlainText(readGuide(page));
 
   const scenario = (title: string, { quotes, peer, kron, ...expected }: Scenario): void =>

@@ -2,7 +2,7 @@ import { mock } from "node:test";
 import { guideSuite, importPeer, type PeerContext } from "./guide.ts";
 import { Calls, kronDays, noop, toDay } from "./timers.ts";
 
-const test = guideSuite("node-schedule");
+const test = guideSuite("node-schedule", "node-cron");
 
 interface Job {
   reschedule(spec: unknown): void;

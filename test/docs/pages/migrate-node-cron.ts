@@ -1,4 +1,4 @@
-/** Stubs for docs/migrate/node-schedule.md. */
+/** Stubs for docs/migrate/node-cron.md. */
 
 /** Puts the kettle on. */
 export async function makeTea(): Promise<void> {
