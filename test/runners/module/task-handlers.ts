@@ -29,6 +29,15 @@ export function spin({ payload }: RunContext<string | undefined>): never {
   for (;;);
 }
 
+/** Returns its payload, unless that tells it to crash or hang. */
+export function misbehave({ payload, log }: RunContext<number | "exit" | "kill" | "spin">): unknown {
+  log.info(String(payload));
+  if (payload === "exit") process.exit(1);
+  if (payload === "kill") process.kill(process.pid, "SIGKILL");
+  while (typeof payload === "string");
+  return payload;
+}
+
 export const tokenOf = ({ fencingToken }: RunContext): number => fencingToken;
 
 /** The first attempt creates the file named by the payload, and returns once it's aborted. */

@@ -1,12 +1,14 @@
 /** Tasks that run in a thread or process. `modes.integration.test.ts` has the scenario for every deployment mode. */
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { clusterTokenName, httpFileName } from "../../../src/host/storage/service-files.ts";
+import type { Middleware } from "../../../src/runners/middleware.ts";
 import { createTestKron, runTask } from "../../../src/testing.ts";
 import { KronProcess } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
@@ -49,6 +51,74 @@ for (const isolate of ["thread", "process"] as const) {
     await kron.shutdown();
   });
 }
+
+for (const [isolate, crash] of [
+  ["thread", "exit"],
+  ["process", "kill"],
+] as const) {
+  test(`in a prefetched backlog, a crash or a timeout only costs its own job an attempt, in a ${isolate}`, async () => {
+    const kron = createKron();
+    const task = kron.task("work", { module, export: "misbehave", isolate, concurrency: 2 });
+    await kron.start();
+    const faults = new Map([
+      [150, { payload: crash, code: "KRON_RUNNER_LOST" }],
+      [250, { payload: "spin", code: "KRON_RUN_TIMEOUT" }],
+    ]);
+
+    const jobs = await Promise.all(
+      Array.from({ length: 400 }, (_, n) => {
+        const payload = faults.get(n)?.payload ?? n;
+        return task.enqueue(payload, { retry: { maxAttempts: 1 }, ...(payload === "spin" && { timeout: 200 }) });
+      }),
+    );
+    for (const [n, job] of jobs.entries()) {
+      const { result, error } = await job.finished();
+      assert.strictEqual(result ?? error?.code, faults.get(n)?.code ?? n);
+    }
+    await kron.shutdown();
+  });
+
+  test(`a reused ${isolate}'s output is handled in its own attempt's async context`, async () => {
+    const storage = new AsyncLocalStorage<unknown>();
+    const seen: unknown[] = [];
+    const middleware: Middleware = (context, next) => {
+      Object.assign(context, { log: { info: (text: string) => seen.push([text, storage.getStore()]) } });
+      return storage.run(context.payload, next);
+    };
+    const kron = createKron({ middleware: [middleware] });
+    const task = kron.task("work", { module, export: "misbehave", isolate, concurrency: 1 });
+    await kron.start();
+
+    const payloads = [1, 2, 3];
+    await Promise.all(payloads.map(async (n) => (await task.enqueue(n)).result()));
+    assert.deepEqual(
+      seen,
+      payloads.map((n) => [String(n), n]),
+    );
+    await kron.shutdown();
+  });
+}
+
+test("a module gets the payload and the signal as middleware left them", async () => {
+  const marker = createMarkerPath();
+  const controller = new AbortController();
+  const middleware: Middleware = (context, next) => {
+    if (context.task === "changed") (context.payload as number[]).push(2);
+    else Object.assign(context, { payload: marker, signal: controller.signal });
+    return next();
+  };
+  const kron = createKron({ middleware: [middleware] });
+  const changed = kron.task("changed", { module, export: "echo" });
+  const replaced = kron.task("replaced", { module, export: "returnEarly" });
+  await kron.start();
+  assert.deepEqual(await (await changed.enqueue([1])).result(), [1, 2]);
+
+  const job = await replaced.enqueue("ignored");
+  await untilStarted(marker);
+  controller.abort(new Error("Enough"));
+  assert.strictEqual(await job.result(), "partial");
+  await kron.shutdown();
+});
 
 for (const [isolate, crash] of [
   ["thread", "leak"],
