@@ -37,6 +37,8 @@ async function checkOrder(seed: number, isAttached: boolean, oneAtATime?: QueueL
     if (priority === 0) started.push(timerId);
     return rig.sleep(random.chance(0.01) ? 2 * maxPrefetchWaitMs : random.int(1, 3));
   };
+  // With a concurrency of 1, only a queue with a single lane prefetches.
+  const tasks = seed % 2 === 0 ? ["work"] : ["work", "sibling"];
   const limits = oneAtATime ?? random.pick([{ concurrency }, { globalConcurrency: 1_000 }]);
   (app ?? rig).task("work", work, limits, ["work", "sibling"]);
   (app ?? rig).task("sibling", work);
@@ -53,7 +55,7 @@ async function checkOrder(seed: number, isAttached: boolean, oneAtATime?: QueueL
   const enqueueSome = (): void => {
     for (let count = random.int(1, concurrency); count > 0; count--) {
       const options = random.chance(0.05) ? random.pick([{ retry: false }, { heartbeat }]) : {};
-      enqueued.push(enqueue({ ...options, task: random.pick(["work", "sibling"]) }));
+      enqueued.push(enqueue({ ...options, task: random.pick(tasks) }));
     }
   };
 
