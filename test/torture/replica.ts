@@ -16,6 +16,7 @@ import { checkPayloads, churnPayloads, payloadTenant } from "../support/payload-
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
+import { PoolJobs } from "./pool-jobs.ts";
 import { randomOptions } from "./random-options.ts";
 import { checkReminders, defineReminders, runReminders } from "./reminders.ts";
 import { type Change, onceRate, type RequestFact } from "./replica-checker.ts";
@@ -124,6 +125,7 @@ for (const tenant of tenants) {
   if (!shouldDrain) void timersFor(tenant).schedule("tick", { ...options, task: "work" });
 }
 defineReminders(kron);
+const poolJobs = new PoolJobs(kron, `${dataDir}-pool.log`);
 const racer = new Racer(kron, new Ledger(ledger), new Seeded(seed + 1));
 const workflows = new Workflows(kron, seed + 3);
 const sequencer =
@@ -142,6 +144,7 @@ else {
   void workflows.run(200, () => kron.state === "running");
   void churnPayloads(kron.tenant(payloadTenant), { from: seed }, () => kron.state === "running");
   void sequencer?.run();
+  void poolJobs.run(name, new Seeded(seed + 5));
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
   if (url !== undefined) void repeat(maybeCheckpoint);
@@ -340,6 +343,7 @@ async function drain(): Promise<void> {
   }
   await checkPayloads(kron.tenant(payloadTenant));
   if (url !== undefined) await checkReminders(kron);
+  await poolJobs.drain({ mayRollBack: url !== undefined });
   await workflows.drain();
   await racer.drain();
   await sequencer?.drain();
