@@ -1,7 +1,7 @@
 /** Orders one attempt's saves of its cursor and steps. */
 
 import { encodeCursor } from "../core/model/runs/cursor.ts";
-import { encodeLedger, type Ledger, type LedgerEntry } from "../core/model/runs/ledger.ts";
+import { encodeLedger, type LedgerEntry, type Save } from "../core/model/runs/ledger.ts";
 import { unwritableCodes } from "../core/model/runs/ledger-save.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { codeOf } from "../primitives/errors.ts";
@@ -24,6 +24,7 @@ export function encodeHandlerCursor(cursor: unknown): EncodedValue {
 interface Batch {
   cursor: EncodedValue | undefined;
   readonly entries: LedgerEntry[];
+  report?: Save["report"];
   readonly saved: Deferred;
 }
 
@@ -44,10 +45,11 @@ export class LedgerSaver {
   }
 
   /** Resolves once these entries, and this cursor or a later one, are durable. */
-  save({ cursor, entries }: Ledger): Promise<void> {
+  save({ cursor, entries, report }: Save): Promise<void> {
     this.#next ??= { cursor, entries: [], saved: deferred() };
     this.#next.cursor = cursor ?? this.#next.cursor;
     this.#next.entries.push(...entries);
+    if (report !== undefined) this.#next.report = { ...report, tries: report.tries ?? this.#next.report?.tries };
 
     const { saved } = this.#next;
     if (this.#sending === undefined) void this.#sendAll();
@@ -62,8 +64,8 @@ export class LedgerSaver {
 
   async #sendAll(): Promise<void> {
     while (this.#next !== undefined) {
-      const { cursor, entries, saved } = this.#next;
-      const save = cursor !== undefined && entries.length === 0 ? cursor : encodeLedger({ cursor, entries });
+      const { cursor, entries, report, saved } = this.#next;
+      const save = cursor !== undefined && entries.length === 0 ? cursor : encodeLedger({ cursor, entries, report });
       this.#next = undefined;
       this.#sending = saved;
       await this.#sendWhenWritable(save).then(saved.resolve, saved.reject);

@@ -6,6 +6,7 @@
 
 import { lookupId, splitScopedId, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
 import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
+import { mayHaveInvoked } from "../../core/model/runs/trace.ts";
 import type { State } from "../../core/state/state.ts";
 import { asBuffer } from "../../core/values/built-ins.ts";
 import { hashOfId, RowIndex } from "./row-index.ts";
@@ -70,7 +71,8 @@ export class ChildFinder {
     if (!isOnlyRow) return true;
 
     const row = await this.#readRow(evicted?.lastRow ?? timers.lastRow.get(timerIndex as number));
-    return row === undefined || (row.detail?.calls ?? row.detail?.ledger ?? row.detail?.keyRun) !== undefined;
+    const { calls, ledger, keyRun, trace } = row?.detail ?? {};
+    return row === undefined || (calls ?? ledger ?? keyRun) !== undefined || mayHaveInvoked(trace);
   }
 
   /** A request may have reused its ID. */

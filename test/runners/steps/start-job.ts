@@ -1,9 +1,14 @@
 import type { Callback, Middleware, TaskOptions } from "../../../src/index.ts";
-import { createTestKron } from "../../../src/testing.ts";
+import { createTestKron, type VirtualClock } from "../../../src/testing.ts";
 
 /** Enqueues one job, with the ID "job", on a virtual clock. */
-export async function startJob(handler: Callback, options: TaskOptions = {}, middleware: Middleware[] = []) {
-  const kron = await createTestKron({ logger: false, middleware });
+export async function startJob(
+  handler: Callback,
+  options: TaskOptions = {},
+  middleware: Middleware[] = [],
+  clock?: VirtualClock,
+) {
+  const kron = await createTestKron({ logger: false, middleware, clock });
   /** Each line's level and message. */
   const lines: string[] = [];
   let progressCount = 0;

@@ -132,6 +132,14 @@ export function excusedCountsOf({ attempt, interruptions }: Run): RunMetadata {
   };
 }
 
+/** Returns how long the run's attempts have taken, not counting one that's running. */
+export function workedUsOf({ metadata, failures, attempt, state }: Run): number {
+  if (metadata?.workedUs !== undefined) return metadata.workedUs;
+
+  const ended = failures?.list().filter((failure) => state !== "running" || failure.attempt < attempt) ?? [];
+  return ended.reduce((sum, { durationUs }) => sum + durationUs, 0);
+}
+
 /** Returns the highest attempt number the run may reach, barring further interruptions or progress. */
 export function attemptLimitOf(run: Run, { maxAttempts }: RetryPolicy): number {
   return run.attempt - chargedAttemptsOf(run) + maxAttempts;

@@ -1,0 +1,108 @@
+/** The part of `apply` that adds a running attempt's saves to its ledger. */
+
+import { traceFormat } from "../model/format.ts";
+import { fieldsOf, type RunLedgerSaved } from "../model/record.ts";
+import {
+  decodeLedger,
+  decodeSave,
+  encodeLedger,
+  hasAdvanced,
+  hasSteps,
+  isOnlyReport,
+  isWithinLimits,
+  type Save,
+  timed,
+  withSave,
+} from "../model/runs/ledger.ts";
+import { savedKinds } from "../model/runs/parse-ledger.ts";
+import { excusedCountsOf, type Run } from "../model/runs/run.ts";
+import type { ResumePoint } from "../model/runs/run-details.ts";
+import { isValidLoggedLedger, maxFormat6LedgerBytes } from "../older-formats/ledgers.ts";
+import { hasOldRule } from "../older-formats/rules.ts";
+import type { State } from "../state/state.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
+import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { bytesToEnd } from "./apply-children.ts";
+import { keepTimerPayload } from "./apply-restart.ts";
+import { staleToken } from "./apply-run.ts";
+import { invalidLedger, keepIfReplaced } from "./apply-steps.ts";
+import { applyReport } from "./apply-trace.ts";
+
+/** Applies `RUN_LEDGER_SAVED`. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
+export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): Accepted | Rejection {
+  const { run: id, token, ledger: bytes, sequence } = fieldsOf(record);
+  const run = state.runs.get(id);
+  if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+
+  const [lastToken, lastSequence] = run.metadata?.lastSave ?? [0, 0];
+  if (sequence !== undefined && token === lastToken && sequence <= lastSequence) return { kind: "accepted" };
+
+  if (hasSteps(bytes) && !isValidLoggedLedger(state, bytes, savedKinds)) return invalidLedger;
+
+  // Copy it, because the record may hold a view of a much larger buffer.
+  const copy = new Uint8Array(bytes) as EncodedValue;
+  const save = saveIn(state.format, copy);
+  const numbered = sequence !== undefined && { lastSave: [token, sequence] as const };
+  if (isOnlyReport(save)) {
+    state.changes.touch(run.timerIndex, run);
+    run.metadata = { ...run.metadata, ...numbered };
+    applyReport(state, atMs, run, save.report);
+    return { kind: "accepted" };
+  }
+
+  const before = decodeLedger(run.metadata?.ledger);
+  const after = withSave(before, save, atMs);
+  const children = run.metadata?.children;
+  const ledger = hasSteps(run.metadata?.ledger) || hasSteps(copy) ? encodeLedger(after) : copy;
+  const hasRoom = hasOldRule(state, "ledgerHasNoCounts")
+    ? ledger.length <= maxFormat6LedgerBytes
+    : isWithinLimits(after.entries, state.format, children && bytesToEnd(children[2].length));
+  if (!hasRoom) return rejected("KRON_LIMIT_REACHED", "the run has too many steps");
+
+  // A handler that saves the same ledger before every crash is still in a crash loop.
+  const isProgress = hasAdvanced(before, after);
+  const resumedFrom = run.attempt > 1 && !hasOldRule(state, "noResumePoints") ? resumePointOf(run) : undefined;
+  const metadata = {
+    ...run.metadata,
+    ledger,
+    ...numbered,
+    ...(isProgress && excusedCountsOf(run)),
+    ...(resumedFrom !== undefined && { resumedFrom }),
+  };
+
+  state.changes.touch(run.timerIndex, run);
+  state.runs.update(run, { metadata });
+  if (hasSteps(copy)) applyReport(state, atMs, run, save.report);
+  if (isProgress) run.progressAtMs = atMs;
+  if (isProgress && resumedFrom && resumedFrom[0] === hashLedger(ledger)) undoProgress(state, run, resumedFrom);
+
+  keepIfReplaced(state, run);
+  keepTimerPayload(state, run);
+  return { kind: "accepted" };
+}
+
+/** Leaves out what earlier formats don't store. */
+function saveIn(format: number, bytes: EncodedValue): Save {
+  const save = decodeSave(bytes);
+  if (format >= traceFormat) return save;
+  return { cursor: save.cursor, entries: save.entries.map((entry) => timed(entry, 0, undefined)) };
+}
+
+/** Returns what a run's attempt started with. */
+function resumePointOf({ metadata, progressAtMs }: Run): ResumePoint {
+  const { resumedFrom, ledger, excusedCount = 0, excusedFailureCount = 0 } = metadata ?? {};
+  if (resumedFrom !== undefined) return resumedFrom;
+
+  return [ledger === undefined ? null : hashLedger(ledger), excusedCount, excusedFailureCount, progressAtMs];
+}
+
+/** An attempt that's back at the ledger that it started with has only repeated its steps, which isn't progress. */
+function undoProgress(state: State, run: Run, [, excusedCount, excusedFailureCount, progressAtMs]: ResumePoint): void {
+  state.runs.update(run, { metadata: { ...run.metadata, excusedCount, excusedFailureCount } });
+  run.progressAtMs = progressAtMs;
+}
+
+/** 32-bit FNV-1a, which saves keeping a second ledger. Snapshots store it, so it must never change. */
+function hashLedger(ledger: EncodedValue): number {
+  return ledger.reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), 0x811c9dc5);
+}

@@ -1,0 +1,96 @@
+/** Turns a run's ledger, and the wait that it's in, into rows of its trace. */
+
+import { decodeValue, type EncodedValue } from "../../values/encoded-value.ts";
+import { type Children, childrenOf, progressOfCall } from "./children.ts";
+import { decodeLedger, EntryKind, entryFields, isRound, type LedgerEntry, roundOf } from "./ledger.ts";
+import { isLoggedError } from "./logged-error.ts";
+import { isValidValue } from "./parse-ledger.ts";
+import type { Run } from "./run.ts";
+import { type StepError, toStepError } from "./step-report.ts";
+import type { RowType, TraceRow } from "./trace.ts";
+
+/** The limits on what `keepStepResults` keeps: each result or value, and those of one round. */
+const maxResultBytes = 64 * 1024;
+export const maxRoundResultBytes = 256 * 1024;
+
+const typesByKind: Readonly<Partial<Record<EntryKind, RowType>>> = {
+  [EntryKind.STEP]: "step",
+  [EntryKind.FAILURE]: "failure",
+  [EntryKind.SLEEP]: "sleep",
+  [EntryKind.RECEIVED]: "received",
+  [EntryKind.TIMEOUT]: "timeout",
+  [EntryKind.CHILDREN]: "children",
+  [EntryKind.SIGNAL]: "signal",
+  [EntryKind.REWIND]: "restart",
+};
+
+/** Returns the rows of a ledger, oldest first. The latest results get the room. */
+export function rowsOfLedger(ledger: EncodedValue | undefined, keepsResults = false): TraceRow[] {
+  const { entries } = decodeLedger(ledger);
+  const round = roundOf(entries);
+  const shown = entries.filter((entry) => entry[0] in typesByKind && !isRound(entry));
+
+  let room = maxRoundResultBytes;
+  const keep = (result: EncodedValue | undefined): TraceRow["result"] => {
+    if (result === undefined || result.length > Math.min(room, maxResultBytes)) return result?.length;
+    room -= result.length;
+    return result;
+  };
+
+  const toRow = (entry: LedgerEntry): TraceRow => {
+    const { kind, name, atMs, durationMs } = entryFields(entry);
+    const call = childrenOf(entry);
+    return {
+      type: typesByKind[kind] as RowType,
+      name,
+      round,
+      startedAtMs: Math.max(0, atMs - (durationMs ?? 0)),
+      durationMs,
+      result: keepsResults ? keep(resultOf(entry)) : undefined,
+      error: kind === EntryKind.FAILURE ? storedErrorOf(entry) : undefined,
+      children: call && progressOfCall(call),
+    };
+  };
+  return shown.reverse().map(toRow).reverse();
+}
+
+/** Returns the rows of a run's ledger that aren't in its trace yet, and one for the wait that it's in. */
+export function currentRowsOf({ metadata, progressAtMs, retryAtMs }: Run, nowMs: number): TraceRow[] {
+  const { ledger, keepsResults, trace, waitKey, children } = metadata ?? {};
+  const rows = rowsOfLedger(ledger, keepsResults).slice(trace?.copiedCount);
+  const since = (startedAtMs: number, endMs: number) => ({ startedAtMs, durationMs: Math.max(0, endMs - startedAtMs) });
+
+  if (children !== undefined) {
+    const [name, prefix, outcomes] = children;
+    const call: Children = [prefix, 0, outcomes, 0];
+    return rows.map((row) =>
+      row.children && row.name === name
+        ? { ...row, ...since(row.startedAtMs, nowMs), children: progressOfCall(call) }
+        : row,
+    );
+  }
+  if (waitKey === undefined || waitKey[0] === EntryKind.CHILDREN) return rows;
+
+  // `beginWait` set `progressAtMs`, unless an older export left it out.
+  const [kind, name] = waitKey;
+  const times = since(progressAtMs || Math.min(nowMs, retryAtMs), nowMs);
+  const round = roundOf(decodeLedger(ledger).entries);
+  return [...rows, { type: kind === EntryKind.SLEEP ? "sleeping" : "waiting", name, round, ...times }];
+}
+
+function resultOf(entry: LedgerEntry): EncodedValue | undefined {
+  const { kind, value } = entryFields(entry);
+  if (kind === EntryKind.SIGNAL) return value;
+  return kind === EntryKind.STEP ? storedValueOf(entry) : undefined;
+}
+
+/** Returns the first half of a `StepValue`. Any worker may have stored it. */
+function storedValueOf(entry: LedgerEntry): EncodedValue | undefined {
+  const pair = decodeValue(entryFields(entry).value);
+  return Array.isArray(pair) && isValidValue(pair[0], Number.POSITIVE_INFINITY) ? pair[0] : undefined;
+}
+
+function storedErrorOf(entry: LedgerEntry): StepError | undefined {
+  const pair = decodeValue(storedValueOf(entry));
+  return Array.isArray(pair) && isLoggedError(pair[0]) ? toStepError(pair[0]) : undefined;
+}

@@ -1,0 +1,18 @@
+/** The steps of a running attempt that have no stored outcome, as it last reported them. See `step-report.ts`. */
+
+import { decodeLedger, EntryKind, isStep, type LedgerEntry } from "./ledger.ts";
+import type { Run } from "./run.ts";
+import { decodeRows, type TraceRow } from "./trace.ts";
+
+/** Leaves out the steps that have ended since the report. */
+export function openTriesOf({ metadata }: Run): TraceRow[] {
+  if (metadata?.tries === undefined) return [];
+
+  const ended = endedNamesOf(decodeLedger(metadata.ledger).entries);
+  return decodeRows(metadata.tries).filter(({ name }) => !ended.has(name));
+}
+
+/** Steps and calls share their names. */
+export function endedNamesOf(entries: readonly LedgerEntry[]): ReadonlySet<string> {
+  return new Set(entries.filter((entry) => isStep(entry) || entry[0] === EntryKind.CHILDREN).map(([, name]) => name));
+}
