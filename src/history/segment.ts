@@ -18,7 +18,10 @@ import {
   type Header,
   headerBytes,
   mayMatch,
+  newerTermsBit,
   readHeader,
+  readOutcomes,
+  requiredTermsOf,
   type Summary,
   writeHeader,
 } from "./summary.ts";
@@ -123,7 +126,9 @@ export class SegmentReader {
   choose(blocks: readonly StoredBlock[], filter: BlockFilter): StoredBlock[] {
     // Keep a block whose terms couldn't be read, so that it's searched or reported as damaged.
     const hasTerms = (block: StoredBlock): boolean =>
-      filter.terms.every((term) => this.termsOf(block).includes(term) || block.terms === undefined);
+      requiredTermsOf(block.header, filter).every(
+        (term) => this.termsOf(block).includes(term) || block.terms === undefined,
+      );
     return blocks.filter((block) => mayMatch(block.header, filter) && hasTerms(block));
   }
 
@@ -141,6 +146,13 @@ export class SegmentReader {
     if (crc32(table, 0, table.length) !== trailer.checksum) return this.choose(this.scan(), filter);
 
     numbers ??= Array.from({ length: table.length / tableRowBytes }, (_, number) => number);
+    const isOlder = (number: number): boolean => (readOutcomes(table, number * tableRowBytes) & newerTermsBit) === 0;
+    for (const term of filter.newerTerms) {
+      const found = this.#blocksWith(trailer, term);
+      if (found === undefined) return this.choose(this.scan(), filter);
+      numbers = numbers.filter((number) => found.has(number) || isOlder(number));
+    }
+
     return numbers
       .map((number) => number * tableRowBytes)
       .map((at) => ({ header: readHeader(table, at) as Header, at: table.readUInt32LE(at + headerBytes) }))

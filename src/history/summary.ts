@@ -20,7 +20,7 @@ export type Series = (typeof seriesNames)[number];
 export interface Summary {
   readonly series: Series;
   readonly rows: number;
-  /** A bit for each outcome code that's present, plus `overlapBit`. */
+  /** A bit for each outcome code that's present, plus `overlapBit` and `newerTermsBit`. */
   readonly outcomes: number;
   readonly firstSeq: number;
   readonly lastSeq: number;
@@ -40,10 +40,13 @@ export interface Summary {
 
 /** Set in `Summary.outcomes` if some rows are in two blocks, which makes `Summary.rows` too high. See `Archive`. */
 export const overlapBit = 1 << 8;
+/** Set in a block's `outcomes` if it has terms for groups and errors, which blocks from before format 8 lack. */
+export const newerTermsBit = 1 << 9;
+const allOutcomes = 0xff;
 
 /** Whether every row with this summary is a success. */
 export function hasOnlySuccesses({ outcomes }: Summary): boolean {
-  return (outcomes & ~overlapBit) === 1 << outcomeCode("SUCCEEDED");
+  return (outcomes & allOutcomes) === 1 << outcomeCode("SUCCEEDED");
 }
 
 /** Merges two summaries. `older` must have the older rows. */
@@ -85,6 +88,11 @@ const floatsAt = wordsAt + 4 * words.length;
 
 export const headerBytes = floatsAt + 8 * floats.length + 4;
 
+/** Reads only the `outcomes` of a header that's known to be intact. */
+export function readOutcomes(bytes: Buffer, at: number): number {
+  return bytes.readUInt16LE(at + 6);
+}
+
 /** Writes `header` into `target` at offset `at`. */
 export function writeHeader(header: Header, target: Buffer, at: number): void {
   target.write(magics[header.kind], at, "latin1");
@@ -111,7 +119,7 @@ export function readHeader(bytes: Buffer, at = 0): Header | undefined {
   return {
     kind,
     series,
-    outcomes: view.getUint16(at + 6, true),
+    outcomes: readOutcomes(bytes, at),
     checksum: word(0),
     count: word(1),
     offset: word(2),
@@ -128,7 +136,7 @@ export function readHeader(bytes: Buffer, at = 0): Header | undefined {
 }
 
 /** The kinds of strings that are hashed into terms. */
-export const TermKind = { id: 1, tenant: 2, task: 3, tag: 4 } as const;
+export const TermKind = { id: 1, tenant: 2, task: 3, tag: 4, group: 5, error: 6 } as const;
 
 /** Hashes `bytes[from, to)` into a term: FNV-1a with a final mixing step, as a signed 32-bit integer. */
 export function termOfBytes(kind: number, bytes: DataView, from: number, to: number): number {
@@ -142,10 +150,15 @@ function termOf(kind: number, text: string): number {
   return termOfBytes(kind, bytes, 0, writeUtf8(text, bytes, 0));
 }
 
+/** The term of a block in which some row has a failed attempt. */
+export const errorTerm = termOf(TermKind.error, "");
+
 /** The part of a filter that can rule out whole blocks. */
 export interface BlockFilter {
   /** A block must contain all of these. */
   readonly terms: readonly number[];
+  /** And these, if it has `newerTermsBit`. */
+  readonly newerTerms: readonly number[];
   /** A bit mask, as in `Summary`. */
   readonly outcomes: number;
   readonly run: number | undefined;
@@ -157,7 +170,7 @@ export interface BlockFilter {
 
 /** Derives the block-level filter from a row filter. */
 export function blockFilterOf(filter: HistoryFilter): BlockFilter {
-  const { timerId, tenant, task, tags = [], outcomes, run } = filter;
+  const { timerId, tenant, task, group, tags = [], hasError, outcomes, run } = filter;
   const { sinceMs = 0, beforeMs = Number.MAX_SAFE_INTEGER, below = Number.MAX_SAFE_INTEGER, above = 0 } = filter;
 
   const terms = tags.map((tag) => termOf(TermKind.tag, tag));
@@ -165,8 +178,16 @@ export function blockFilterOf(filter: HistoryFilter): BlockFilter {
   if (task !== undefined) terms.push(termOf(TermKind.task, task));
   if (typeof tenant === "string") terms.push(termOf(TermKind.tenant, tenant));
 
-  const mask = outcomes?.reduce((bits, outcome) => bits | (1 << outcomeCode(outcome)), 0) ?? 0xff;
-  return { terms, outcomes: mask, run, sinceMs, beforeMs, below, above };
+  const newerTerms = group === undefined ? [] : [termOf(TermKind.group, group)];
+  if (hasError === true) newerTerms.push(errorTerm);
+
+  const mask = outcomes?.reduce((bits, outcome) => bits | (1 << outcomeCode(outcome)), 0) ?? allOutcomes;
+  return { terms, newerTerms, outcomes: mask, run, sinceMs, beforeMs, below, above };
+}
+
+/** Returns the terms that a block must have to match. */
+export function requiredTermsOf({ outcomes }: Summary, { terms, newerTerms }: BlockFilter): readonly number[] {
+  return newerTerms.length === 0 || (outcomes & newerTermsBit) === 0 ? terms : [...terms, ...newerTerms];
 }
 
 /** Whether rows with this summary might match, ignoring terms. */

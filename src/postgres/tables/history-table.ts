@@ -12,7 +12,14 @@
 
 import type { Archive, ScannedBlock } from "../../history/archive.ts";
 import { type Block, termsOf } from "../../history/block.ts";
-import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../../history/summary.ts";
+import {
+  type BlockFilter,
+  newerTermsBit,
+  overlapBit,
+  type Series,
+  type Summary,
+  seriesNames,
+} from "../../history/summary.ts";
 import type { PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Query, throwStoreError } from "../database.ts";
@@ -51,10 +58,11 @@ export class HistoryTable implements Archive {
   }
 
   async *find(series: Series, filter: BlockFilter): AsyncGenerator<ScannedBlock, void> {
-    const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
+    const { terms, newerTerms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
     const text = `select first_seq, last_seq, min_ms, block ${this.#fromSql} where series = $1 and last_seq < $2 and last_seq > $3
       and first_seq < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
-      ${terms.map(mayHaveTermSql).join(" ")} order by last_seq desc limit $9`;
+      ${terms.map(mayHaveTermSql).join(" ")}
+      and (outcomes & ${newerTermsBit} = 0 or true ${newerTerms.map(mayHaveTermSql).join(" ")}) order by last_seq desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
 
     let before = Number.MAX_SAFE_INTEGER;
