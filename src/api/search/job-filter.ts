@@ -26,24 +26,16 @@ import { hasTags } from "../../core/model/tags.ts";
 import { isOneTimeSchedule } from "../../core/model/timers/definition.ts";
 import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import type { State } from "../../core/state/state.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
 import type { SearchFilter } from "../../core/views/search-syntax.ts";
-import {
-  currentRunOf,
-  isFinishedState,
-  lastErrorOf,
-  pinnedRunOf,
-  type TimerStatus,
-} from "../../core/views/timer-status.ts";
+import { isFinishedState, lastErrorOf, pinnedRunOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
-import type { Engine } from "../../engine/engine.ts";
 import { currentRowOf } from "../../engine/retention/evicted-timers.ts";
 import { liveStatusOf, timerStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueryContext } from "../shared/query-context.ts";
-import { type ScanOptions, scanTimers } from "../shared/scan-timers.ts";
+import { type ScanOptions, scanTimers, visitTimers } from "../shared/scan-timers.ts";
 import {
   type FinishedTimerJob,
   findLastRows,
@@ -52,6 +44,7 @@ import {
   type LiveTimerJob,
   liveJobsOf,
 } from "../shared/timer-jobs.ts";
+import { type JobOwner, type JobSelection, jobIndexOf, type PageWindow } from "./job-index.ts";
 import { Matcher, parseSearchFilter } from "./search.ts";
 
 /** The conditions that select jobs. Without `tenant`, all tenants match. */
@@ -92,7 +85,14 @@ interface Selection
   readonly timerIds: readonly string[] | undefined;
 }
 
-export class JobMatcher {
+const countedTerms: ReadonlySet<string> = new Set(["task", "state", "outcome"]);
+
+export interface JobScanOptions extends ScanOptions {
+  /** Lets the scan skip the jobs that can't be on this page. It may still visit some of them. */
+  readonly page?: PageWindow | undefined;
+}
+
+export class JobMatcher implements JobSelection {
   /** The states that can match. */
   readonly states: readonly TimerState[];
   /** The tenant-scoped IDs that can match, or undefined if any can. */
@@ -100,6 +100,9 @@ export class JobMatcher {
   /** Whether it has any conditions besides the IDs, `state`, queue, and tenant. */
   readonly hasTerms: boolean;
   readonly selectsByStateOrTime: boolean;
+  readonly group: string | undefined;
+  /** Whether `states` and `covers` are its only conditions, which are the ones that counts are kept by. */
+  readonly isCountable: boolean;
   readonly #context: QueryContext;
   readonly #scope: Scope;
   readonly #omitsEnqueued: boolean;
@@ -167,6 +170,9 @@ export class JobMatcher {
     this.ids = ids;
     this.hasTerms = Object.keys(terms.filter).length > 0 || timer !== undefined;
     this.selectsByStateOrTime = selectsByStateOrTime;
+    this.group = terms.filter.group;
+    this.isCountable =
+      (ids ?? timerIds) === undefined && Object.keys(terms.filter).every((name) => countedTerms.has(name));
     this.#context = context;
     this.#scope = scope;
     this.#omitsEnqueued = !includesEnqueued && scope === "timers";
@@ -174,6 +180,12 @@ export class JobMatcher {
     this.#timerIds = timerIds;
     this.#hasTimerJobs = scope === "jobs" && timer !== "";
     this.#terms = terms;
+  }
+
+  /** Whether the tenant, task, and queue conditions allow this owner's jobs. */
+  covers({ task, tenant, isRecurring = false }: JobOwner): boolean {
+    if (task !== (this.#terms.filter.task ?? task) || (isRecurring && !this.#hasTimerJobs)) return false;
+    return this.#covers(task, tenant, false);
   }
 
   /** Returns the status of a timer or one-time job that's in memory, if it meets every condition besides `ids`. */
@@ -207,36 +219,62 @@ export class JobMatcher {
   }
 
   /** Visits each match in memory, like `scanTimers`. */
-  async scan(visit: Visit, options: ScanOptions = {}): Promise<void> {
+  async scan(visit: Visit, { page, ...options }: JobScanOptions = {}): Promise<void> {
     const { engine } = this.#context;
-    const { state, clock } = engine;
-    const nowMs = clock.nowMs();
-
-    const checkTimerJobs = (jobs: readonly LiveTimerJob[]) => {
-      const matches = jobs.filter((job) => this.matchesTimerJob(job));
-      return matches.length === 0 ? undefined : visitEach(matches, visit);
-    };
-    const check = (timerIndex: number) => {
-      const status = this.match(timerIndex, nowMs);
-      if (status !== undefined) return visit(timerIndex, status);
-
-      const hasJobs = this.#hasTimerJobs && !state.isJob(timerIndex);
-      return hasJobs && this.ids === undefined ? checkTimerJobs(liveJobsOf(engine, timerIndex, nowMs)) : undefined;
-    };
+    const { state } = engine;
+    const { ids } = this;
+    const check = this.#createCheck(visit);
+    if (ids !== undefined) return this.#scanIds(ids, visit, check);
 
     // Checking text may decode a large payload, and a fingerprint parses an error.
     const { text, fingerprint } = this.#terms.filter;
+    const scanOptions = { isCheap: (text ?? fingerprint) === undefined, ...options };
+    if (this.#scope === "timers") await scanTimers(state, check, scanOptions);
+    else await visitTimers(state, this.#findCandidates(page), check, scanOptions);
+  }
 
-    if (this.ids === undefined)
-      await scanTimers(state, check, { isCheap: (text ?? fingerprint) === undefined, ...options });
+  /** Like `scan`, for only these timers. */
+  async scanSome(timerIndexes: Iterable<number>, visit: Visit, signal?: AbortSignal): Promise<void> {
+    await visitTimers(this.#context.engine.state, timerIndexes, this.#createCheck(visit), { signal, isCheap: true });
+  }
 
+  #findCandidates(page: PageWindow | undefined): Iterable<number | undefined> {
+    const { engine } = this.#context;
+    if (this.#timerIds !== undefined) return this.#timerIds.map((id) => engine.state.timers.indexOf(id));
+
+    const index = jobIndexOf(engine.state);
+    return page === undefined ? index.find(engine, this) : index.findPage(engine, this, page);
+  }
+
+  /** Returns a function that visits a timer or job if it matches, or else those of its jobs that do. */
+  #createCheck(visit: Visit): (timerIndex: number) => Promise<void> | void {
+    const { engine } = this.#context;
+    const nowMs = engine.clock.nowMs();
+    const hasTimerJobs = this.#hasTimerJobs && this.ids === undefined && !this.states.every(isFinishedState);
+
+    return (timerIndex) => {
+      const status = this.match(timerIndex, nowMs);
+      if (status !== undefined) return visit(timerIndex, status);
+      if (!hasTimerJobs || engine.state.isJob(timerIndex)) return undefined;
+      return this.#visitTimerJobs(liveJobsOf(engine, timerIndex, nowMs), visit);
+    };
+  }
+
+  #visitTimerJobs(jobs: readonly LiveTimerJob[], visit: Visit): Promise<void> | undefined {
+    const matches = jobs.filter((job) => this.matchesTimerJob(job));
+    return matches.length === 0 ? undefined : visitEach(matches, visit);
+  }
+
+  async #scanIds(ids: readonly string[], visit: Visit, check: (timerIndex: number) => unknown): Promise<void> {
+    const { engine } = this.#context;
+    const { state } = engine;
     const timeSlice = new TimeSlice(systemClock());
     const missing: string[] = [];
-    for (const id of this.ids ?? []) {
+    for (const id of ids) {
       const timerIndex = state.timers.indexOf(id);
       const timerJob = findLiveJob(engine, id);
       if (timerIndex !== undefined) await check(timerIndex);
-      else if (timerJob !== undefined) await checkTimerJobs([timerJob]);
+      else if (timerJob !== undefined) await this.#visitTimerJobs([timerJob], visit);
       else if (!this.#timerJobRows.has(id)) missing.push(id);
       if (timeSlice.isOver) await timeSlice.next();
     }
@@ -348,8 +386,7 @@ export class JobMatcher {
     if (!this.hasTerms) return job;
 
     // Reading the detail inflates the block's body, which holds all of its payloads.
-    const { text, error, fingerprint } = this.#terms.filter;
-    const readsErrors = (text ?? error ?? fingerprint) !== undefined;
+    const readsErrors = !row.isFirstTry && (this.#terms.needsError || this.#terms.filter.text !== undefined);
     const detail = readsErrors ? { failures: row.detail?.failures?.slice(-1) ?? [] } : undefined;
     const searchable = { timerId: jobIdOfRow(row), task: row.task, group: row.group, tags: row.tags, detail };
     return this.#terms.matchesText(searchable, () => current.payload) ? job : undefined;
@@ -397,7 +434,7 @@ export class JobMatcher {
     if ((filter.prefix ?? filter.text ?? filter.error ?? filter.fingerprint) === undefined) return true;
 
     const error = timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex);
-    if (!error && (filter.error || filter.fingerprint)) return false;
+    if (!error && this.#terms.needsError) return false;
 
     const timerId = timerJob?.id ?? state.timers.ids.read(timerIndex);
     const searchable = {
@@ -408,7 +445,7 @@ export class JobMatcher {
       detail: error && { failures: [{ error }] },
     };
     const run = timerJob?.run ?? pinnedRunOf(state, timerIndex);
-    return this.#terms.matchesText(searchable, () => run?.payload ?? state.timers.payloads.get(timerIndex));
+    return this.#terms.matchesText(searchable, () => run?.payload ?? state.timers.payloads.peek(timerIndex));
   }
 }
 
@@ -458,42 +495,4 @@ function statesIn({ state = [], outcome = [] }: SearchFilter): readonly TimerSta
     ...state.flatMap((each): readonly JobState[] => (each === "finished" ? finishedStates : [each])),
     ...outcome.map((each) => finishedStateOf(statusAfter(each))),
   ];
-}
-
-/** A job's place in its list. Lower sorts first. */
-export type Position = readonly [first: number, second: number, rank: number, timerIndex: number];
-
-/** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
-export function positionOf(
-  { state: engineState, scheduler }: Engine,
-  timerIndex: number,
-  [state, atMs]: TimerStatus,
-  timerJob?: LiveTimerJob,
-): Position {
-  if (isFinishedState(state)) return finishedPosition(engineState.timers.lastRow.get(timerIndex));
-  const rank = rankOf(engineState, timerIndex, timerJob);
-  if (state !== "waiting") return [0, atMs, rank, timerIndex];
-
-  // A reopened run gets its original place in line.
-  const hasRun = timerJob === undefined && engineState.timers.liveRuns.get(timerIndex) > 0;
-  const run = hasRun ? currentRunOf(engineState, timerIndex) : timerJob?.run;
-  const placeMs = run?.isManual && run.state !== "retrying" ? run.scheduledAtMs : atMs;
-  return [scheduler.router.priorityOf(timerIndex), placeMs, rank, timerIndex];
-}
-
-/** Returns the number of the record that requested a job. An occurrence that hasn't started has none yet. */
-export function rankOf({ timers }: State, timerIndex: number, timerJob: LiveTimerJob | undefined): number {
-  return timerJob === undefined ? timers.rank.get(timerIndex) : (timerJob.run?.id ?? Number.MAX_SAFE_INTEGER);
-}
-
-/**
- * Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted.
- */
-export function finishedPosition(seq: number): Position {
-  return [-seq, 0, 0, 0];
-}
-
-/** Orders positions, as for `Array.sort`. */
-export function comparePositions(a: Position, b: Position): number {
-  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3];
 }

@@ -197,6 +197,8 @@ export class Matcher {
   readonly run: number | undefined;
   readonly #text: readonly string[];
   readonly #error: readonly string[];
+  /** By word. */
+  readonly #prefilters: ReadonlyMap<string, ReturnType<typeof createBytePrefilter>>;
 
   constructor(filter: SearchFilter, tenant: TenantScope) {
     const { id, runId, text = [], error } = filter;
@@ -207,6 +209,12 @@ export class Matcher {
     this.run = runId === undefined ? undefined : parseRunId(runId);
     this.#text = text.map((word) => word.toLowerCase());
     this.#error = error === undefined ? [] : [error.toLowerCase()];
+    this.#prefilters = new Map(this.#text.map((word) => [word, createBytePrefilter([word])]));
+  }
+
+  /** Whether only an item with a failed attempt can match. */
+  get needsError(): boolean {
+    return (this.filter.error ?? this.filter.fingerprint) !== undefined;
   }
 
   get #wantsAll(): boolean {
@@ -232,13 +240,15 @@ export class Matcher {
 
   /** Returns the conditions that can be pushed down to the history. */
   historyFilter(): HistoryFilter {
-    const { task, tags, outcome, since, until } = this.filter;
+    const { task, group, tags, outcome, since, until } = this.filter;
     return {
       tenant: this.tenant,
       timerId: this.timerId,
       run: this.run,
       task,
+      group,
       tags,
+      hasError: this.needsError,
       outcomes: this.wants("finished") ? undefined : outcome,
       sinceMs: since,
       beforeMs: until,
@@ -280,7 +290,10 @@ export class Matcher {
     if (missing.length === 0) return true;
 
     // The payload comes last, because it may be large and on disk.
-    const payload = decodeValue(readPayload());
+    const bytes = readPayload();
+    if (bytes === undefined || missing.some((word) => this.#prefilters.get(word)?.(bytes) === false)) return false;
+
+    const payload = decodeValue(bytes);
     return missing.every((word) => containsWord(payload, word));
   }
 }
@@ -317,6 +330,10 @@ class UnfinishedSearch {
 
   candidatesOf(timerIndex: number): readonly Candidate[] {
     const { timers, runs } = this.#engine.state;
+    const { group = timers.groups.get(timerIndex) } = this.#matcher.filter;
+    const hasNoError = this.#matcher.needsError && timers.liveRuns.get(timerIndex) === 0;
+    if (hasNoError || timers.groups.get(timerIndex) !== group) return [];
+
     const live = runs.ofTimer(timerIndex).map((run) => ({ timerIndex, run }));
     const isDue = timers.nextAtMs.get(timerIndex) !== 0 && !isFinishedStatus(timers.status.get(timerIndex));
     return isDue ? [{ timerIndex, run: undefined }, ...live.reverse()] : live.reverse();
@@ -433,7 +450,7 @@ function finishedItem(row: FinishedRun): SearchItem {
 }
 
 function itemOf(
-  { timerId, tags, task }: SearchableFields,
+  { timerId, tags, task, group }: SearchableFields,
   more: { [Name in keyof SearchItem]?: SearchItem[Name] | undefined },
 ): SearchItem {
   const item = {
@@ -441,6 +458,7 @@ function itemOf(
     tenant: tenantOf(timerId),
     tags: [...tags],
     task,
+    group,
     ...more,
   };
   return omitUndefined(item) as unknown as SearchItem;

@@ -44,6 +44,26 @@ export async function scanTimers(
   return scanMs + clock.monotonicMs() - fromMs;
 }
 
+/** Like `scanTimers`, for some of them. Undefined stands for work that found none, after which it may be time to yield. */
+export async function visitTimers(
+  { timers }: State,
+  timerIndexes: Iterable<number | undefined>,
+  visit: (timerIndex: number) => unknown,
+  { signal, clock = systemClock(), isCheap = false }: ScanOptions = {},
+): Promise<void> {
+  const timeSlice = new TimeSlice(clock);
+  let count = 0;
+
+  for (const timerIndex of timerIndexes) {
+    const pending = timerIndex !== undefined && timers.has(timerIndex) ? visit(timerIndex) : undefined;
+    if (pending instanceof Promise) await pending;
+    if ((isCheap && timerIndex !== undefined && ++count % cheapVisitsPerCheck !== 0) || !timeSlice.isOver) continue;
+
+    await timeSlice.next();
+    signal?.throwIfAborted();
+  }
+}
+
 /** Whether the timer has an unfinished run or may still become due. */
 export function isAlive({ timers }: State, timerIndex: number): boolean {
   return !isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0;

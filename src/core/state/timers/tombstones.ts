@@ -139,6 +139,8 @@ export class Tombstones {
   timerJobRevision = 0;
   /** How many removed jobs may have had a dead run. It isn't stored, and only invalidates cached counts. */
   removedFailureCount = 0;
+  /** Told of each tombstone that's added or removed, so that counts can be refreshed later. It must not read the state. */
+  observer: ((tombstone: Tombstone, isRemoval: boolean) => void) | undefined;
   /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
@@ -511,6 +513,7 @@ export class Tombstones {
       return;
     }
 
+    this.observer?.(tombstone, isRemoval(tombstone));
     const state = stateOfTombstone(tombstone);
     if (tombstone.rowCount === 0) {
       this.timerJobCounts[state] += delta;

@@ -1,0 +1,175 @@
+/** The spans of history rows that `EvictedCounts` has counted for one state, and their totals. */
+
+import { getOrCreate } from "../../primitives/maps.ts";
+import type { JobOwner } from "../search/job-index.ts";
+
+/** The rows with sequence numbers in (above, through]. */
+export interface RowSpan {
+  readonly above: number;
+  readonly through: number;
+}
+
+export interface OwnerCount extends JobOwner {
+  readonly key: string;
+  count: number;
+}
+
+interface CountedSpan extends RowSpan {
+  readonly size: number;
+  /** When it was counted, and the last moment before one of its jobs expires. */
+  readonly countedAtMs: number;
+  readonly keptThroughMs: number;
+  /** The totals that it's part of, and its share of each. */
+  readonly owners: readonly OwnerCount[];
+  readonly counts: readonly number[];
+}
+
+/** The lowest and highest rows that have changed during a read. */
+interface ChangedRows {
+  min: number;
+  max: number;
+}
+
+/** Forgetting a span costs the next count a read of about this many jobs. */
+const jobsPerSpan = 1_024;
+
+/** A span that's being read, from its newest row down. */
+export class SpanDraft {
+  readonly through: number;
+  /** `seenCount` is how many of an owner's jobs the caller has already counted elsewhere. */
+  readonly cells = new Map<string, OwnerCount & { seenCount: number }>();
+  size = 0;
+  keptThroughMs = Number.POSITIVE_INFINITY;
+
+  constructor(through: number) {
+    this.through = through;
+  }
+
+  get isFull(): boolean {
+    return this.size >= jobsPerSpan;
+  }
+}
+
+export class CountedSpans {
+  /** Oldest first. They never overlap. */
+  #spans: CountedSpan[] = [];
+  readonly #totals = new Map<string, OwnerCount>();
+  readonly #watchers = new Set<ChangedRows>();
+
+  totals(): Iterable<Readonly<OwnerCount>> {
+    return this.#totals.values();
+  }
+
+  /** Returns what the spans leave out of the first `rowCount` rows, newest first. */
+  findGaps(rowCount: number): RowSpan[] {
+    const gaps: RowSpan[] = [];
+    let above = 0;
+    for (const span of this.#spans) {
+      if (span.above > above) gaps.push({ above, through: span.above });
+      above = span.through;
+    }
+    if (rowCount > above) gaps.push({ above, through: rowCount });
+    return gaps.reverse();
+  }
+
+  /** Call before a read, and pass the result to `add`, and finally to `unwatch`. */
+  watch(): ChangedRows {
+    const changed = { min: Number.POSITIVE_INFINITY, max: 0 };
+    this.#watchers.add(changed);
+    return changed;
+  }
+
+  unwatch(changed: ChangedRows): void {
+    this.#watchers.delete(changed);
+  }
+
+  /** Keeps a span, unless it has changed since it was read, or another read got there first. */
+  add({ through, cells, size, keptThroughMs }: SpanDraft, above: number, changed: ChangedRows, nowMs: number): void {
+    const at = this.#indexOf(above + 1);
+    const hasChanged = changed.min <= through && changed.max > above;
+    if (above >= through || hasChanged || (this.#spans[at]?.above ?? through) < through) return;
+
+    const owners = Array.from(cells.values(), ({ key, task, tenant, isRecurring = false, count }) => {
+      const total = getOrCreate(this.#totals, key, () => ({ key, task, tenant, isRecurring, count: 0 }));
+      total.count += count;
+      return total;
+    });
+    const counts = Array.from(cells.values(), ({ count }) => count);
+    this.#spans.splice(at, 0, { above, through, size, countedAtMs: nowMs, keptThroughMs, owners, counts });
+
+    this.#mergeWithNext(at);
+    this.#mergeWithNext(at - 1);
+  }
+
+  forgetRow(row: number): void {
+    for (const changed of this.#watchers) {
+      changed.min = Math.min(changed.min, row);
+      changed.max = Math.max(changed.max, row);
+    }
+
+    const at = this.#indexOf(row);
+    const span = this.#spans[at];
+    if (span === undefined || span.above >= row) return;
+    this.#spans.splice(at, 1);
+    this.#subtract(span);
+  }
+
+  /** Also discards the reads in progress. */
+  forget(isOutdated: (span: CountedSpan) => boolean): void {
+    for (const changed of this.#watchers) Object.assign(changed, { min: 0, max: Number.POSITIVE_INFINITY });
+    this.#drop(isOutdated);
+  }
+
+  /** If the clock has been set back, jobs that had expired may be listed again. */
+  forgetExpired(nowMs: number): void {
+    this.#drop(({ countedAtMs, keptThroughMs }) => nowMs < countedAtMs || nowMs > keptThroughMs);
+  }
+
+  #drop(isOutdated: (span: CountedSpan) => boolean): void {
+    const outdated = new Set(this.#spans.filter(isOutdated));
+    if (outdated.size === 0) return;
+
+    this.#spans = this.#spans.filter((span) => !outdated.has(span));
+    for (const span of outdated) this.#subtract(span);
+  }
+
+  #subtract({ owners, counts }: CountedSpan): void {
+    for (const [at, total] of owners.entries()) {
+      total.count -= counts[at] as number;
+      if (total.count === 0) this.#totals.delete(total.key);
+    }
+  }
+
+  /** Each count adds a span for the rows since the last one, which may be very few. */
+  #mergeWithNext(at: number): void {
+    const older = this.#spans[at];
+    const newer = this.#spans[at + 1];
+    if (older === undefined || newer?.above !== older.through || older.size + newer.size > jobsPerSpan) return;
+
+    const shares = new Map<OwnerCount, number>();
+    for (const { owners, counts } of [older, newer])
+      for (const [index, owner] of owners.entries())
+        shares.set(owner, (shares.get(owner) ?? 0) + (counts[index] as number));
+
+    this.#spans.splice(at, 2, {
+      above: older.above,
+      through: newer.through,
+      size: older.size + newer.size,
+      countedAtMs: Math.max(older.countedAtMs, newer.countedAtMs),
+      keptThroughMs: Math.min(older.keptThroughMs, newer.keptThroughMs),
+      owners: [...shares.keys()],
+      counts: [...shares.values()],
+    });
+  }
+
+  /** Returns the index of the first span that ends at or after `row`. */
+  #indexOf(row: number): number {
+    let low = 0;
+    for (let high = this.#spans.length; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if ((this.#spans[middle] as CountedSpan).through < row) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}

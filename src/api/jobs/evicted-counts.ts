@@ -1,0 +1,210 @@
+/**
+ * Keeps counts of the finished jobs that are only in the history, by state, tenant, and task.
+ *
+ * A tombstone doesn't know its tenant or task, and a recurring timer's job has none, so a job is counted from its row. The
+ * counts are kept in *spans* of rows, with about a thousand jobs each. A span is forgotten when one of its jobs may have
+ * been evicted, retried, removed, replaced, or pruned, or has expired. A count then only reads the gaps between the spans.
+ */
+
+import { tenantOf } from "../../core/model/ids.ts";
+import { type FinishedRun, type HistorySource, retentionMsOf } from "../../core/model/runs/history.ts";
+import { type FinishedState, finishedStates } from "../../core/model/runs/outcome.ts";
+import { queueKey } from "../../core/policy/queue.ts";
+import { correctedMs } from "../../core/state/clock-corrections.ts";
+import type { State } from "../../core/state/state.ts";
+import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { getOrCreate } from "../../primitives/maps.ts";
+import type { Steps } from "../../system/time-slice.ts";
+import { JobMatcher } from "../search/job-filter.ts";
+import { type AddCount, type JobSelection, jobIndexOf } from "../search/job-index.ts";
+import type { QueryContext } from "../shared/query-context.ts";
+import { CountedSpans, type RowSpan, SpanDraft } from "./counted-spans.ts";
+
+/** What `count` has left for `countGaps`. */
+export interface Gaps {
+  readonly byState: ReadonlyMap<FinishedState, readonly RowSpan[]>;
+  /** The last rows of the finished jobs that were still in memory. They may be evicted before the gaps are read. */
+  readonly rowsInMemory: ReadonlySet<number>;
+}
+
+export interface GapOptions {
+  readonly signal: AbortSignal;
+  /** Asked between batches. What has been read so far is kept for the next call. */
+  readonly shouldStop?: ((state: FinishedState) => boolean) | undefined;
+}
+
+/** Even a call that's out of time reads this many batches, so that each one makes progress. */
+const minBatchCount = 16;
+
+const instances = new WeakMap<State, EvictedCounts>();
+
+/** Returns a state's counts, creating them on the first call. */
+export function evictedCountsOf({ engine: { state }, history }: QueryContext): EvictedCounts {
+  const known = instances.get(state);
+  const counts = known?.history === history ? known : new EvictedCounts(state, history);
+  instances.set(state, counts);
+  return counts;
+}
+
+export class EvictedCounts {
+  readonly history: HistorySource;
+  readonly #state: State;
+  readonly #spans = new Map(finishedStates.map((state) => [state, new CountedSpans()]));
+  /** What the spans have been checked against. */
+  #checked: Pick<HistorySource, "droppedThrough" | "prunedRanges"> &
+    Pick<State, "clockCorrections"> & { ageMs: number };
+  #checkedRecord: number;
+  #hasNewRemovals = false;
+
+  constructor(state: State, history: HistorySource) {
+    this.history = history;
+    this.#state = state;
+    this.#checked = this.#conditions();
+    this.#checkedRecord = state.recordCount;
+
+    state.tombstones.observer = (tombstone, isRemoval) => {
+      // A removal doesn't say which rows it hides.
+      if (isRemoval) this.#hasNewRemovals = true;
+      else this.#forgetJob(tombstone);
+    };
+  }
+
+  /** Forgets the jobs whose IDs a new timer has taken. Their tombstones stay, so nothing else would tell us. */
+  *refresh(engine: Engine): Steps<void> {
+    const { timers, tombstones, recordCount } = this.#state;
+    const hasJobs = tombstones.size > 0 && recordCount > this.#checkedRecord;
+
+    for (const timerIndex of hasJobs ? jobIndexOf(this.#state).findDefinedAfter(engine, this.#checkedRecord) : []) {
+      const tombstone = tombstones.get(timers.ids.read(timerIndex));
+      if (tombstone !== undefined) this.#forgetJob(tombstone);
+      yield;
+    }
+    this.#checkedRecord = Math.max(this.#checkedRecord, recordCount);
+  }
+
+  /** Reports the selected jobs that are in a span. Finish `refresh` first, in the same turn. */
+  count(selection: JobSelection, nowMs: number, add: AddCount): Gaps {
+    const { timers, evictable, historyCount } = this.#state;
+    this.#forgetOutdated();
+
+    const byState = new Map<FinishedState, readonly RowSpan[]>();
+    for (const [state, spans] of this.#spans) {
+      if (!selection.states.includes(state)) continue;
+
+      spans.forgetExpired(nowMs);
+      for (const total of spans.totals()) if (selection.covers(total)) add(total, state, total.count);
+      const gaps = spans.findGaps(historyCount);
+      if (gaps.length > 0) byState.set(state, gaps);
+    }
+
+    const rowsInMemory = new Set<number>();
+    const lowestRow = Math.min(...Array.from(byState.values(), (gaps) => (gaps.at(-1) as RowSpan).above));
+    for (const timerIndex of byState.size > 0 ? evictable.keys() : []) {
+      const row = timers.lastRow.get(timerIndex);
+      if (row > lowestRow && this.#state.isJob(timerIndex)) rowsInMemory.add(row);
+    }
+    return { byState, rowsInMemory };
+  }
+
+  /** Reports the selected jobs in the gaps, and fills those in. Resolves to the states that it didn't finish. */
+  async countGaps(
+    context: QueryContext,
+    selection: JobSelection,
+    { byState, rowsInMemory }: Gaps,
+    add: AddCount,
+    { signal, shouldStop }: GapOptions,
+  ): Promise<FinishedState[]> {
+    if (byState.size === 0) return [];
+    const everything = await JobMatcher.create(context, "jobs", {});
+
+    const countState = async (state: FinishedState, gaps: readonly RowSpan[]): Promise<boolean> => {
+      const spans = this.#spans.get(state) as CountedSpans;
+      let batchCount = 0;
+
+      for (const { above, through } of gaps) {
+        const changes = spans.watch();
+        let draft = new SpanDraft(through);
+        const finishDraft = (draftAbove: number): void => {
+          for (const cell of draft.cells.values())
+            if (selection.covers(cell) && cell.count > cell.seenCount) add(cell, state, cell.count - cell.seenCount);
+          // A damaged file may only be unreadable for now.
+          if (!this.history.isDamaged) spans.add(draft, draftAbove, changes, context.engine.clock.nowMs());
+          draft = new SpanDraft(draftAbove);
+        };
+
+        try {
+          for await (const { jobs, below } of everything.readEvicted([state], { above, below: through + 1 })) {
+            for (const { row } of jobs) this.#addRow(draft, row, rowsInMemory.has(row.seq));
+            signal.throwIfAborted();
+
+            const isStopping = ++batchCount >= minBatchCount && below > above + 1 && shouldStop?.(state) === true;
+            if (isStopping || draft.isFull) finishDraft(below - 1);
+            if (isStopping) return false;
+          }
+          finishDraft(above);
+        } finally {
+          spans.unwatch(changes);
+        }
+      }
+      return true;
+    };
+
+    const unfinished: FinishedState[] = [];
+    for (const [state, gaps] of byState) if (!(await countState(state, gaps))) unfinished.push(state);
+    return unfinished;
+  }
+
+  #addRow(draft: SpanDraft, row: FinishedRun, wasSeen: boolean): void {
+    const { task, isOneShot, finishedAtMs, outcome, ownAgeMs } = row;
+    const tenant = tenantOf(row.timerId);
+    const key = queueKey(tenant, task ?? "") + (isOneShot ? "" : "\n");
+    const cell = getOrCreate(draft.cells, key, () => ({
+      key,
+      task,
+      tenant,
+      isRecurring: !isOneShot,
+      count: 0,
+      seenCount: 0,
+    }));
+    cell.count += 1;
+    cell.seenCount += Number(wasSeen);
+
+    const latestMs = Math.max(finishedAtMs, correctedMs(this.#state.clockCorrections, finishedAtMs));
+    const keptMs = retentionMsOf(outcome === "SUCCEEDED", ownAgeMs, this.history.retention.ageMs);
+    draft.keptThroughMs = Math.min(draft.keptThroughMs, latestMs + keptMs);
+    draft.size += 1;
+  }
+
+  #forgetJob(tombstone: Tombstone): void {
+    this.#spans.get(stateOfTombstone(tombstone))?.forgetRow(tombstone.lastRow);
+  }
+
+  #forgetOutdated(): void {
+    const before = this.#checked;
+    const now = this.#conditions();
+    const hasNewAges = now.ageMs !== before.ageMs || now.clockCorrections !== before.clockCorrections;
+    // Rows are recorded as pruned before they're deleted, and this is replaced afterward.
+    const hasPruned = now.droppedThrough !== before.droppedThrough;
+
+    for (const spans of this.#spans.values()) {
+      if (hasNewAges || this.history.isDamaged) spans.forget(() => true);
+      if (this.#hasNewRemovals) spans.forget(({ owners }) => owners.some(({ isRecurring }) => isRecurring));
+      if (hasPruned && now.prunedRanges !== before.prunedRanges)
+        spans.forget((span) => countPruned(now.prunedRanges, span) !== countPruned(before.prunedRanges, span));
+    }
+
+    this.#hasNewRemovals = false;
+    this.#checked = hasPruned ? now : { ...now, prunedRanges: before.prunedRanges };
+  }
+
+  #conditions() {
+    const { droppedThrough, prunedRanges, retention } = this.history;
+    return { droppedThrough, prunedRanges, ageMs: retention.ageMs, clockCorrections: this.#state.clockCorrections };
+  }
+}
+
+function countPruned(ranges: HistorySource["prunedRanges"], { above, through }: RowSpan): number {
+  const overlaps = ranges.map(({ firstSeq, lastSeq }) => Math.min(lastSeq, through) - Math.max(firstSeq - 1, above));
+  return overlaps.reduce((sum, overlap) => sum + Math.max(0, overlap), 0);
+}

@@ -1,0 +1,460 @@
+/**
+ * Finds and counts the jobs in memory without looking at each one, at five bytes a job.
+ *
+ * A job's state, and its owner (its task and tenant), are kept in columns beside the timer table. A *zone* summarizes 512
+ * adjacent timers: for each state, the range of positions that its jobs have in a list. Jobs that are enqueued together
+ * sit together, so a page at any depth opens a zone or two. At worst, it reads the columns from end to end.
+ *
+ * A change only erases a timer's entry and its zone. The next query makes them again, so it pays for what has changed
+ * since the last one, and the scheduler pays for neither. Whatever the log alone can't place stays *unindexed*, and is a
+ * candidate for every query: running jobs, which may only be prefetched, and recurring timers that have a job.
+ */
+
+import { type JobState, jobStates } from "../../contract/results/job-views.ts";
+import type { Tenant } from "../../core/model/ids.ts";
+import { queueKey } from "../../core/policy/queue.ts";
+import { byteColumn, floatColumn, wordColumn } from "../../core/state/column.ts";
+import type { State } from "../../core/state/state.ts";
+import { isFinishedState, statusOf, type TimerStatus } from "../../core/views/timer-status.ts";
+import type { TimerState } from "../../core/views/views.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { stableHash } from "../../primitives/hash.ts";
+import { getOrCreate } from "../../primitives/maps.ts";
+import type { Steps } from "../../system/time-slice.ts";
+import { comparePositions, finishedPosition, mixedPosition, type Position, placeMsOf } from "./job-position.ts";
+import { type Bounds, type JobRange, Zone, zoneSize } from "./job-zone.ts";
+
+/** What counts are kept by, besides the state. */
+export interface JobOwner {
+  readonly task: string | undefined;
+  readonly tenant: Tenant;
+  /** Whether recurring timers created the jobs. */
+  readonly isRecurring?: boolean;
+}
+
+/** The conditions that the index can check. */
+export interface JobSelection {
+  readonly states: readonly TimerState[];
+  readonly group: string | undefined;
+  covers(owner: JobOwner): boolean;
+}
+
+/** The order of a list. */
+export interface ListOrder {
+  readonly states: readonly TimerState[];
+  readonly isReversed: boolean;
+}
+
+/** The part of a list that a page may come from. */
+export interface PageWindow extends ListOrder {
+  readonly after: Position | undefined;
+  /** Returns the last position that can still be on the page, once it's full. */
+  cutoff(): Position | undefined;
+}
+
+export type AddCount = (owner: JobOwner, state: JobState, count: number) => void;
+
+interface Owner extends JobOwner {
+  readonly key: string;
+  readonly number: number;
+  /** Stands for it in a range's `ownerBits`. Several owners may share one. */
+  readonly bit: number;
+  /** Its indexed jobs, by state code. Code 0 has the total. */
+  readonly counts: number[];
+}
+
+/** A selection in the index's own terms. */
+interface Sieve {
+  /** The bits of the owners that it leaves out. */
+  readonly otherBits: number;
+  wants(range: JobRange): boolean;
+  /** Whether an indexed job is selected. */
+  has(timerIndex: number): boolean;
+}
+
+const unindexed = 0;
+const stateCodes = Object.fromEntries(jobStates.map((state, at) => [state, at + 1])) as Record<JobState, number>;
+
+const instances = new WeakMap<State, JobIndex>();
+
+/** Returns a state's index, creating it on the first call. */
+export function jobIndexOf(state: State): JobIndex {
+  return getOrCreate(instances, state, () => new JobIndex(state));
+}
+
+/** The generators yield timer indexes, or undefined after work that found none. The state may change at any `yield`. */
+export class JobIndex {
+  /** Takes the place of `Changes.observer`, which the index uses. */
+  onChange: ((timerIndex: number) => void) | undefined;
+  readonly #state: State;
+  readonly #stateCodes = byteColumn();
+  readonly #ownerNumbers = wordColumn();
+  /** `placeMsOf` minus `nextAtMs`. That's usually 0, which takes no memory. */
+  readonly #placeOffsets = floatColumn();
+  readonly #owners: (Owner | undefined)[] = [];
+  readonly #ownersByKey = new Map<string, Owner>();
+  readonly #freeNumbers: number[] = [];
+  #zones: (Zone | undefined)[] = [];
+  /** What the zones' priorities came from. */
+  #priorities: { readonly defaults: Engine["taskDefaults"]; readonly changeCount: number } | undefined;
+
+  constructor(state: State) {
+    this.#state = state;
+    state.changes.observer = (timerIndex) => {
+      this.#delete(timerIndex);
+      this.onChange?.(timerIndex);
+    };
+  }
+
+  /** Indexes a one-time job, unless it has to stay unindexed. Queries do this as needed, so calling it is optional. */
+  add(timerIndex: number, { task, tenant }: JobOwner, status: TimerStatus): void {
+    const { timers } = this.#state;
+    const [state] = status;
+    this.#delete(timerIndex);
+    if (state === "running" || timers.liveRuns.get(timerIndex) > 1) return;
+
+    const key = queueKey(tenant, task ?? "");
+    const owner = this.#ownersByKey.get(key) ?? this.#addOwner(key, task, tenant);
+    const code = stateCodes[state];
+    (owner.counts[0] as number) += 1;
+    (owner.counts[code] as number) += 1;
+
+    this.#stateCodes.set(timerIndex, code);
+    this.#ownerNumbers.set(timerIndex, owner.number);
+    if (isFinishedState(state)) return;
+    this.#placeOffsets.set(timerIndex, placeMsOf(this.#state, timerIndex, status) - timers.nextAtMs.get(timerIndex));
+  }
+
+  /** Yields every timer that may be or have a selected job, in ascending order. */
+  *find(engine: Engine, selection: JobSelection): Generator<number | undefined, void> {
+    yield* this.refresh(engine) as Generator<undefined, void>;
+    const sieve = this.#sieveOf(selection, selection.states);
+
+    for (let number = 0; number < this.#zoneCount; number++) {
+      const nowMs = engine.clock.nowMs();
+      const zone = this.#zoneAt(engine, number, nowMs);
+      if (!zone.ranges.some(sieve.wants)) {
+        yield* zone.unindexed;
+        continue;
+      }
+
+      for (let timerIndex = zone.from; timerIndex < zone.from + zoneSize; timerIndex++) {
+        const isIndexed = this.#stateCodes.get(timerIndex) !== unindexed;
+        if (isIndexed ? sieve.has(timerIndex) : this.#hasJobFromMs(timerIndex) <= nowMs) yield timerIndex;
+      }
+      yield undefined;
+    }
+  }
+
+  /** Like `find`, but starts with the zones at the front of the page, and stops once the rest are past its end. */
+  *findPage(engine: Engine, selection: JobSelection, page: PageWindow): Generator<number | undefined, void> {
+    yield* this.refresh(engine) as Generator<undefined, void>;
+    const nowMs = engine.clock.nowMs();
+    const zones = this.#zonesAt(engine, nowMs);
+    const sieve = this.#sieveOf(selection, page.states);
+
+    const { after } = page;
+    const sign = page.isReversed ? -1 : 1;
+    const isBehind = (position: Position): boolean =>
+      after !== undefined && sign * comparePositions(position, after) <= 0;
+    const isPastEnd = (position: Position): boolean => sign * comparePositions(position, page.cutoff() ?? position) > 0;
+    const ahead = sortedBoundsOf(zones, sieve, page).filter(({ last }) => !isBehind(last));
+
+    for (const zone of zones) if (zone.unindexed.size > 0) yield* zone.unindexed;
+
+    const opened = new Set<Zone>();
+    for (const { zone, range, first } of ahead) {
+      if (isPastEnd(first)) return;
+      if (opened.has(zone)) continue;
+      opened.add(zone);
+
+      // Newer jobs tend to have higher indexes, and meeting the page's jobs first rules out the rest.
+      const isNewestFirst = page.states.length > 1 || isFinishedState(range.state);
+      const isDescending = isNewestFirst !== page.isReversed;
+      const positionOf = this.#createPositions(engine, page);
+
+      for (let step = 0; step < zoneSize; step++) {
+        const timerIndex = zone.from + (isDescending ? zoneSize - 1 - step : step);
+        const isIndexed = this.#stateCodes.get(timerIndex) !== unindexed;
+        if (isIndexed ? !sieve.has(timerIndex) : this.#hasJobFromMs(timerIndex) > nowMs) continue;
+        if (zone.unindexed.has(timerIndex)) continue;
+
+        const position = isIndexed ? positionOf(timerIndex) : undefined;
+        if (position === undefined || !(isBehind(position) || isPastEnd(position))) yield timerIndex;
+      }
+      yield undefined;
+    }
+  }
+
+  /** Brings the zones up to date. The methods below do that too, but all at once. */
+  *refresh(engine: Engine): Steps<void> {
+    let nowMs = engine.clock.nowMs();
+    for (let number = 0; number < this.#zoneCount; number++) {
+      const before = this.#zones[number];
+      if (this.#zoneAt(engine, number, nowMs) === before) continue;
+      yield;
+      nowMs = engine.clock.nowMs();
+    }
+  }
+
+  /** Reports the selected jobs that are indexed, whatever their group, and returns the timers that aren't indexed. */
+  count(engine: Engine, selection: JobSelection, add: AddCount): number[] {
+    const others = this.findUnindexed(engine);
+    const states = jobStates.filter((state) => selection.states.includes(state));
+
+    for (const owner of this.#ownersByKey.values()) {
+      for (const state of selection.covers(owner) ? states : []) {
+        const count = owner.counts[stateCodes[state]] as number;
+        if (count > 0) add(owner, state, count);
+      }
+    }
+    return others;
+  }
+
+  findUnindexed(engine: Engine): number[] {
+    const found: number[] = [];
+    for (const zone of this.#zonesAt(engine, engine.clock.nowMs()))
+      if (zone.unindexed.size > 0) found.push(...zone.unindexed);
+    return found;
+  }
+
+  /**
+   * Skips up to `offset` unfinished jobs at the front of a list that isn't reversed, a zone at a time. `others` are the
+   * positions of its unindexed jobs. Returns how many it skipped, and the cursor for the rest.
+   */
+  skip(
+    engine: Engine,
+    selection: JobSelection,
+    offset: number,
+    others: readonly Position[],
+  ): { readonly count: number; readonly after: Position } | undefined {
+    const order = { states: selection.states, isReversed: false };
+    const zones = this.#zonesAt(engine, engine.clock.nowMs());
+    const sieve = this.#sieveOf(selection, selection.states);
+    const positionOf = this.#createPositions(engine, order);
+
+    const countOf = ({ zone, range, last }: Bounds, after?: Position): number => {
+      const isWhole = after === undefined || comparePositions(last, after) <= 0;
+      if (isWhole && (range.ownerBits & sieve.otherBits) === 0) return range.count;
+
+      let count = 0;
+      for (let timerIndex = zone.from; timerIndex < zone.from + zoneSize; timerIndex++) {
+        if (this.#stateCodes.get(timerIndex) !== stateCodes[range.state] || !sieve.has(timerIndex)) continue;
+        if (
+          range.state === "waiting" &&
+          zone.rangeOf("waiting", engine.scheduler.router.priorityOf(timerIndex)) !== range
+        )
+          continue;
+        if (isWhole || comparePositions(positionOf(timerIndex), after) <= 0) count += 1;
+      }
+      return count;
+    };
+
+    // Whatever comes before a range's first position is in an earlier range.
+    const passed: Bounds[] = [];
+    let atMost = others.length;
+    for (const bounds of sortedBoundsOf(zones, sieve, order)) {
+      if (atMost > offset || isFinishedState(bounds.range.state) || passed.length === maxSkippedRanges) break;
+      passed.push(bounds);
+      atMost += countOf(bounds);
+    }
+
+    const next = passed.pop()?.first;
+    if (next === undefined) return undefined;
+    const after: Position = [next[0], next[1], next[2], next[3] - 1];
+    const otherCount = others.filter((position) => comparePositions(position, after) <= 0).length;
+    return { count: passed.reduce((sum, bounds) => sum + countOf(bounds, after), otherCount), after };
+  }
+
+  /** Yields the timers that were created or redefined after this record. */
+  *findDefinedAfter(engine: Engine, record: number): Generator<number, void> {
+    const { revision } = this.#state.timers;
+    for (const { from, maxRevision } of this.#zonesAt(engine, engine.clock.nowMs())) {
+      for (let timerIndex = from; maxRevision > record && timerIndex < from + zoneSize; timerIndex++)
+        if (revision.get(timerIndex) > record) yield timerIndex;
+    }
+  }
+
+  #delete(timerIndex: number): void {
+    const zoneNumber = Math.floor(timerIndex / zoneSize);
+    if (zoneNumber < this.#zones.length) this.#zones[zoneNumber] = undefined;
+
+    const code = this.#stateCodes.get(timerIndex);
+    if (code === unindexed) return;
+    this.#stateCodes.set(timerIndex, unindexed);
+
+    const { counts, key, number } = this.#ownerOf(timerIndex);
+    (counts[code] as number) -= 1;
+    if (--(counts[0] as number) > 0) return;
+    this.#ownersByKey.delete(key);
+    this.#owners[number] = undefined;
+    this.#freeNumbers.push(number);
+  }
+
+  #addOwner(key: string, task: string | undefined, tenant: Tenant): Owner {
+    const number = this.#freeNumbers.pop() ?? this.#owners.length;
+    const counts = new Array<number>(jobStates.length + 1).fill(0);
+    const owner = { task, tenant, key, number, bit: 1 << (stableHash(key) % 30), counts };
+    this.#owners[number] = owner;
+    this.#ownersByKey.set(key, owner);
+    return owner;
+  }
+
+  #ownerOf(timerIndex: number): Owner {
+    return this.#owners[this.#ownerNumbers.get(timerIndex)] as Owner;
+  }
+
+  #stateOf(timerIndex: number): JobState | undefined {
+    const code = this.#stateCodes.get(timerIndex);
+    return code === unindexed ? undefined : jobStates[code - 1];
+  }
+
+  #placeMsOf(timerIndex: number): number {
+    return this.#state.timers.nextAtMs.get(timerIndex) + this.#placeOffsets.get(timerIndex);
+  }
+
+  /** Returns the time from which an unindexed timer may be a job or have one. */
+  #hasJobFromMs(timerIndex: number): number {
+    const { timers } = this.#state;
+    if (!timers.has(timerIndex)) return Number.POSITIVE_INFINITY;
+    if (timers.liveRuns.get(timerIndex) > 0 || this.#state.isJob(timerIndex)) return 0;
+    return timers.nextAtMs.get(timerIndex) || Number.POSITIVE_INFINITY;
+  }
+
+  get #zoneCount(): number {
+    return Math.ceil(this.#state.timers.indexCount / zoneSize);
+  }
+
+  #zonesAt(engine: Engine, nowMs: number): Zone[] {
+    const zones: Zone[] = [];
+    for (let number = 0; number < this.#zoneCount; number++) zones.push(this.#zoneAt(engine, number, nowMs));
+    return zones;
+  }
+
+  #zoneAt(engine: Engine, number: number, nowMs: number): Zone {
+    const { taskDefaults: defaults } = engine;
+    if (this.#priorities?.defaults !== defaults || this.#priorities.changeCount !== defaults.priorityChangeCount) {
+      this.#priorities = { defaults, changeCount: defaults.priorityChangeCount };
+      this.#zones = [];
+    }
+
+    const known = this.#zones[number];
+    if (known?.isValidAt(nowMs)) return known;
+
+    const zone = this.#summarize(engine, number * zoneSize, nowMs);
+    while (this.#zones.length < number) this.#zones.push(undefined);
+    this.#zones[number] = zone;
+    return zone;
+  }
+
+  #summarize(engine: Engine, from: number, nowMs: number): Zone {
+    const { timers } = this.#state;
+    const zone = new Zone(from, nowMs);
+    const priorityOf = createPriorities(engine);
+
+    for (let timerIndex = from; timerIndex < from + zoneSize; timerIndex++) {
+      const state = this.#currentStateOf(timerIndex, nowMs);
+      zone.maxRevision = Math.max(zone.maxRevision, timers.revision.get(timerIndex));
+      if (state === undefined) {
+        zone.addUnindexed(timerIndex, this.#hasJobFromMs(timerIndex));
+        continue;
+      }
+
+      const { bit } = this.#ownerOf(timerIndex);
+      const priority = state === "waiting" ? priorityOf(timerIndex) : 0;
+      if (isFinishedState(state)) zone.add(state, bit, priority, 0, timers.lastRow.get(timerIndex));
+      else zone.add(state, bit, priority, this.#placeMsOf(timerIndex), timers.rank.get(timerIndex));
+    }
+    return zone;
+  }
+
+  /** Indexes a job again if it has changed, or the clock has passed its due time in either direction. */
+  #currentStateOf(timerIndex: number, nowMs: number): JobState | undefined {
+    const known = this.#stateOf(timerIndex);
+    const isTimed = known === "waiting" || known === "scheduled" || known === "retrying";
+    if (known !== undefined && (!isTimed || this.#placeMsOf(timerIndex) <= nowMs === (known === "waiting")))
+      return known;
+
+    const state = this.#state;
+    if (!state.timers.has(timerIndex) || !state.isJob(timerIndex)) return undefined;
+
+    const { target, notification } = state.definitionOf(timerIndex);
+    const task = target.kind === "task" ? target.task : undefined;
+    // Such a notification is only listed by its ID.
+    if (task === undefined && notification !== undefined) return undefined;
+
+    this.add(timerIndex, { task, tenant: state.timers.tenantOf(timerIndex) }, statusOf(state, timerIndex, nowMs));
+    return this.#stateOf(timerIndex);
+  }
+
+  #sieveOf(selection: JobSelection, states: readonly TimerState[]): Sieve {
+    const { groups } = this.#state.timers;
+    const { group } = selection;
+    const isWanted = [false, ...jobStates.map((state) => states.includes(state) && selection.states.includes(state))];
+
+    const known = [...this.#owners];
+    const isCovered = known.map((owner) => owner !== undefined && selection.covers(owner));
+    let coveredBits = 0;
+    let otherBits = 0;
+    for (const { number, bit } of this.#ownersByKey.values()) {
+      if (isCovered[number]) coveredBits |= bit;
+      else otherBits |= bit;
+    }
+    if (group !== undefined && !groups.has(group)) coveredBits = 0;
+
+    return {
+      otherBits,
+      wants: ({ state, ownerBits }) => isWanted[stateCodes[state]] === true && (ownerBits & coveredBits) !== 0,
+      has: (timerIndex) => {
+        if (group !== undefined && groups.get(timerIndex) !== group) return false;
+        if (isWanted[this.#stateCodes.get(timerIndex)] !== true) return false;
+
+        // Its number may have gone to another owner since the query began.
+        const owner = this.#ownerOf(timerIndex);
+        return known[owner.number] === owner ? isCovered[owner.number] === true : selection.covers(owner);
+      },
+    };
+  }
+
+  /** Returns a function that gives an indexed job's position. */
+  #createPositions(engine: Engine, { states }: ListOrder): (timerIndex: number) => Position {
+    const { lastRow, rank } = this.#state.timers;
+    const priorityOf = createPriorities(engine);
+
+    return (timerIndex) => {
+      const state = this.#stateOf(timerIndex) as JobState;
+      if (isFinishedState(state)) return finishedPosition(lastRow.get(timerIndex));
+      if (states.length > 1) return mixedPosition(rank.get(timerIndex), timerIndex);
+
+      const priority = state === "waiting" ? priorityOf(timerIndex) : 0;
+      return [priority, this.#placeMsOf(timerIndex), rank.get(timerIndex), timerIndex];
+    };
+  }
+}
+
+/** Skipping is synchronous, and may have to read each range's columns. */
+const maxSkippedRanges = 2_048;
+
+/** Returns the selected ranges, in the order that they start in a list. */
+function sortedBoundsOf(zones: readonly Zone[], sieve: Sieve, { states, isReversed }: ListOrder): Bounds[] {
+  const found: Bounds[] = [];
+  for (const zone of zones) {
+    for (const range of zone.ranges)
+      if (sieve.wants(range)) found.push(zone.boundsOf(range, states.length > 1, isReversed));
+  }
+  return found.sort((a, b) => (isReversed ? comparePositions(b.first, a.first) : comparePositions(a.first, b.first)));
+}
+
+/** Returns a memoized `priorityOf`. Don't keep it for long, because definitions' numbers are reused. */
+function createPriorities({ state: { timers }, scheduler }: Engine): (timerIndex: number) => number {
+  const byDefinition = new Map<number, number>();
+  return (timerIndex) => {
+    const definition = timers.definition.get(timerIndex);
+    const known = byDefinition.get(definition);
+    if (known !== undefined) return known;
+
+    const priority = scheduler.router.priorityOf(timerIndex);
+    byDefinition.set(definition, priority);
+    return priority;
+  };
+}

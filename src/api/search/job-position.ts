@@ -1,0 +1,58 @@
+/** The order of jobs in a list. A page's cursor is the position of its last job. */
+
+import type { State } from "../../core/state/state.ts";
+import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { LiveTimerJob } from "../shared/timer-jobs.ts";
+
+/** A job's place in its list. Lower sorts first. */
+export type Position = readonly [first: number, second: number, rank: number, timerIndex: number];
+
+/** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
+export function positionOf(
+  { state: engineState, scheduler }: Engine,
+  timerIndex: number,
+  [state, atMs]: TimerStatus,
+  timerJob?: LiveTimerJob,
+): Position {
+  if (isFinishedState(state)) return finishedPosition(engineState.timers.lastRow.get(timerIndex));
+  const rank = rankOf(engineState, timerIndex, timerJob);
+  const priority = state === "waiting" ? scheduler.router.priorityOf(timerIndex) : 0;
+  return [priority, placeMsOf(engineState, timerIndex, [state, atMs], timerJob), rank, timerIndex];
+}
+
+/** Returns the time that an unfinished job is sorted by. A reopened run gets its original place in line. */
+export function placeMsOf(
+  engineState: State,
+  timerIndex: number,
+  [state, atMs]: TimerStatus,
+  timerJob?: LiveTimerJob,
+): number {
+  if (state !== "waiting") return atMs;
+
+  const hasRun = timerJob === undefined && engineState.timers.liveRuns.get(timerIndex) > 0;
+  const run = hasRun ? currentRunOf(engineState, timerIndex) : timerJob?.run;
+  return run?.isManual && run.state !== "retrying" ? run.scheduledAtMs : atMs;
+}
+
+/** Returns an unfinished job's position in a list of several states, which it keeps for as long as it's unfinished. */
+export function mixedPosition(rank: number, timerIndex: number): Position {
+  return [Number.MIN_SAFE_INTEGER, 0, -rank, timerIndex];
+}
+
+/** Returns the number of the record that requested a job. An occurrence that hasn't started has none yet. */
+export function rankOf({ timers }: State, timerIndex: number, timerJob: LiveTimerJob | undefined): number {
+  return timerJob === undefined ? timers.rank.get(timerIndex) : (timerJob.run?.id ?? Number.MAX_SAFE_INTEGER);
+}
+
+/**
+ * Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted.
+ */
+export function finishedPosition(seq: number): Position {
+  return [-seq, 0, 0, 0];
+}
+
+/** Orders positions, as for `Array.sort`. */
+export function comparePositions(a: Position, b: Position): number {
+  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3];
+}

@@ -1,0 +1,110 @@
+/** Summarizes adjacent timers for `JobIndex`, so that a query can rule them out together. */
+
+import type { JobState } from "../../contract/results/job-views.ts";
+import { isFinishedState } from "../../core/views/timer-status.ts";
+import { finishedPosition, mixedPosition, type Position } from "./job-position.ts";
+
+export const zoneSize = 512;
+/** Beyond this many ranges, the waiting jobs of any further priorities share one. */
+const maxRanges = 12;
+
+/** The extremes of what a zone's jobs in one state are sorted by. For finished jobs, the rank is the last row. */
+export class JobRange {
+  readonly state: JobState;
+  /** Undefined if it has several. */
+  readonly priority: number | undefined;
+  count = 0;
+  ownerBits = 0;
+  minPriority = Number.POSITIVE_INFINITY;
+  maxPriority = Number.NEGATIVE_INFINITY;
+  minPlaceMs = Number.POSITIVE_INFINITY;
+  maxPlaceMs = Number.NEGATIVE_INFINITY;
+  minRank = Number.POSITIVE_INFINITY;
+  maxRank = Number.NEGATIVE_INFINITY;
+
+  constructor(state: JobState, priority: number | undefined) {
+    this.state = state;
+    this.priority = priority;
+  }
+}
+
+/** None of a range's jobs comes before `first` in a list, or after `last`. */
+export interface Bounds {
+  readonly zone: Zone;
+  readonly range: JobRange;
+  readonly first: Position;
+  readonly last: Position;
+}
+
+export class Zone {
+  /** Its first timer index. */
+  readonly from: number;
+  readonly ranges: JobRange[] = [];
+  /** The timers that are or have a job that's in none of the ranges. */
+  readonly unindexed = new Set<number>();
+  /** The latest record that created or redefined one of its timers. */
+  maxRevision = 0;
+  readonly #atMs: number;
+  /** Outside of this period, one of its jobs would be in another state, or another timer would have one. */
+  #validFromMs = 0;
+  #validUntilMs = Number.POSITIVE_INFINITY;
+
+  constructor(from: number, atMs: number) {
+    this.from = from;
+    this.#atMs = atMs;
+  }
+
+  isValidAt(nowMs: number): boolean {
+    return nowMs === this.#atMs || (nowMs >= this.#validFromMs && nowMs < this.#validUntilMs);
+  }
+
+  add(state: JobState, ownerBit: number, priority: number, placeMs: number, rank: number): void {
+    if (state === "waiting") this.#validFromMs = Math.max(this.#validFromMs, placeMs);
+    else if (state === "scheduled" || state === "retrying") this.#validUntilMs = Math.min(this.#validUntilMs, placeMs);
+
+    const range = this.rangeOf(state, priority) ?? this.#addRange(state, priority);
+    range.count += 1;
+    range.ownerBits |= ownerBit;
+    range.minPriority = Math.min(range.minPriority, priority);
+    range.maxPriority = Math.max(range.maxPriority, priority);
+    range.minPlaceMs = Math.min(range.minPlaceMs, placeMs);
+    range.maxPlaceMs = Math.max(range.maxPlaceMs, placeMs);
+    range.minRank = Math.min(range.minRank, rank);
+    range.maxRank = Math.max(range.maxRank, rank);
+  }
+
+  addUnindexed(timerIndex: number, hasJobFromMs: number): void {
+    if (hasJobFromMs <= this.#atMs) this.unindexed.add(timerIndex);
+    else this.#validUntilMs = Math.min(this.#validUntilMs, hasJobFromMs);
+  }
+
+  /** Returns the range that has the jobs with this state and priority, if there are any. */
+  rangeOf(state: JobState, priority: number): JobRange | undefined {
+    for (const range of this.ranges)
+      if (range.state === state && (range.priority ?? priority) === priority) return range;
+    return undefined;
+  }
+
+  /** `isMixed` is for a list of several states. */
+  boundsOf(range: JobRange, isMixed: boolean, isReversed: boolean): Bounds {
+    const { state, minRank, maxRank } = range;
+    const to = this.from + zoneSize;
+    const between = (lowest: Position, highest: Position): Bounds =>
+      isReversed
+        ? { zone: this, range, first: highest, last: lowest }
+        : { zone: this, range, first: lowest, last: highest };
+
+    if (isFinishedState(state)) return between(finishedPosition(maxRank), finishedPosition(minRank));
+    if (isMixed) return between(mixedPosition(maxRank, this.from), mixedPosition(minRank, to));
+    return between(
+      [range.minPriority, range.minPlaceMs, minRank, this.from],
+      [range.maxPriority, range.maxPlaceMs, maxRank, to],
+    );
+  }
+
+  #addRange(state: JobState, priority: number): JobRange {
+    const range = new JobRange(state, this.ranges.length < maxRanges ? priority : undefined);
+    this.ranges.push(range);
+    return range;
+  }
+}
