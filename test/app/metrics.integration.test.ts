@@ -43,6 +43,41 @@ test("the last success time of a timer or task survives failures and a restart",
   }
 });
 
+test("has each task's duration, lateness, and failed attempts", async () => {
+  const clock = new VirtualClock(startMs);
+  await using kron = createKron({ clock });
+  const hang = (signal: AbortSignal) => new Promise((_, reject) => signal.addEventListener("abort", reject));
+  kron.task("mail", { maxAttempts: 2 }, fail);
+  kron.task("pdf", { concurrency: 1, timeout: "20s", retry: false }, ({ signal }) => hang(signal));
+  await kron.start();
+  await kron.metrics();
+  await kron.enqueueMany([{ task: "mail" }, { task: "pdf" }, { task: "pdf" }]);
+  await clock.advance("5m");
+
+  const exposition = await kron.metrics();
+  const expected = {
+    'kron_task_failed_attempts_total{task="mail",reason="error"}': 2,
+    'kron_task_failed_attempts_total{task="mail",reason="timeout"}': 0,
+    'kron_task_failed_attempts_total{task="pdf",reason="timeout"}': 2,
+    'kron_task_attempt_seconds_bucket{task="pdf",le="15"}': 0,
+    'kron_task_attempt_seconds_bucket{task="pdf",le="60"}': 2,
+    'kron_task_attempt_seconds_sum{task="pdf"}': 40,
+    'kron_task_lateness_seconds_count{task="mail"}': 1,
+    'kron_task_lateness_seconds_sum{task="pdf"}': 20,
+  };
+  equal(Object.fromEntries(Object.keys(expected).map((name) => [name, seriesValue(exposition, name)])), expected);
+});
+
+test("only 200 tasks have histograms", async () => {
+  await using kron = createKron({ clock: new VirtualClock(startMs) });
+  for (let index = 0; index < 250; index++) kron.task(`task-${index}`, fail);
+  await kron.start();
+
+  const exposition = await kron.metrics();
+  is(exposition.match(/^kron_task_attempt_seconds_count/gm)?.length, 200);
+  is(exposition.match(/^kron_task_failed_attempts_total.*"error"/gm)?.length, 250);
+});
+
 test("counts each task's outcomes since the first scrape, and reports waiting jobs", async () => {
   const clock = new VirtualClock(startMs);
   await using kron = createKron({ clock });

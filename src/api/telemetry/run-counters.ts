@@ -10,11 +10,18 @@ import { outcomeFrom, type Run } from "../../core/model/runs/run.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 
+const failures = {
+  [Kind.RUN_FAILED]: "error",
+  [Kind.RUN_TIMED_OUT]: "timeout",
+  [Kind.RUN_LOST]: "lost",
+  [Kind.RUN_LEASE_EXPIRED]: "lost",
+} as const;
+
 interface TimingListeners {
   /** Receives a scheduled run's start delay in milliseconds, excluding jitter. */
-  readonly onStart: (lateMs: number) => void;
-  /** Receives an attempt's duration in microseconds. */
-  readonly onFinish?: (durationUs: number) => void;
+  readonly onStart: (lateMs: number, run: Run) => void;
+  /** Receives an attempt's duration in microseconds, and how it failed if it did. */
+  readonly onFinish?: (durationUs: number, run: Run, failure?: (typeof failures)[keyof typeof failures]) => void;
 }
 
 /** Cumulative run counts since the instance was created. */
@@ -50,7 +57,7 @@ export class RunCounters {
       case Kind.RUN_SUCCEEDED:
         if (outcome.kind !== "run") break;
         totals.succeeded += 1;
-        this.#listeners.onFinish?.(durationUsOf(record));
+        this.#listeners.onFinish?.(durationUsOf(record), outcome);
         break;
       case Kind.RUN_FAILED:
       case Kind.RUN_TIMED_OUT:
@@ -58,7 +65,7 @@ export class RunCounters {
       case Kind.RUN_LEASE_EXPIRED:
         if (outcome.kind !== "run") break;
         totals.failed += 1;
-        this.#listeners.onFinish?.(durationUsOf(record));
+        this.#listeners.onFinish?.(durationUsOf(record), outcome, failures[record[0]]);
         break;
       case Kind.RUN_MISSED:
         if (outcome.kind === "timer") totals.missed += countOf(record);
@@ -85,7 +92,7 @@ export class RunCounters {
   #countStart(run: Run, atMs: number): void {
     this.totals.started += 1;
     if (run.isManual) return;
-    this.#listeners.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.timerIndex, run.scheduledAtMs));
+    this.#listeners.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.timerIndex, run.scheduledAtMs), run);
   }
 }
 

@@ -5,14 +5,15 @@ import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { Kind, kindName, type LogRecord } from "../../core/model/record.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import { outcomeFrom } from "../../core/model/runs/run.ts";
-import { TenantQuota } from "../../core/policy/fair-share.ts";
+import { outcomeFrom, type Run } from "../../core/model/runs/run.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import { scanTimers } from "../shared/scan-timers.ts";
 import type { ServedRuntime } from "../shared/served-runtime.ts";
+import { Buckets, type Histogram } from "./buckets.ts";
 import { RunCounters } from "./run-counters.ts";
+import { type TaskCounters, TaskStats } from "./task-stats.ts";
 
 export interface ApiStatus {
   /** `/readyz` succeeds only while this is `ready`. */
@@ -70,16 +71,6 @@ export interface TenantStats {
   readonly workersWaiting: number;
 }
 
-/**
- * A non-cumulative histogram. Each count covers the values above the previous bound, up to and including its own. The
- * last count is the overflow.
- */
-export interface Histogram {
-  readonly bounds: readonly number[];
-  readonly counts: readonly number[];
-  readonly sum: number;
-}
-
 export function serverStatus(runtime: ServedRuntime): ApiStatus {
   const { state } = runtime.engine;
   const cluster = runtime.cluster?.()?.view();
@@ -130,13 +121,6 @@ const phaseStates = {
 const latenessBounds = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 3_600];
 const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 900, 3_600, 14_400];
 
-interface TaskCounters {
-  readonly finished: { succeeded: number; dead: number };
-  succeededAtMs: number;
-  diedAtMs: number;
-}
-
-const maxTasks = 10_000;
 const statsByEngine = new WeakMap<Engine, Stats>();
 
 /** Returns the engine's stats. Counting starts with the first call, so it costs nothing if nobody reads them. */
@@ -147,9 +131,7 @@ export function statsOf(runtime: Pick<ServedRuntime, "engine" | "events">): Stat
 /** Collects stats from its creation until its engine stops. */
 export class Stats {
   readonly #runtime: Pick<ServedRuntime, "engine">;
-  readonly #tasks = new Map<string, TaskCounters>();
-  /** Each entry of `#tasks` counts against the tenant that first finished a run of that task. */
-  readonly #taskQuota = new TenantQuota(maxTasks);
+  readonly #tasks = new TaskStats();
   /** Indexed by record kind. Those about enqueued jobs are counted separately. */
   readonly #records: number[] = [];
   readonly #jobRecords: number[] = [];
@@ -161,15 +143,24 @@ export class Stats {
   constructor(runtime: Pick<ServedRuntime, "engine" | "events">) {
     this.#runtime = runtime;
     this.#counters = new RunCounters(runtime.engine.state, {
-      onStart: (lateMs) => this.#lateness.add(Math.max(0, lateMs) / 1_000),
-      onFinish: (durationUs) => this.#attempts.add(durationUs / 1_000_000),
+      onStart: (lateMs, run) => {
+        const seconds = Math.max(0, lateMs) / 1_000;
+        this.#lateness.add(seconds);
+        this.#countersOf(run)?.latenessSeconds.add(seconds);
+      },
+      onFinish: (durationUs, run, failure) => {
+        const counters = this.#countersOf(run);
+        this.#attempts.add(durationUs / 1_000_000);
+        counters?.attemptSeconds.add(durationUs / 1_000_000);
+        if (counters !== undefined && failure !== undefined) counters.failedAttempts[failure] += 1;
+      },
     });
     this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#onRecord(atMs, record, outcome));
   }
 
   /** Returns a task's counters, summed over all tenants. */
   ofTask(task: string): TaskCounters {
-    return this.#tasks.get(task) ?? { finished: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
+    return this.#tasks.read(task);
   }
 
   /** Returns the current gauges and cumulative counters. */
@@ -206,7 +197,7 @@ export class Stats {
   }
 
   #onRecord(atMs: number, record: LogRecord, outcome: Outcome): void {
-    const { phase, scheduler, state } = this.#runtime.engine;
+    const { phase, state } = this.#runtime.engine;
     // This process's next engine shares the event hub but has a different state, so stop listening.
     if (phase === "stopped" || phase === "failed") this.#stop();
     if (outcome.kind === "rejected" || phase === "stopped" || phase === "failed") return;
@@ -224,15 +215,17 @@ export class Stats {
     this.#counters.add(atMs, record, outcome);
 
     const isFinished = outcome.kind === "run" && (outcomeFrom(record, outcome) ?? "CANCELLED") !== "CANCELLED";
-    if (!isFinished) return;
-    const task = scheduler.router.taskOf(outcome.timerIndex);
-    if (task === undefined) return;
+    const counters = isFinished ? this.#countersOf(outcome) : undefined;
+    if (counters === undefined) return;
 
-    const counters = this.ofTask(task);
-    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(state.timers.tenantOf(outcome.timerIndex)))
-      this.#tasks.set(task, counters);
     counters.finished[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
     counters[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
+  }
+
+  #countersOf({ timerIndex }: Run): TaskCounters | undefined {
+    const { scheduler, state } = this.#runtime.engine;
+    const task = scheduler.router.taskOf(timerIndex);
+    return task === undefined ? undefined : this.#tasks.track(task, state.timers.tenantOf(timerIndex));
   }
 }
 
@@ -265,25 +258,4 @@ export async function tenantStats(
   };
 }
 
-/** Accumulates a `Histogram`. */
-export class Buckets {
-  readonly #bounds: readonly number[];
-  readonly #counts: number[];
-  #sum = 0;
-
-  constructor(bounds: readonly number[]) {
-    this.#bounds = bounds;
-    this.#counts = new Array<number>(bounds.length + 1).fill(0);
-  }
-
-  add(value: number): void {
-    let at = 0;
-    while (at < this.#bounds.length && value > (this.#bounds[at] as number)) at += 1;
-    this.#counts[at] = (this.#counts[at] as number) + 1;
-    this.#sum += value;
-  }
-
-  read(): Histogram {
-    return { bounds: this.#bounds, counts: [...this.#counts], sum: this.#sum };
-  }
-}
+export { Buckets };
