@@ -4,16 +4,18 @@ import { EventEmitter } from "node:events";
 import { jobEventNames } from "../contract/events/event-types.ts";
 import type { KronEvents, RunEvent } from "../contract/events/events.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import type { EventSink } from "../engine/events/events.ts";
+import { engineProcess, isAboutJobs, localityIn, type PrimarySink } from "../engine/events/event-hub.ts";
 import type { Logger } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
+
+const unknownLocality = { isLocal: false, isPrimary: true };
 
 /**
  * Creates a sink that emits on `emitter`, and derives most `job:` events from `run` events. An `error` without a
  * listener is logged.
  */
-export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger: () => Logger): EventSink {
+export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger: () => Logger): PrimarySink {
   const hasListener = (name: keyof KronEvents): boolean => emitter.listenerCount(name) > 0;
 
   const deliver = (name: keyof KronEvents, event: unknown): void => {
@@ -35,7 +37,11 @@ export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger:
       if (name !== "run") return false;
       return hasListener("job:completed") || (!isRoutine && (hasListener("job:failed") || hasListener("job:dead")));
     },
-    emit(name, event) {
+    emit(name, emitted, origin) {
+      // Another process's leader has already added these, unless it's an older version.
+      const locality = origin === undefined ? unknownLocality : localityIn(engineProcess, origin);
+      const event = isAboutJobs(name) ? { ...locality, ...(emitted as object) } : emitted;
+
       deliver(name, event);
       if (name !== "run") return;
 

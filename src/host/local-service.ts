@@ -4,8 +4,10 @@ import type { RuntimePhase, ServedRuntime } from "../api/shared/served-runtime.t
 import type { AppService, AppServiceOptions } from "../api/workers/app-service.ts";
 import type { ProcessView } from "../contract/results/results.ts";
 import { logFieldsOf, subjectOf } from "../core/model/runs/attempt-info.ts";
+import { parseRunId } from "../core/model/runs/run.ts";
 import type { HealthOutlook } from "../engine/alerts/health-schedule.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
+import { findOrigin } from "../engine/events/event-origin.ts";
 import { type EventSink, emitProgress } from "../engine/events/events.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { Disk, Logger } from "../ports.ts";
@@ -93,6 +95,10 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
     },
   };
 
+  events.findOrigin = (run) => {
+    const found = typeof run === "string" ? engine.state.runs.get(parseRunId(run) ?? 0) : run;
+    return findOrigin(engine, found, service.startedAtMs);
+  };
   engine.healthSchedule.start(() => runHealthChecks(service));
   return service;
 }

@@ -3,7 +3,7 @@
 import { kron } from "kron-scheduler";
 import { buildReport } from "./tasks.ts";
 
-kron.on("job:completed", ({ task, jobId }) => console.log(`Completed ${task} job ${jobId}`));
+kron.on("job:completed", ({ task, jobId, isPrimary }) => isPrimary && console.log(`Completed ${task} job ${jobId}`));
 
 await kron.schedule("daily-report", {
   cron: "0 6 * * *",

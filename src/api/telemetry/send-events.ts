@@ -7,7 +7,9 @@ import { endOfEntry, nextPosition } from "../../contract/events/event-position.t
 import { eventTypeNames, eventTypes } from "../../contract/events/event-types.ts";
 import type { InputOf } from "../../contract/operations.ts";
 import type { FeedItem } from "../../contract/results/results.ts";
-import { storedIdOf } from "../../engine/events/event-hub.ts";
+import { isAppId } from "../../core/state/worker-table.ts";
+import { localityIn, storedIdOf } from "../../engine/events/event-hub.ts";
+import { processIdOf } from "../../engine/events/event-origin.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
 import type { ResumableSubscriber } from "../../snapshot/checkpointer.ts";
 import type { ServedRuntime } from "../shared/served-runtime.ts";
@@ -43,6 +45,11 @@ export function sendEvents(
     advancePast(event);
   };
 
+  const withLocality = ({ event, origin }: RingEvent): unknown => {
+    if (origin === undefined || streamId === undefined || !isAppId(streamId)) return event;
+    return { ...(event as object), ...localityIn(processIdOf(runtime.engine, streamId), origin) };
+  };
+
   /** Returns whether the client has been sent everything. */
   const flush = (): boolean => {
     if (firstItem !== undefined && !stream.push(firstItem)) return false;
@@ -55,7 +62,8 @@ export function sendEvents(
       const next = cursor.peek();
       if (next === undefined) break;
 
-      const { name, type, event, index } = next;
+      const { name, type, index } = next;
+      const event = withLocality(next);
       try {
         if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
         advancePast(next);

@@ -6,13 +6,12 @@
 import { type EventName, type EventType, eventTypeNames, eventTypes } from "../../contract/events/event-types.ts";
 import type { KronEvents } from "../../contract/events/events.ts";
 import type { FeedItem } from "../../contract/results/results.ts";
-import type { EventSink } from "../../engine/events/events.ts";
+import type { PrimarySink } from "../../engine/events/event-hub.ts";
 import type { Caller } from "../../ipc/caller.ts";
 import type { IpcClient } from "../../ipc/client.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
-import { randomId, systemRandom } from "../../system/system.ts";
 
 /** Events that this process emits itself. */
 const localEventNames: ReadonlySet<EventName> = new Set(["shutdown"]);
@@ -29,10 +28,11 @@ interface Subscription {
 
 /** Forwards the events that have listeners. */
 export class RemoteEvents {
-  readonly #sink: EventSink;
+  readonly #sink: PrimarySink;
   readonly #logger: Logger;
   readonly #isForwarded: (name: EventName) => boolean;
-  readonly #streamId = randomId(systemRandom());
+  /** The app's ID, so that the leader can tell it which jobs it ran. */
+  readonly #streamId: string;
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
   /** Resolves once the latest subscription has been read to its end. */
@@ -40,7 +40,8 @@ export class RemoteEvents {
   /** Undefined while the leader is known to be sending events. */
   #liveWaiters: (() => void)[] | undefined;
 
-  constructor(sink: EventSink, logger: Logger, isForwarded: (name: EventName) => boolean) {
+  constructor(appId: string, sink: PrimarySink, logger: Logger, isForwarded: (name: EventName) => boolean) {
+    this.#streamId = appId;
     this.#isForwarded = isForwarded;
     this.#sink = sink;
     this.#logger = logger;
@@ -123,7 +124,7 @@ export class RemoteEvents {
   }
 }
 
-function emit(sink: EventSink, name: EventName, event: unknown): void {
+function emit(sink: PrimarySink, name: EventName, event: unknown): void {
   const value = isPlainObject(event) ? event : {};
   switch (name) {
     case "writable":

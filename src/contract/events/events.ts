@@ -35,8 +35,19 @@ import type { TypesOf } from "./event-types.ts";
  */
 export type RunEventType = TypesOf<"run">;
 
+/** Where a job's event stands in the process that gets it. Only `kron.on()` sets these. */
+export interface EventLocality {
+  /** Whether this process ran the job's latest attempt. */
+  readonly isLocal?: boolean;
+  /**
+   * True in just one of the processes that get the event, so check it before you count or report anything. That's the
+   * one that ran the job or, if that's gone, was a remote `Worker`, or never existed, one that Kron picks.
+   */
+  readonly isPrimary?: boolean;
+}
+
 /** A run changed state. Times are in epoch milliseconds. */
-export interface RunEvent extends RunSubject {
+export interface RunEvent extends RunSubject, EventLocality {
   readonly type: RunEventType;
   /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
@@ -73,7 +84,7 @@ export interface JobFailureEvent extends RunEvent {
 }
 
 /** A job was cancelled. It may never have had a run. */
-export interface JobCancelledEvent extends JobSubject {
+export interface JobCancelledEvent extends JobSubject, EventLocality {
   readonly type: "JOB_CANCELLED";
   /** The job's tenant, if any. */
   readonly tenant?: string;
@@ -84,7 +95,7 @@ export interface JobCancelledEvent extends JobSubject {
  * Work didn't run. It was either missed, or skipped because the previous run hadn't finished. A timer's occurrences have
  * a `timerId`, and an enqueued job has a `jobId` instead.
  */
-export interface MissedEvent extends Partial<JobSubject> {
+export interface MissedEvent extends Partial<JobSubject>, EventLocality {
   readonly type: TypesOf<"missed">;
   /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
@@ -182,7 +193,7 @@ export interface ClockEvent {
 }
 
 /** A line that a handler wrote with `log`. */
-export interface OutputEvent extends RunSubject {
+export interface OutputEvent extends RunSubject, EventLocality {
   /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
   readonly atMs: number;
@@ -192,7 +203,7 @@ export interface OutputEvent extends RunSubject {
 }
 
 /** Progress reported by a handler. */
-export interface ProgressEvent extends RunSubject {
+export interface ProgressEvent extends RunSubject, EventLocality {
   /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
   readonly atMs: number;

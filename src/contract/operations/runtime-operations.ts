@@ -49,7 +49,9 @@ export const runtimeOperations = {
       timerId: optional(timerId),
       keep: optional(integer("", 1, 4_096)),
       begin: optional(boolean()),
-      streamId: optional(string("A unique ID. A later stream with the same ID replaces this one")),
+      streamId: optional(
+        string("A unique ID, which for an attached app is its own. A later stream with the same ID replaces this one"),
+      ),
     }),
     output: typed<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count, position }`'),
     http: "GET /v1/events",

@@ -1,11 +1,40 @@
 /** Fans events out to the runtime's own listeners and to other subscribers, such as clients. */
 
 import type { EventName, EventType } from "../../contract/events/event-types.ts";
-import type { KronEvents } from "../../contract/events/events.ts";
+import type { EventLocality, KronEvents, RunEvent } from "../../contract/events/events.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { EventSink, RecordTap } from "./events.ts";
 
 /** Receives events. Must not throw. */
-export type EventListener = <Name extends EventName>(name: Name, event: KronEvents[Name][0]) => void;
+export type EventListener = <Name extends EventName>(
+  name: Name,
+  event: KronEvents[Name][0],
+  origin?: EventOrigin,
+) => void;
+
+/** The process that ran an event's job, and the one that should act on the event. See `event-origin.ts`. */
+export interface EventOrigin {
+  readonly ranIn: string | undefined;
+  readonly primary: string | undefined;
+}
+
+/** How an `EventOrigin` refers to the process that the engine is in. */
+export const engineProcess = "";
+
+/** The hub's own sink, which is in the engine's process. */
+export interface PrimarySink {
+  has: EventSink["has"];
+  emit<Name extends EventName>(name: Name, event: KronEvents[Name][0], origin?: EventOrigin): void;
+}
+
+/** Whether an event has an `EventLocality`. */
+export function isAboutJobs(name: EventName): boolean {
+  return name === "run" || name === "job:cancelled" || name === "job:progress" || name === "missed" || name === "log";
+}
+
+export function localityIn(process: string, { ranIn, primary }: EventOrigin): EventLocality {
+  return { isLocal: ranIn === process, isPrimary: primary === process };
+}
 
 interface Subscription {
   readonly names: ReadonlySet<EventName>;
@@ -16,13 +45,15 @@ interface Subscription {
 /** An `EventSink` that forwards to a primary sink and to any subscribers. */
 export class EventHub implements EventSink {
   /** Emit here to bypass the subscribers. */
-  readonly primary: EventSink;
+  readonly primary: PrimarySink;
   readonly #subscriptions = new Set<Subscription>();
   readonly #taps = new Set<RecordTap>();
   /** The combined record listener, or undefined if there are none, so that the common case costs nothing. */
   tap: RecordTap | undefined;
+  /** Set for each engine that emits here. It's given the event's run, or else that run's ID if there is one. */
+  findOrigin: ((run: Run | string | undefined) => EventOrigin) | undefined;
 
-  constructor(primary: EventSink) {
+  constructor(primary: PrimarySink) {
     this.primary = primary;
   }
 
@@ -36,11 +67,12 @@ export class EventHub implements EventSink {
     return false;
   }
 
-  emit<Name extends EventName>(name: Name, event: KronEvents[Name][0]): void {
+  emit<Name extends EventName>(name: Name, event: KronEvents[Name][0], run?: Run): void {
+    const origin = isAboutJobs(name) ? this.findOrigin?.(run ?? (event as Partial<RunEvent>).runId) : undefined;
     if (this.#subscriptions.size > 0) {
-      for (const { names, listener } of this.#subscriptions) if (names.has(name)) listener(name, event);
+      for (const { names, listener } of this.#subscriptions) if (names.has(name)) listener(name, event, origin);
     }
-    this.primary.emit(name, event);
+    this.primary.emit(name, event, origin);
   }
 
   /**
