@@ -16,6 +16,7 @@ import type { Engine } from "../../engine/engine.ts";
 import type { Scheduler } from "../../engine/scheduling/scheduler.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import { cachedScan, Deadline, withFirstRequestDeadline } from "../shared/aggregates.ts";
+import { findUnservedQueues } from "../shared/unserved-queues.ts";
 import { IssueTracker } from "./issue-tracker.ts";
 import { type HealthContext, knownQueuesOf, pauseFactsOf, runtimeFactsOf } from "./runtime-facts.ts";
 import { type Holds, type ScanResult, WorkloadScan } from "./workload-scan.ts";
@@ -58,6 +59,8 @@ function termOf(engine: Engine): Scheduler | undefined {
 /** Holds an engine's open and resolved issues. */
 class HealthMonitor {
   #holds: Holds = new Map();
+  /** When each unserved queue was first seen, by `queueKey`. */
+  #unservedSinceMs: ReadonlyMap<string, number> = new Map();
   readonly #trackers = new WeakMap<Scheduler, IssueTracker>();
   #scanCount = 0;
   /** The newest scan that a tracker has seen. Scans are cached, and may finish out of order. */
@@ -67,17 +70,17 @@ class HealthMonitor {
     const { engine } = context;
     const pendingScan = cachedScan(engine, null, ["health"], () => this.#scan(context), maxScanTtlMs);
     const scan = await withFirstRequestDeadline(engine, null, ["health"], pendingScan, deadline);
-    const facts = factsOf(context, scan);
+    const facts = this.#factsOf(context, scan);
     return assessHealth(facts, this.#track(engine, scan, facts)?.issues ?? noTrackedIssues, tenant);
   }
 
   async watch(context: HealthContext): Promise<HealthOutlook> {
     const { engine } = context;
     const scan = await this.#scan(context);
-    const facts = factsOf(context, scan);
+    const facts = this.#factsOf(context, scan);
     const tracker = this.#track(engine, scan, facts);
 
-    const isClear = tracker?.issues.open.length === 0 && facts.pauses.length === 0;
+    const isClear = tracker?.issues.open.length === 0 && facts.pauses.length === 0 && this.#unservedSinceMs.size === 0;
     return { ...scan.outlook, isIdle: scan.outlook.isIdle && isClear };
   }
 
@@ -101,16 +104,23 @@ class HealthMonitor {
     this.#holds = result.holds;
     return { ...result, ...origin };
   }
-}
 
-function factsOf(context: HealthContext, scan: Scan | undefined): HealthFacts {
-  const { engine } = context;
-  return {
-    nowMs: scan?.nowMs ?? engine.clock.nowMs(),
-    runtime: runtimeFactsOf(context),
-    pauses: pauseFactsOf(engine),
-    workloads: scan?.workloads,
-    tenants: scan?.tenants ?? [],
-    queues: knownQueuesOf(engine),
-  };
+  #factsOf(context: HealthContext, scan: Scan | undefined): HealthFacts {
+    const { engine } = context;
+    const nowMs = scan?.nowMs ?? engine.clock.nowMs();
+    const unserved = Array.from(findUnservedQueues(engine), ([key, queue]) => {
+      return [key, { ...queue, sinceMs: this.#unservedSinceMs.get(key) ?? nowMs }] as const;
+    });
+    this.#unservedSinceMs = new Map(unserved.map(([key, { sinceMs }]) => [key, sinceMs]));
+
+    return {
+      nowMs,
+      runtime: runtimeFactsOf(context),
+      pauses: pauseFactsOf(engine),
+      workloads: scan?.workloads,
+      tenants: scan?.tenants ?? [],
+      queues: knownQueuesOf(engine),
+      unserved: unserved.map(([, queue]) => queue),
+    };
+  }
 }
