@@ -5,6 +5,7 @@ import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { isUnfinished } from "../../core/model/runs/children.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { optionError } from "../../core/options/option-parser.ts";
+import type { State } from "../../core/state/state.ts";
 import { type Registration, taskOf } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { quote } from "../../primitives/describe.ts";
@@ -62,14 +63,20 @@ function* descendantsOf(engine: Engine, parent: Run | undefined, visited: Set<Ru
   if (parent?.metadata?.children === undefined || visited.has(parent)) return;
   visited.add(parent);
 
-  const [, prefix, outcomes] = parent.metadata.children;
-  for (const [index, outcome] of outcomes.entries()) {
-    const child = isUnfinished(outcome) ? childIndexOf(engine.state, prefix + index) : undefined;
-    if (child === undefined) continue;
-
+  for (const child of unfinishedChildrenOf(engine.state, parent)) {
     yield child;
     yield* descendantsOf(engine, engine.state.runs.ofTimer(child)[0], visited);
   }
+}
+
+/** Returns the timer indexes of the children that a run is waiting for. */
+export function unfinishedChildrenOf(state: State, parent: Run): number[] {
+  if (parent.metadata?.children === undefined) return [];
+
+  const [, prefix, outcomes] = parent.metadata.children;
+  return Array.from(outcomes).flatMap((outcome, index) =>
+    isUnfinished(outcome) ? (childIndexOf(state, prefix + index) ?? []) : [],
+  );
 }
 
 function byHeldGroup(engine: Engine, runs: Iterable<Run>): Map<string, Run> {

@@ -1,7 +1,7 @@
 import type { IssueExplanation, IssueSubject } from "../../core/health/health.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { closedProcessGates, findDeadlocks } from "../../engine/scheduling/delay-reasons.ts";
+import { closedProcessGates } from "../../engine/scheduling/delay-reasons.ts";
 import type { Lane } from "../../engine/scheduling/lanes.ts";
 import { increment } from "../../primitives/maps.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
@@ -24,8 +24,6 @@ export function explainWait(engine: Engine, processes: Processes, subject: Issue
   if (missing !== undefined) return missing;
 
   const lane = scheduler.dueLaneOf(timerIndex);
-  if (lane !== undefined && findDeadlocks(scheduler, state).has(lane.groupState.queue)) return { cause: "deadlock" };
-
   const isBehindItself = lane === undefined && state.timers.liveRuns.get(timerIndex) > 0;
   const delay = isBehindItself ? "the previous job hasn't finished" : scheduler.delayedBy(timerIndex);
   const holder = lane && findSlotHolder(engine, lane);

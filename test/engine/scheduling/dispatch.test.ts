@@ -1,11 +1,11 @@
 /** The order in which jobs start, and the limits on them, across this process, attached apps, and workers. */
 
 import { equal, is, ok } from "uvu/assert";
+import { Deadlocks } from "../../../src/api/health/deadlocks.ts";
 import type { Claim } from "../../../src/contract/work-api.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
-import { findDeadlocks } from "../../../src/engine/scheduling/delay-reasons.ts";
 import { lendSlotUntil } from "../../../src/runners/callback.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -282,8 +282,8 @@ for (const where of ["this process", "an app"]) {
       await enqueue(rig, { id: "a", task: "work" }, { id: "a-child", task: "work" });
       await rig.clock.advance("5m");
       equal(
-        Array.from(findDeadlocks(rig.engine.scheduler, rig.engine.state), ({ config }) => config.name),
-        ["work"],
+        ["a", "a-child"].map((id) => new Deadlocks(rig.engine).of(rig.engine.state.timers.indexOf(id) as number)),
+        ["slots", "slots"],
       );
     });
   }
