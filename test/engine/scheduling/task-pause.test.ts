@@ -1,6 +1,7 @@
 /** Pausing one task of a shared queue. The differential test runs it in every deployment mode. */
 
 import { equal, is, match, ok } from "uvu/assert";
+import { internalsOf } from "../../../src/app/kron-internals.ts";
 import type { QueueEvent } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
@@ -44,6 +45,11 @@ test("holds the task's future jobs, says why, and lets the queue's other tasks r
   await clock.advance("59m");
   equal(started, ["photo"]);
   match((await kron.jobs.get("video"))?.delayedBy ?? "", /^task "transcode" is paused until .*: bad codec$/);
+  const { conditions } = await internalsOf(kron).execute("job.explain", { id: "video" }, null);
+  equal(
+    conditions.flatMap(({ kind, isBlocking }) => (isBlocking ? kind : [])),
+    ["taskPause"],
+  );
   equal((await kron.health()).issues, []);
 
   await clock.advance("1m");
