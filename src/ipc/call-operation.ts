@@ -9,8 +9,8 @@ import {
   type ResponseOf,
 } from "../contract/operations.ts";
 import type { Page } from "../contract/results/results.ts";
+import type { TimerDetails } from "../contract/results/timer-details.ts";
 import type { HistoryGaps } from "../core/model/runs/history.ts";
-import type { TimerRow } from "../core/views/views.ts";
 import { KronError } from "../primitives/errors.ts";
 import { linkSignals } from "../system/link-signals.ts";
 import { systemClock } from "../system/system.ts";
@@ -76,11 +76,11 @@ export async function fetchList<Name extends ListName>(
 }
 
 /** Like `fetchTimer`, but also finds an enqueued job. */
-export async function fetchTimerOrJob(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
-  return (await caller.call("timer.get", { id, includeJobs: true }, options)) as TimerRow;
+export async function fetchTimerOrJob(caller: Caller, id: string, options?: CallOptions): Promise<TimerDetails> {
+  return (await caller.call("timer.get", { id, includeJobs: true }, options)) as TimerDetails;
 }
 
 /** Returns a timer, or rejects with `KRON_TIMER_NOT_FOUND`. */
-export async function fetchTimer(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
-  return (await caller.call("timer.get", { id }, options)) as TimerRow;
+export async function fetchTimer(caller: Caller, id: string, options?: CallOptions): Promise<TimerDetails> {
+  return (await caller.call("timer.get", { id }, options)) as TimerDetails;
 }

@@ -41,7 +41,7 @@ test("the timers", () => {
   assertAccountedFor(state.timers, {
     exported: `${columns.join(" ")} definition revision status anchorMs nextAtMs liveRuns runningRuns waitingRuns
       historyCount lastRow ids payloads lastErrors lastErrorBytes failingSinceMs traceparents runCounts requestedAtMs
-      reopenLedgers reopenLedgerBytes tags groups children`,
+      reopenLedgers reopenLedgerBytes tags pauseHistories groups children`,
     leftOut: {},
   });
 });

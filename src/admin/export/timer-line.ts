@@ -8,6 +8,7 @@ import type { ImportedRun, ImportedState } from "../../core/model/timers/importe
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import type { State } from "../../core/state/state.ts";
 import { exportedColumnsOf } from "../../core/state/timers/exported-columns.ts";
+import { pauseHistoryOf } from "../../core/state/timers/pause-history.ts";
 import { toJsonValue } from "../../core/values/json.ts";
 import { redactDefinition, redactedOptions } from "../../core/views/redact.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
@@ -90,6 +91,7 @@ export function exportedStateOf(state: State, timerIndex: number): ImportedState
     failingSinceMs: timers.failingSinceMs.get(timerIndex),
     retries: retries.length > 0 ? retries : undefined,
     traceparent: timers.traceparents.get(timerIndex),
+    pauses: timers.pauseHistories.has(timerIndex) ? pauseHistoryOf(timers, timerIndex) : undefined,
     ledger: isRemoved ? undefined : timers.reopenLedgers.get(timerIndex),
     dependencies: dependencies && withoutFinishedRuns(state, dependencies),
     parentId: timers.children.parentIdOf(timerIndex),

@@ -1,8 +1,10 @@
 /** Reads one timer, its unfinished runs, or a list of timers. */
 
 import type { InputOf } from "../../contract/operations.ts";
+import type { TimerDetails } from "../../contract/results/timer-details.ts";
 import { roughBytes } from "../../contract/rough-bytes.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
+import { pauseHistoryOf } from "../../core/state/timers/pause-history.ts";
 import type { RunView, TimerRow } from "../../core/views/views.ts";
 import { findTimer, isEnqueuedJob, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-timer.ts";
 import {
@@ -22,7 +24,7 @@ import type { QueryContext } from "../shared/query-context.ts";
  * Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull`
  * is set.
  */
-export async function getTimer(context: QueryContext, input: InputOf<"timer.get">): Promise<TimerRow | null> {
+export async function getTimer(context: QueryContext, input: InputOf<"timer.get">): Promise<TimerDetails | null> {
   const { state } = context.engine;
   const row = await readTimer(context, input);
   if (row === null || input.includeJobs === true) return row;
@@ -34,7 +36,7 @@ export async function getTimer(context: QueryContext, input: InputOf<"timer.get"
 async function readTimer(
   { engine, history }: QueryContext,
   { id, orNull, maxPayloadSize }: InputOf<"timer.get">,
-): Promise<TimerRow | null> {
+): Promise<TimerDetails | null> {
   const evicted = isEvicted(engine.state, id) ? await readEvictedTimer(engine.state, history, id) : undefined;
   if (evicted !== undefined) return createEvictedViewer(maxPayloadSize)(evicted);
 
@@ -48,9 +50,11 @@ async function readTimer(
   const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofTimer(timerIndex);
   const running = runs.find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
+  const pauses = pauseHistoryOf(engine.state.timers, timerIndex);
 
   return {
     ...row,
+    ...(pauses.length > 0 && { pauses }),
     timer: {
       ...row.timer,
       ...(reason !== undefined && { delayedBy: reason }),

@@ -31,8 +31,8 @@ import { updateTimer } from "./update-timer.ts";
 export const timerHandlers: Handlers<typeof timerOperations> = {
   "timer.schedule": scheduleTimer,
   "timer.update": (context, input) => updateTimer(context, input, { isJob: false }),
-  "timer.pause": ({ commands, call }, { id }) => commands.pause(id, call),
-  "timer.resume": ({ commands, call }, { id, catchUp }) => commands.resume(id, catchUp, call),
+  "timer.pause": ({ commands, call }, { id, by }) => commands.pause(id, call, by),
+  "timer.resume": ({ commands, call }, { id, catchUp, by }) => commands.resume(id, catchUp, call, by),
   "timer.cancel": ({ commands, call }, { id, abort = false }) => commands.cancel(id, abort, call),
   "timer.dismiss": ({ commands, call }, { id, by }) => commands.change(id, planDismiss(by), call),
   "timer.remove": ({ commands, call }, { id }) => commands.remove(id, call),

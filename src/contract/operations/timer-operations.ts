@@ -4,6 +4,7 @@ import type { ImportedState } from "../../core/model/timers/imported-state.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../results/change-results.ts";
+import type { TimerDetails } from "../results/timer-details.ts";
 import {
   anything,
   array,
@@ -122,7 +123,7 @@ export const timerOperations = {
   "timer.pause": {
     ...change,
     summary: "Pause a timer until you resume it",
-    input: changeInput({ id }),
+    input: changeInput({ id, by: changedBy }),
     output: changed,
     messages: ["paused", "was already paused"],
     http: "POST /v1/timers/:id/pause",
@@ -133,6 +134,7 @@ export const timerOperations = {
     input: changeInput({
       id,
       catchUp: optional(boolean("Apply the misfire policy to occurrences that passed while it was paused")),
+      by: changedBy,
     }),
     output: changed,
     messages: ["resumed", "was not paused"],
@@ -182,8 +184,8 @@ export const timerOperations = {
       includeJobs: optional(boolean("Also find an enqueued job, as it's stored. Only for Kron's own clients")),
       maxPayloadSize,
     }),
-    output: typed<TimerRow | null>(
-      "`{ id, definition, anchorMs, timer }`, see [Views](docs/internals/ipc-methods.md#views)",
+    output: typed<TimerDetails | null>(
+      "`{ id, definition, anchorMs, timer, pauses }`, see [Views](docs/internals/ipc-methods.md#views)",
     ),
     http: "GET /v1/timers/:id",
   },

@@ -5,6 +5,7 @@
  * running, so either can finish in between. Each job therefore looks up the ones that it's waiting for as it arrives.
  */
 
+import { setPauseHistory } from "../state/timers/pause-history.ts";
 import { fieldsOf, maxSkippedRecordNumber, type RecordOf } from "../model/record.ts";
 import { isUnfinished, type LiveChildren, packOutcome } from "../model/runs/children.ts";
 import { Failures } from "../model/runs/failures.ts";
@@ -89,6 +90,7 @@ function restoreFields({ state, timerIndex }: TimerChange, imported: ImportedSta
   state.setLastError(timerIndex, imported.lastError);
   timers.setReopenLedger(timerIndex, imported.ledger);
   timers.setTraceparent(timerIndex, imported.traceparent);
+  setPauseHistory(timers, timerIndex, imported.pauses ?? []);
   if (failingSinceMs !== undefined) timers.failingSinceMs.set(timerIndex, failingSinceMs);
   if (retries !== undefined) timers.restoreRetries(timerIndex, retries);
 }

@@ -28,6 +28,7 @@ import { isValidValue } from "../runs/parse-ledger.ts";
 import type { Run } from "../runs/run.ts";
 import type { RunMetadata } from "../runs/run-details.ts";
 import type { StoredDependent } from "./dependent.ts";
+import type { PauseChange } from "./pause-change.ts";
 
 /** A state shares a log entry with its timer's payload, and an entry has at most 16 MiB. */
 export const maxStateBytes = 11 << 20;
@@ -43,6 +44,7 @@ export interface ImportedState {
   /** See `TimerTable.retryNumbers`. */
   readonly retries?: readonly number[];
   readonly traceparent?: string;
+  readonly pauses?: readonly PauseChange[];
   /** See `TimerTable.reopenLedgers`. */
   readonly ledger?: EncodedValue;
   readonly dependencies?: StoredDependent;
@@ -94,6 +96,12 @@ const runChecks: ChecksOf<ImportedRun> = {
   isSnoozed: isBoolean,
 };
 
+const pauseChecks: ChecksOf<PauseChange> = {
+  action: (value) => value === "paused" || value === "resumed",
+  atMs: isTime,
+  by: optional(isText),
+};
+
 /** The latest hour, and a count for each of a week's. */
 const retryNumberCount = 1 + 7 * 24;
 
@@ -110,6 +118,7 @@ const stateChecks: ChecksOf<ImportedState> = {
   failingSinceMs: optional(isTime),
   retries: optional((value) => listOf(isCount)(value) && (value as number[]).length === retryNumberCount),
   traceparent: optional(isText),
+  pauses: optional(listOf(objectOf(pauseChecks))),
   ledger: metadataChecks.ledger,
   dependencies: metadataChecks.dependencies,
   parentId: optional(isText),

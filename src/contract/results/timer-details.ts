@@ -1,0 +1,8 @@
+import type { PauseChange } from "../../core/model/timers/pause-change.ts";
+import type { TimerRow } from "../../core/views/views.ts";
+
+/** The `timer.get` response. */
+export interface TimerDetails extends TimerRow {
+  /** A recurring timer's latest pauses and resumes, oldest first. Absent if it has had none. */
+  readonly pauses?: readonly PauseChange[];
+}
