@@ -17,7 +17,7 @@ interface ButtonProps extends WithChildren {
 }
 
 /**
- * An action button. While Kron is unreachable or stopped, it uses `aria-disabled` rather than `disabled`, so it keeps
+ * An action button. While Kron is unreachable, stopped, or without a leader, it uses `aria-disabled` rather than `disabled`, so it keeps
  * focus.
  */
 export function ActionButton({
@@ -26,10 +26,10 @@ export function ActionButton({
   onClick,
   children,
 }: ButtonProps & { readonly onClick: () => void }): VNode | null {
-  const { session, pulse, isOffline } = usePageState();
+  const { session, pulse, isStale } = usePageState();
   if (!session.canChange) return null;
 
-  const isDisabled = isBusy || isOffline || !pulse.isLive;
+  const isDisabled = isBusy || isStale || !pulse.isLive;
   return (
     <button type="button" class={variant} aria-disabled={isDisabled} onClick={isDisabled ? undefined : onClick}>
       {children}
@@ -81,12 +81,12 @@ export function ConfirmButton({ variant, isBusy = false, children, ...dialog }: 
 
 /** A confirmation dialog. If the action is rejected, the dialog stays open and shows the error. */
 export function ConfirmDialog(props: WithChildren & DialogProps & Confirmation): VNode {
-  const { isOffline } = usePageState();
+  const { isStale } = usePageState();
   const titleId = useId();
   const dialog = useRef<HTMLDialogElement>(null);
   const [isBusy, setBusy] = useState(false);
   const [errorMessage, setErrorMessage] = useState("");
-  const isDisabled = isBusy || isOffline || props.isDisabled === true;
+  const isDisabled = isBusy || isStale || props.isDisabled === true;
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
   const submit = (event: Event): void => {
@@ -132,6 +132,7 @@ export interface TriggeredRun {
   /** True from the click until the run finishes. */
   readonly isBusy: boolean;
   readonly hasSucceeded: boolean;
+  readonly runId: string | undefined;
   /** The status message, or undefined until the server has responded to the click. */
   readonly message: VNode | undefined;
   /** Calls `call` and tracks the run it triggers. */
@@ -167,6 +168,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
   return {
     isBusy: state !== undefined && state.kind !== "rejected" && details?.entry === undefined,
     hasSucceeded: details?.entry?.outcome === "SUCCEEDED",
+    runId,
     message,
     start(call) {
       setState({ kind: "sent" });

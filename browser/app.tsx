@@ -8,7 +8,7 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
-import { formatRoughDuration } from "../src/text/prose.ts";
+import { formatRoughDuration, shortId } from "../src/text/prose.ts";
 import { formatApiError, type ScreenView } from "./components.tsx";
 import { type ApiError, connection } from "./connection.ts";
 import { Header, tabs } from "./header.tsx";
@@ -85,7 +85,7 @@ export function App(): VNode | null {
   // Use the last pulse's time, so relative times freeze along with the data while offline.
   const times = new TimeFormatter(zone, pulse.nowMs);
   return (
-    <PageContext.Provider value={{ session, pulse, times, isOffline }}>
+    <PageContext.Provider value={{ session, pulse, times, isOffline, isStale: isOffline || pulse.lacksLeader }}>
       <Page route={route} />
     </PageContext.Provider>
   );
@@ -147,6 +147,7 @@ function Page({ route }: { readonly route: Route }): VNode {
             </div>
           )}
           {pulse.pause && <PauseBanner pause={pulse.pause} />}
+          <UnknownZoneBanner name={route.query.get("zone")} />
           {connection.disconnection === undefined && apiError !== undefined && !isMissing && (
             <div class="banner">
               <p>
@@ -173,6 +174,18 @@ function OfflineBanner(): VNode {
         <strong>Offline since {times.when(times.nowMs, { hasSeconds: true })}.</strong>{" "}
         <span aria-live="off">Showing data from {formatRoughDuration(connection.nowMs() - times.nowMs)} ago.</span>{" "}
         Reconnecting…
+      </p>
+    </div>
+  );
+}
+
+function UnknownZoneBanner({ name }: { readonly name: string | null }): VNode | null {
+  const { times } = usePageState();
+  if (!name || findZone(name) !== undefined) return null;
+  return (
+    <div class="banner">
+      <p>
+        <strong>Unknown time zone: {shortId(name)}.</strong> Times are in {times.zone.name}.
       </p>
     </div>
   );

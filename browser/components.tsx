@@ -243,24 +243,27 @@ export function Filter({ label }: { readonly label: string }): VNode {
 }
 
 /**
- * Holds a list's rows in place while it's hovered or focused. Values still update, but removed rows stay and new rows
- * are held behind a button. Give it a `key` that changes with the filters.
+ * Keeps a list's order while it's hovered or focused, and holds new rows behind a button. Values still update, and
+ * removed rows go, so every row is current. Give it a `key` that changes with the filters.
  */
 export function StableList<Row>(props: {
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string;
   /** Holds the rows regardless of the pointer, and hides the button. */
   readonly isHeld?: boolean;
+  /** Keeps removed rows in place too, for a list that shows them as removed. */
+  readonly marksRemoved?: boolean;
   readonly children: (rows: readonly Row[]) => ComponentChildren;
 }): VNode {
-  const { rows, keyOf, isHeld = false } = props;
+  const { rows, keyOf, isHeld = false, marksRemoved = false } = props;
   const element = useRef<HTMLDivElement>(null);
   const shown = useRef<readonly Row[]>([]);
   const redraw = useForceUpdate();
 
   const latest = new Map(rows.map((row) => [keyOf(row), row]));
-  const isFrozen = shown.current.length > 0 && (isHeld || element.current?.matches(":hover, :focus-within") === true);
-  shown.current = isFrozen ? shown.current.map((row) => latest.get(keyOf(row)) ?? row) : rows;
+  const remaining = shown.current.flatMap((row) => latest.get(keyOf(row)) ?? (marksRemoved ? [row] : []));
+  const isFrozen = remaining.length > 0 && (isHeld || element.current?.matches(":hover, :focus-within") === true);
+  shown.current = isFrozen ? remaining : rows;
   const newCount = rows.length - shown.current.filter((row) => latest.has(keyOf(row))).length;
 
   const showAll = (): void => {
@@ -277,6 +280,26 @@ export function StableList<Row>(props: {
       )}
       {props.children(shown.current)}
     </div>
+  );
+}
+
+const maxInitialLines = 10;
+
+/** A list of lines that shows the first few, and the rest on request. */
+export function ExpandableLines({ children }: { readonly children: readonly VNode[] }): VNode {
+  const [isExpanded, setExpanded] = useState(false);
+  const shown = isExpanded ? children : children.slice(0, maxInitialLines);
+  return (
+    <ul class="lines">
+      {shown}
+      {shown.length < children.length && (
+        <li>
+          <button type="button" class="text" onClick={() => setExpanded(true)}>
+            Show {formatCount(children.length - shown.length)} more
+          </button>
+        </li>
+      )}
+    </ul>
   );
 }
 

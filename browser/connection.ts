@@ -4,6 +4,7 @@
  */
 
 import type { InputOf, MethodName, OutputOf } from "../src/contract/operations.ts";
+import { isKronError } from "../src/primitives/errors.ts";
 import type { CallableName } from "../src/ui/allowed-operations.ts";
 import type { ErrorBody, Login, Pulse, Session } from "../src/ui/browser-protocol.ts";
 import { currentRoute } from "./route.ts";
@@ -30,8 +31,8 @@ export class ApiError extends Error {
 /** Determines what the login screen shows. */
 export interface LoginPrompt {
   readonly kind: Login;
-  /** The server rejected the stored token. */
-  readonly isTokenRejected: boolean;
+  /** Why the server rejected the stored token, if there was one. */
+  readonly rejection: ApiError | undefined;
   /** Something in front of Kron responded with 403, which may be CSRF protection rather than a missing login. */
   readonly isBlocked: boolean;
 }
@@ -62,6 +63,9 @@ class Connection extends EventTarget {
   disconnection: ApiError | undefined;
   /** Set while the user needs to log in. */
   login: LoginPrompt | undefined;
+  /** The token that the stream was opened with, and who the server took the viewer for. */
+  #token = "";
+  #viewer: string | null = null;
   #clockOffsetMs = 0;
   #hasFailed = false;
   #stream = new AbortController();
@@ -72,6 +76,10 @@ class Connection extends EventTarget {
     // `open` disconnects while the tab is hidden, and reconnects once it's visible.
     document.addEventListener("visibilitychange", () => this.open());
     addEventListener("online", () => this.open());
+    addEventListener("storage", (event) => {
+      const isFromOtherWindow = event instanceof StorageEvent;
+      if (isFromOtherWindow && readSetting("token") !== this.#token) this.#startOver();
+    });
   }
 
   /** Returns the current time on the server's clock, since the browser's may be wrong. */
@@ -87,15 +95,32 @@ class Connection extends EventTarget {
 
     this.#stream = new AbortController();
     const { signal } = this.#stream;
-    this.#listen(signal).catch((error: unknown) => signal.aborted || this.#onError(toApiError(error)));
+    this.#listen(signal).catch((error: unknown) => signal.aborted || this.#onError(toRequestError(error)));
   }
 
-  /** Switches to another token, or logs out if `token` is empty. Discards everything loaded with the old one. */
+  /** Switches to another token, or logs out if `token` is empty. */
   setToken(token: string): void {
     writeSetting("token", token);
+    this.#startOver();
+  }
+
+  /**
+   * Returns `response`, unless it's for a different viewer than the page. Another window can log in as someone else at
+   * any time.
+   */
+  requireSameViewer(response: Response): Response {
+    if (viewerOf(response) === this.#viewer) return response;
+    this.#startOver();
+    throw new ApiError({ error: { code: "KRON_UNAUTHORIZED", message: "Someone else has logged in" } });
+  }
+
+  /** Discards everything that was loaded for the previous viewer. */
+  #startOver(): void {
     this.session = undefined;
     this.pulse = undefined;
+    this.disconnection = undefined;
     this.open();
+    this.dispatchEvent(new Event("change"));
   }
 
   async #listen(stopSignal: AbortSignal): Promise<never> {
@@ -106,7 +131,11 @@ class Connection extends EventTarget {
 
     try {
       await redeemLink(signal);
-      const sessionRequest = post("session", {}, signal).then((response): Promise<Session> => response.json());
+      this.#token = readSetting("token");
+      const sessionRequest = post("session", {}, signal).then((response): Promise<Session> => {
+        this.#viewer = viewerOf(response);
+        return response.json();
+      });
       const pulses = receivePulses(signal);
       const [session, first] = await Promise.all([sessionRequest, pulses.next()]);
 
@@ -148,7 +177,7 @@ class Connection extends EventTarget {
     } else {
       this.login = {
         kind: apiError.login,
-        isTokenRejected: readSetting("token") !== "",
+        rejection: readSetting("token") === "" ? undefined : apiError,
         isBlocked: apiError.proxyStatus === 403,
       };
       this.session = undefined;
@@ -163,6 +192,15 @@ class Connection extends EventTarget {
 
 /** The page's single connection. */
 export const connection = new Connection();
+
+/** Returns the tenant that the page shows, or null for none. */
+export function currentTenant(): string | null {
+  return connection.session?.tenant ?? (currentRoute().query.get("tenant") || null);
+}
+
+function viewerOf({ headers }: Response): string | null {
+  return headers.get("x-kron-viewer");
+}
 
 const inFlightCalls = new Map<string, Promise<unknown>>();
 
@@ -191,12 +229,13 @@ export function callApi<Name extends CallableName>(name: Name, input: InputOf<Na
   const pending =
     inFlightCalls.get(key) ??
     post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callTimeoutMs))
-      .then((response) => response.json())
+      .then((response) => connection.requireSameViewer(response).json())
       .catch((error: unknown) => {
+        const apiError = toRequestError(error);
         // The host app loads the session only when the stream opens, so a stream can outlive its login. Reopen it to
         // find out.
-        if (toApiError(error).login !== undefined) connection.open();
-        throw toApiError(error);
+        if (apiError.login !== undefined) connection.open();
+        throw apiError;
       })
       .finally(() => inFlightCalls.delete(key));
   inFlightCalls.set(key, pending);
@@ -211,8 +250,17 @@ export function newRequestId(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
 }
 
-/** Converts any thrown value to an `ApiError`. */
+/** Converts any thrown value to an `ApiError`, and keeps its message. */
 export function toApiError(error: unknown): ApiError {
+  if (error instanceof ApiError) return error;
+  if (isKronError(error)) return new ApiError({ error });
+  return new ApiError({
+    error: { code: "KRON_INTERNAL", message: error instanceof Error ? error.message : String(error) },
+  });
+}
+
+/** The browser's own errors for a failed request, such as "Failed to fetch", all mean that there was no response. */
+function toRequestError(error: unknown): ApiError {
   return error instanceof ApiError ? error : new ApiError();
 }
 
@@ -225,7 +273,7 @@ async function redeemLink(signal: AbortSignal): Promise<void> {
     writeSetting("token", (await (await post("login", { link }, signal)).json()).token);
   } catch (error) {
     // The link was already used, but this browser may still have the token it got then.
-    if (toApiError(error).code === undefined) throw error;
+    if (toRequestError(error).code === undefined) throw error;
   }
   location.replace("#/overview");
 }

@@ -7,12 +7,12 @@ import { DialogButton } from "./actions.tsx";
 import { bindText, Icon } from "./components.tsx";
 import { callApi, connection } from "./connection.ts";
 import { useHealth } from "./health.tsx";
-import { useLive, usePageState } from "./live.ts";
+import { type PageState, useLive, usePageState } from "./live.ts";
 import { PauseAllDialog } from "./pause-all.tsx";
 import { href, type Route, replaceQuery, searchHref } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
 import { readSetting, writeSetting } from "./storage.ts";
-import { zoneCity } from "./text.ts";
+import { allZoneNames, zoneCity } from "./text.ts";
 
 /** The tabs, in the order of their number-key shortcuts. The terminal UI uses the same names and keys. */
 export const tabs = [
@@ -36,9 +36,9 @@ const parentTabs: Readonly<Record<string, string>> = {
 
 /** The header. It doesn't fetch its own data until `canFetch` is true, to avoid delaying the first screen. */
 export function Header({ route, canFetch }: { readonly route: Route; readonly canFetch: boolean }): VNode {
-  const { session, pulse, times, isOffline } = usePageState();
+  const page = usePageState();
+  const { session, pulse } = page;
   const tenant = route.query.get("tenant") ?? "";
-  const overview = useLive(canFetch ? tenant : undefined, () => callApi("overview", {}), 60_000).value;
 
   const current = parentTabs[route.screen] ?? route.screen;
   const nav = useRef<HTMLElement>(null);
@@ -48,14 +48,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
     nav.current?.scrollTo({ left: offsetLeft - nav.current.clientWidth / 2 });
   }, [current]);
 
-  const zoneNames = [
-    localZoneName(),
-    times.zone.name,
-    "UTC",
-    ...(overview?.zones ?? []).map(({ timezone }) => timezone),
-  ];
-  const onlineState = pulse.isLive ? "Live" : "Snapshot";
-  const state = isOffline ? "Offline" : onlineState;
+  const state = connectionStateOf(page);
 
   return (
     <div class="top">
@@ -73,17 +66,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
       <SearchField query={route.screen === "search" ? (route.query.get("q") ?? "") : ""} />
       <div class="tools">
         {session.tenant === null && canFetch && <TenantSelect tenant={tenant} />}
-        <select
-          aria-label="Time zone"
-          value={times.zone.name}
-          onChange={({ currentTarget }) => replaceQuery({ zone: currentTarget.value })}
-        >
-          {[...new Set(zoneNames.flatMap((name) => findZone(name)?.name ?? []))].map((name) => (
-            <option key={name} value={name}>
-              {zoneCity(name)}
-            </option>
-          ))}
-        </select>
+        <ZoneSelect tenant={canFetch ? tenant : undefined} />
         <button type="button" class="bare medium" aria-label="Toggle theme" title="Toggle theme" onClick={toggleTheme}>
           <Icon name="theme" />
         </button>
@@ -102,6 +85,41 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
         </span>
       </div>
     </div>
+  );
+}
+
+function connectionStateOf({ pulse, isOffline }: PageState): string {
+  if (isOffline) return "Offline";
+  if (pulse.lacksLeader) return "No leader";
+  return pulse.isLive ? "Live" : "Snapshot";
+}
+
+/** Offers every zone, starting with those that the upcoming timers use. It fetches those once `tenant` is set. */
+function ZoneSelect({ tenant }: { readonly tenant: string | undefined }): VNode {
+  const { times } = usePageState();
+  const { zones = [] } = useLive(tenant, () => callApi("overview", {}), 60_000).value ?? {};
+  const names = [localZoneName(), times.zone.name, "UTC", ...zones.map(({ timezone }) => timezone)];
+  const common = new Set(names.flatMap((name) => findZone(name)?.name ?? []));
+
+  return (
+    <select
+      aria-label="Time zone"
+      value={times.zone.name}
+      onChange={({ currentTarget }) => replaceQuery({ zone: currentTarget.value })}
+    >
+      {[...common].map((name) => (
+        <option key={name} value={name}>
+          {zoneCity(name)}
+        </option>
+      ))}
+      <optgroup label="Other zones">
+        {allZoneNames
+          .filter((name) => !common.has(name))
+          .map((name) => (
+            <option key={name}>{name}</option>
+          ))}
+      </optgroup>
+    </select>
   );
 }
 

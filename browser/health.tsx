@@ -2,6 +2,7 @@
 
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
+import type { QueueStatus } from "../src/contract/text/queue-text.ts";
 import type { Health, HealthIssue } from "../src/core/health/health.ts";
 import type { IconName } from "./components.tsx";
 import { type ApiError, callApi } from "./connection.ts";
@@ -58,4 +59,10 @@ export function issueIcon({ check, kind, severity }: Pick<HealthIssue, "check" |
   if (check === "pauses") return "held";
   if (kind === "missed") return "missed";
   return kind === "late" ? "waiting" : "warning";
+}
+
+/** Returns the icon for a queue's status. */
+export function statusIcon({ label, severity, issue }: QueueStatus): IconName {
+  if (issue !== undefined) return issueIcon(issue);
+  return label === "Paused" ? "held" : (severity ?? "none");
 }

@@ -13,6 +13,8 @@ export interface PageState {
   readonly pulse: Pulse;
   readonly times: TimeFormatter;
   readonly isOffline: boolean;
+  /** Whether the data may be out of date, so nothing may be called healthy or changed: offline, or without a leader. */
+  readonly isStale: boolean;
 }
 
 /** Provided by `App`. */

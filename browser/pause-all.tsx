@@ -1,22 +1,22 @@
-/** The "Pause all" banner, and the pause and resume dialogs. Both dialogs preview their effect with a dry run. */
+/** The "Pause all" banner, and the pause and resume dialogs. Both get their counts from a dry run. */
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { PauseResult } from "../src/contract/results/results.ts";
+import { otherLimitsApply } from "../src/contract/text/queue-text.ts";
 import type { Pause } from "../src/core/state/queues/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import { formatCount, pluralize } from "../src/text/format.ts";
-import { bidiIsolate, sentence, sentences } from "../src/text/prose.ts";
+import { bidiIsolate, sentence, sentences, shortId } from "../src/text/prose.ts";
 import { ConfirmDialog, DialogButton, type DialogProps } from "./actions.tsx";
 import { bindText, formatApiError } from "./components.tsx";
-import { callApi } from "./connection.ts";
+import { callApi, currentTenant } from "./connection.ts";
 import { type Live, useLive, usePageState } from "./live.ts";
-import { currentRoute } from "./route.ts";
 import type { TimeFormatter } from "./text.ts";
 
 /** Shown on every screen while everything is paused. */
 export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
-  const { times, session } = usePageState();
+  const { times } = usePageState();
   const { tenant, untilMs, reason, sinceMs } = pause;
   const scope = tenant === null ? "Everything" : `Tenant ${bidiIsolate(tenant)}`;
   return (
@@ -25,7 +25,7 @@ export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
         <strong>{`${scope} is paused${untilMs === undefined ? "" : ` until ${times.when(untilMs)}`}.`}</strong>{" "}
         {sentences(sentence(reason && `Reason: ${bidiIsolate(reason)}`), `Paused ${times.at(sinceMs)}.`)}
       </p>
-      {tenant === (session.tenant ?? currentRoute().query.get("tenant")) && (
+      {tenant === currentTenant() && (
         <DialogButton renderDialog={(close) => <ResumeAllDialog close={close} />}>Resume…</DialogButton>
       )}
     </div>
@@ -45,12 +45,13 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
     `${pluralize(dueCount, "run")} will be due ${untilMs === undefined ? "within an hour" : `by ${times.when(asOfMs)}`}.`;
   const description = sentences(
     "Nothing new will start while paused.",
+    currentTenant() !== null && "Other tenants aren't affected.",
     runningCount > 0 && `${pluralize(runningCount, "active run")} will finish.`,
   );
 
   return (
     <ConfirmDialog
-      title="Pause everything?"
+      title={`Pause ${describeScope()}?`}
       description={description}
       confirmLabel="Pause all"
       close={close}
@@ -58,11 +59,7 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
     >
       {fields}
       <p class="box soft" role="status">
-        {describePreview(
-          preview.key === String(untilMs) ? preview : { error: preview.error },
-          describeDue,
-          untilMs === undefined ? "if you resume then" : "afterward",
-        )}
+        {describePreview(preview.key === String(untilMs) ? preview : { error: preview.error }, describeDue)}
       </p>
     </ConfirmDialog>
   );
@@ -107,8 +104,8 @@ function ResumeAllDialog({ close }: DialogProps): VNode {
   const describeDue = ({ dueCount }: PauseResult): string => `${pluralize(dueCount, "run is", "runs are")} due.`;
   return (
     <ConfirmDialog
-      title="Resume everything?"
-      description={describePreview(preview, describeDue, "now")}
+      title={`Resume ${describeScope()}?`}
+      description={sentences(describePreview(preview, describeDue), otherLimitsApply)}
       confirmLabel="Resume"
       close={close}
       onConfirm={() => callApi("all.resume", {})}
@@ -116,22 +113,15 @@ function ResumeAllDialog({ close }: DialogProps): VNode {
   );
 }
 
-function describePreview(
-  { value, error }: Live<PauseResult>,
-  describeDue: (result: PauseResult) => string,
-  when: string,
-): string {
+function describeScope(): string {
+  const tenant = currentTenant();
+  return tenant === null ? "everything" : shortId(tenant);
+}
+
+function describePreview({ value, error }: Live<PauseResult>, describeDue: (result: PauseResult) => string): string {
   if (error !== undefined) return formatApiError(error.apiError);
   if (value === undefined) return "Calculating…";
-
-  const { dueCount, runCount, missedCount, waitingCount, pausedCount } = value;
-  const missed = missedCount === 0 ? "none" : formatCount(missedCount);
-  return sentences(
-    describeDue(value),
-    dueCount > 0 && `${formatCount(runCount)} will run ${when}, and ${missed} will be missed.`,
-    waitingCount > 0 && `${pluralize(waitingCount, "waiting run")} will start.`,
-    pausedCount > 0 && `${pluralize(pausedCount, "individually paused timer")} will stay paused.`,
-  );
+  return sentences(describeDue(value), value.missedCount > 0 && `${formatCount(value.missedCount)} will be missed.`);
 }
 
 /** Returns the end times to offer: in one hour, in two hours, the first 08:00 at least three hours away, and none. */

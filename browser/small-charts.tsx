@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import type { LastRun } from "../src/contract/results/dashboard-views.ts";
+import { happenedAtMs, isMissedOnPurpose } from "../src/contract/text/history-text.ts";
 import type { AttemptOutcome } from "../src/core/model/runs/outcome.ts";
 import { dayMs, minuteMs } from "../src/core/time/units.ts";
 import type { HistoryEntry } from "../src/core/views/views.ts";
@@ -81,7 +82,8 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
   return (
     <div ref={element}>
       <svg class="chart" width={width} height={80} role="img" aria-label={describeOutcomes(entries)}>
-        {entries.map(({ timerId, runId, outcome, scheduledAtMs, durationMs }, index) => {
+        {entries.map((entry, index) => {
+          const { timerId, runId, outcome, count, reason, scheduledAtMs, durationMs } = entry;
           const left = index * step;
           const fromEnd = entries.length - 1 - index;
           const height = Math.max(
@@ -95,14 +97,16 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
               <g class={runId && "clickable"} onPointerUp={() => runId && location.assign(runHref(timerId, runId))}>
                 <title>
                   {sentence(
-                    times.when(scheduledAtMs, { hasSeconds: true }),
-                    outcomeLabels[outcome],
+                    count === 1
+                      ? times.when(happenedAtMs(entry), { hasSeconds: true })
+                      : times.range(scheduledAtMs, entry.lastScheduledAtMs),
+                    count === 1 ? outcomeLabels[outcome] : `${pluralize(count, "run")} ${outcomeLabels[outcome]}`,
                     durationMs !== undefined && formatDurationLabel(durationMs),
                   )}
                 </title>
                 <rect class="target" x={left} width={step} height={52} rx={3} />
                 <rect
-                  class={outcomeClass(outcome)}
+                  class={isMissedOnPurpose(reason) ? "quiet" : outcomeClass(outcome)}
                   x={left + (step - barWidth) / 2}
                   y={48 - height}
                   width={Math.max(0, barWidth)}
@@ -235,9 +239,12 @@ function outcomeClass(outcome: keyof typeof outcomeLabels): string {
   return outcome === "SKIPPED_OVERLAP" ? "quiet" : outcomeLabels[outcome];
 }
 
-function describeOutcomes(runs: readonly { readonly outcome: keyof typeof outcomeLabels }[]): string {
+function describeOutcomes(
+  runs: readonly { readonly outcome: keyof typeof outcomeLabels; readonly count?: number }[],
+): string {
   const counts = Object.entries(outcomeLabels).map(
-    ([name, label]) => [runs.filter(({ outcome }) => outcome === name).length, label] as const,
+    ([name, label]) =>
+      [runs.reduce((sum, { outcome, count = 1 }) => (outcome === name ? sum + count : sum), 0), label] as const,
   );
   return sentence(...counts.map(([count, label]) => count > 0 && `${count} ${label}`));
 }

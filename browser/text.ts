@@ -1,15 +1,18 @@
 /** Formatting for times, time zones, and timer names. */
 
 import type { GroupKey, ProcessStart } from "../src/contract/results/dashboard-views.ts";
+import { repeatedTimeSuffix } from "../src/contract/text/history-text.ts";
 import type { RunOutcome } from "../src/core/model/runs/outcome.ts";
 import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
-import { dayMs, hourMs } from "../src/core/time/units.ts";
+import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { systemZones } from "../src/system/zone-source.ts";
 import { bidiIsolate, formatRoughDuration, shortId } from "../src/text/prose.ts";
 
 /** The time zones this browser supports. */
 export const zones = systemZones();
+
+export const allZoneNames = Intl.supportedValuesOf("timeZone");
 
 /** Returns `New York` for `America/New_York`. */
 export function zoneCity(zoneName: string): string {
@@ -59,9 +62,25 @@ export class TimeFormatter {
     return atMs + this.zone.offsetMs(atMs);
   }
 
-  /** Returns `02:00`, or `02:00:07` with seconds. */
+  /** Returns `02:00`, or `02:00:07` with seconds. A time that occurs twice gets its offset: `02:00 (UTC+2)`. */
   clock(atMs: number, { hasSeconds = false } = {}): string {
-    return formatLocalClock(this.localMs(atMs), hasSeconds);
+    return formatLocalClock(this.localMs(atMs), hasSeconds) + repeatedTimeSuffix(this.zone, atMs);
+  }
+
+  /** Like `clock`, but never with an offset. On an axis, the position tells repeated times apart. */
+  tick(atMs: number): string {
+    return formatLocalClock(this.localMs(atMs));
+  }
+
+  /** Returns `yesterday 10:00 to 12:00`, `Fri 10:00 to Mon 09:00`, or a single time if both ends are the same. */
+  range(fromMs: number, toMs: number): string {
+    if (fromMs === toMs) return this.when(fromMs);
+    const options = { hasSeconds: toMs - fromMs < minuteMs };
+    if (this.#day(fromMs) === this.#day(toMs)) return `${this.when(fromMs, options)} to ${this.clock(toMs, options)}`;
+
+    const isNear = [fromMs, toMs].every((atMs) => Math.abs(this.#day(atMs) - this.#day(this.nowMs)) <= 6);
+    const dayOf = (atMs: number): string => (isNear ? this.weekday(atMs).slice(0, 3) : `${this.monthAndDay(atMs)},`);
+    return [fromMs, toMs].map((atMs) => `${dayOf(atMs)} ${this.clock(atMs, options)}`).join(" to ");
   }
 
   /** Returns the day's name, such as `Monday`. */

@@ -240,7 +240,7 @@ interface LaneProps {
 }
 
 function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNode {
-  const { times, isOffline } = usePageState();
+  const { times, isStale } = usePageState();
   const { atMs, fromMs, stepMs } = activity;
   // Label the active bucket's events if it has any, otherwise all events. The newest win when labels overlap.
   const activeEvents = activity.events.filter((event) => Math.floor((event.atMs - fromMs) / stepMs) === activeIndex);
@@ -263,7 +263,7 @@ function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNo
         .filter((tickMs) => axis.x(tickMs) > axis.left + 16 && axis.x(tickMs) < axis.right - 44)
         .map((tickMs) => (
           <text key={tickMs} x={axis.x(tickMs)} y={20} text-anchor="middle">
-            {times.localMs(tickMs) % dayMs === 0 ? times.weekday(tickMs).slice(0, 3) : times.clock(tickMs)}
+            {times.localMs(tickMs) % dayMs === 0 ? times.weekday(tickMs).slice(0, 3) : times.tick(tickMs)}
           </text>
         ))}
       <EventLines activity={activity} axis={axis} top={29} bottom={axisHeight} />
@@ -272,11 +272,11 @@ function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNo
           {text}
         </text>
       ))}
-      <g class={isOffline ? "now lost" : "now"}>
+      <g class={isStale ? "now lost" : "now"}>
         <line x1={axis.right} x2={axis.right} y1={24} y2={axisHeight} />
         <rect x={axis.right - 22} y={7} width={44} height={18} rx={9} />
         <text class="on-color" x={axis.right} y={20}>
-          {times.clock(atMs)}
+          {times.tick(atMs)}
         </text>
       </g>
     </svg>
@@ -294,7 +294,7 @@ function Lane(
     readonly children: ComponentChildren;
   },
 ): VNode {
-  const { isOffline } = usePageState();
+  const { isStale } = usePageState();
   const { activity, axis, ticks, width, activeIndex, max } = props;
   const { left, right, edges } = axis;
   const fill = (isFilled: (index: number) => boolean): string =>
@@ -324,7 +324,7 @@ function Lane(
         {props.children}
         <path class="pointed" d={fill((index) => index === activeIndex)} />
         <EventLines activity={activity} axis={axis} top={0} bottom={laneHeight} />
-        <g class={isOffline ? "now lost" : "now"}>
+        <g class={isStale ? "now lost" : "now"}>
           <line x1={right} x2={right} y2={laneHeight + 1} />
         </g>
       </svg>

@@ -22,6 +22,7 @@ import { issueIcon, useHealth } from "../health.tsx";
 import { PageContext, usePageState } from "../live.ts";
 import { JobActionDialog, type JobSelection, ResultMessage } from "../queues/job-actions.tsx";
 import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { TaskPauseButton } from "../queues/queue-tasks.tsx";
 import { href, jobHref, queueHref, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 
 /** Any further issues are collapsed behind a button, so they don't push the chart far down the page. */
@@ -43,8 +44,8 @@ export function HealthSection({ queues }: { readonly queues: readonly QueueView[
 
   return (
     // Actions are disabled while the issues may be out of date.
-    <PageContext.Provider value={{ ...page, isOffline: isStale }}>
-      <StableList rows={rows} keyOf={({ key }) => key}>
+    <PageContext.Provider value={{ ...page, isStale: isStale || page.isStale }}>
+      <StableList rows={rows} keyOf={({ key }) => key} marksRemoved>
         {(shown) =>
           shown.length === 0 ? (
             <Section name="Health checks" note={note}>
@@ -213,6 +214,8 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     return [jobButton("cancel", { queue: undefined, state: "running", ids: [jobId], isAnyState: true }, "Cancel job…")];
 
   if (queue === undefined) return [];
+  if (kind === "task-paused" && issue.task !== undefined)
+    return [<TaskPauseButton key="resume" queue={queue} task={issue.task} />];
   if ("cause" in issue && issue.cause === "waiting") return [<EditLimitsButton key="limits" queue={queue} />];
   return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];
 }

@@ -11,7 +11,7 @@ import { ActivitySparkline } from "../activity/sparkline.tsx";
 import { formatProcessState } from "../causes.ts";
 import { Icon, Link, LoadError, Section, StableList, Time } from "../components.tsx";
 import { ApiError, callApi } from "../connection.ts";
-import { issueIcon, useHealth } from "../health.tsx";
+import { statusIcon, useFreshHealth } from "../health.tsx";
 import { useLive, usePageState } from "../live.ts";
 import { href, queueHref, timerGroupHref } from "../route.ts";
 import { type TimeFormatter, timerGroupName } from "../text.ts";
@@ -22,7 +22,7 @@ const sparklineIntervalMs = 5_000;
 
 /** The queues that have issues, then the busiest of the rest in alphabetical order. */
 export function QueuesSection({ queues }: { readonly queues: readonly QueueView[] | ApiError }): VNode | null {
-  const { health } = useHealth();
+  const health = useFreshHealth();
   const all = queues instanceof ApiError ? [] : queues;
   const key = all.length === 0 ? undefined : "";
   const activity = useLive(key, () => callApi("activity", { byQueue: true }), sparklineIntervalMs).value;
@@ -38,8 +38,8 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
         {(shown) => (
           <ul class="lines queues">
             {shown.map((queue) => {
-              const { label, issue } = queueStatus(queue, health);
-              const stateIcon = queue.isPaused ? "paused" : "none";
+              const status = queueStatus(queue, health);
+              const { label } = status;
               const series = activity?.queues.find(({ name }) => name === queue.name);
               // An idle queue has no series. Its rate is zero if the overall rate is known, and unknown otherwise.
               const rate =
@@ -47,7 +47,7 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
 
               return (
                 <li key={queue.name}>
-                  {hasIcons && <Icon name={issue ? issueIcon(issue) : stateIcon} />}
+                  {hasIcons && <Icon name={statusIcon(status)} />}
                   <a class="truncate" href={queueHref(queue.name)} title={`${queue.name}: ${label}`}>
                     {queue.name}
                   </a>

@@ -3,11 +3,12 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
-import { formatGroupLimits } from "../../src/contract/text/queue-text.ts";
+import { formatGroup, formatGroupLimits } from "../../src/contract/text/queue-text.ts";
 import { shortId } from "../../src/text/prose.ts";
 import { ConfirmButton, ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import { callApi } from "../connection.ts";
 import { useLive } from "../live.ts";
+import { GroupField } from "./group-field.tsx";
 import { type LimitEdits, LimitFields, parseLimitEdits } from "./limit-fields.tsx";
 
 interface GroupProps {
@@ -29,7 +30,7 @@ export function RemoveGroupLimitsButton({ queue, group }: Required<GroupProps>):
   return (
     <ConfirmButton
       variant="text"
-      title={`Remove the limits for group ${shortId(group)}?`}
+      title={`Remove the limits for group ${shortId(formatGroup(group))}?`}
       description={`It will go back to the queue's limits per group: ${formatGroupLimits(queue.limits) || "none"}.`}
       confirmLabel="Remove limits"
       onConfirm={() => callApi("queue.update", { queue: queue.name, group, limits })}
@@ -47,24 +48,13 @@ function GroupLimitsDialog({ queue, group: fixedGroup, close }: GroupProps & Dia
 
   return (
     <ConfirmDialog
-      title={fixedGroup === undefined ? "Set a group's limits" : `Edit limits for group ${shortId(group)}`}
+      title={fixedGroup === undefined ? "Set a group's limits" : `Edit limits for group ${shortId(formatGroup(group))}`}
       description="Changes apply right away, including to its waiting jobs. Leave a field blank to use the queue's limit."
       confirmLabel="Save limits"
       close={close}
       onConfirm={() => callApi("queue.update", { queue: name, group, limits: parseLimitEdits(edits) })}
     >
-      {fixedGroup === undefined && (
-        <label class="field">
-          <span>Group</span>
-          <input
-            type="text"
-            required
-            maxLength={200}
-            value={group}
-            onInput={({ currentTarget }) => setGroup(currentTarget.value)}
-          />
-        </label>
-      )}
+      {fixedGroup === undefined && <GroupField queue={name} group={group} onChange={setGroup} />}
       <LimitFields
         names={limits.ordered ? ["groupRate"] : ["groupConcurrency", "groupRate"]}
         defaultsLabel="Queue"

@@ -3,15 +3,17 @@
 import type { VNode } from "preact";
 import { type CronSpec, dstPolicies } from "../../src/core/model/timers/definition.ts";
 import { describeEffect } from "../../src/core/time/clock-changes.ts";
-import type { Cron } from "../../src/core/time/cron.ts";
+import { type Cron, usesHash } from "../../src/core/time/cron.ts";
 import { rejectAmbiguousCron } from "../../src/core/time/cron-parse.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
+import { sentences, shortId } from "../../src/text/prose.ts";
 import {
   ButtonLink,
   bindText,
   Code,
   DescriptionList,
+  ErrorMessage,
   formatApiError,
   type ScreenView,
   Section,
@@ -22,27 +24,61 @@ import {
 import { usePageState } from "../live.ts";
 import { href, type Route, replaceQuery } from "../route.ts";
 import { clockChangesFor, describeSchedule, describeZoneChange, findZone, parseSchedule } from "../schedule-text.ts";
-import { TimeFormatter, zoneCity, zones } from "../text.ts";
+import { allZoneNames, TimeFormatter, zoneCity, zones } from "../text.ts";
 
 const defaultExpression = "30 2 * * *";
 const examples = ["*/15 * * * *", "0 9 * * MON-FRI", "0 0 L * *", "0 8 * * MON#1", "H 3 * * *"];
 
-/** Route: `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip`. Makes no server requests. */
+/** Route: `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip&dayMatch=and&id=report`. Makes no server requests. */
 export async function cronScreen({ query }: Route, zoneName: string): Promise<ScreenView> {
   const timezone = findZone(query.get("in"))?.name ?? zoneName;
   const dst = dstPolicies.find((name) => name === query.get("dst")) ?? "vixie";
-  return { title: "Cron", content: <CronTester timezone={timezone} dst={dst} /> };
+  const dayMatch = query.get("dayMatch") === "and" ? "and" : "or";
+
+  const settings = [
+    ["time zone", query.get("in"), findZone(query.get("in")) !== undefined, timezone],
+    ["dst", query.get("dst"), query.get("dst") === dst, dst],
+    ["dayMatch", query.get("dayMatch"), query.get("dayMatch") === dayMatch, dayMatch],
+  ] as const;
+  const warnings = settings.map(
+    ([name, given, isKnown, used]) =>
+      !isKnown && !!given && `Unknown ${name} “${shortId(given)}”, so this uses ${used}.`,
+  );
+
+  const content = <CronTester options={{ timezone, dst, dayMatch }} warning={sentences(...warnings)} />;
+  return { title: "Cron", content };
 }
 
-function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode {
+/** Links to the tester with everything that decides a timer's due times. */
+export function cronTesterHref({ expression, timezone, dst, dayMatch }: CronSpec, id: string): string {
+  return href("cron", {
+    cron: expression,
+    in: timezone,
+    dst: dst === "vixie" ? "" : dst,
+    dayMatch: dayMatch === "or" ? "" : dayMatch,
+    id: usesHash(expression) ? id : "",
+  });
+}
+
+function CronTester(props: {
+  readonly options: Pick<CronSpec, "timezone" | "dst" | "dayMatch">;
+  readonly warning: string;
+}): VNode {
+  const { timezone, dst, dayMatch } = props.options;
   const { times } = usePageState();
   const [expression, setExpression] = useQueryParam("cron", defaultExpression);
-  const schedule: CronSpec = { kind: "cron", expression, timezone, dst, dayMatch: "or" };
-  const parsed = tryParseCron(schedule, "");
+  const [id, setId] = useQueryParam("id", "report");
+  const schedule: CronSpec = { kind: "cron", expression, ...props.options };
+  const parsed = tryParseCron(schedule, id);
   const local = new TimeFormatter(zones.get(timezone), times.nowMs);
   const changes =
-    parsed.cron === undefined ? [] : clockChangesFor(schedule, "", times.nowMs, times.nowMs + 731 * dayMs);
-  const options = `cron: ${JSON.stringify(expression.trim())},\n  timezone: ${JSON.stringify(timezone)},${dst === "vixie" ? "" : `\n  dst: "${dst}",`}`;
+    parsed.cron === undefined ? [] : clockChangesFor(schedule, id, times.nowMs, times.nowMs + 731 * dayMs);
+  const options = Object.entries({
+    cron: expression.trim(),
+    timezone,
+    ...(dst !== "vixie" && { dst }),
+    ...(dayMatch !== "or" && { dayMatch }),
+  }).map(([name, value]) => `  ${name}: ${JSON.stringify(value)},\n`);
 
   return (
     <>
@@ -56,13 +92,20 @@ function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNod
               value={timezone}
               onChange={({ currentTarget }) => replaceQuery({ in: currentTarget.value })}
             >
-              {[...new Set([timezone, "UTC", ...Intl.supportedValuesOf("timeZone")])].map((name) => (
+              {[...new Set([timezone, "UTC", ...allZoneNames])].map((name) => (
                 <option key={name}>{name}</option>
               ))}
             </select>
           </div>
+          {props.warning && <ErrorMessage>{props.warning}</ErrorMessage>}
+          {usesHash(expression) && (
+            <label class="field below">
+              <span>Timer ID, which decides what H means</span>
+              <input type="text" maxLength={200} {...bindText(id, setId)} />
+            </label>
+          )}
           <div class="explanation below" role="status">
-            {parsed.cron === undefined ? parsed.problem : <h2>{describeSchedule(schedule, "")}</h2>}
+            {parsed.cron === undefined ? parsed.problem : <h2>{describeSchedule(schedule, id)}</h2>}
           </div>
           {parsed.cron?.isReboot === false && (
             <>
@@ -70,7 +113,7 @@ function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNod
                 <NextRuns
                   dueMs={nextDueTimes((afterMs) => parsed.cron?.next(afterMs), times.nowMs, 10)}
                   schedule={schedule}
-                  id=""
+                  id={id}
                   times={local}
                 />
               </Section>
@@ -118,7 +161,7 @@ function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNod
           </Section>
           {parsed.cron !== undefined && (
             <Section name="In your code">
-              <Code wraps>{`await kron.schedule("id", {\n  ${options}\n}, callback);`}</Code>
+              <Code wraps>{`await kron.schedule(${JSON.stringify(id)}, {\n${options.join("")}}, callback);`}</Code>
             </Section>
           )}
         </div>

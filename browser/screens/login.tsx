@@ -2,12 +2,15 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { bindText, Code, ErrorMessage } from "../components.tsx";
+import { bindText, Code, ErrorMessage, formatApiError } from "../components.tsx";
 import { connection, type LoginPrompt } from "../connection.ts";
+import { currentRoute, href } from "../route.ts";
 
 /** Explains how to log in. Leaves the URL alone, so a shared link opens the right screen after login. */
-export function LoginScreen({ kind, isTokenRejected, isBlocked }: LoginPrompt): VNode {
+export function LoginScreen({ kind, rejection, isBlocked }: LoginPrompt): VNode {
   const [token, setToken] = useState("");
+  const error = connection.disconnection ?? rejection;
+  const isOtherTenant = error?.code === "KRON_FORBIDDEN" && currentRoute().query.has("tenant");
   const submit = (event: Event): void => {
     event.preventDefault();
     // The token goes in an HTTP header, which allows only printable ASCII.
@@ -25,7 +28,8 @@ export function LoginScreen({ kind, isTokenRejected, isBlocked }: LoginPrompt): 
                 <span>Token</span>
                 <input type="password" required autocomplete="current-password" {...bindText(token, setToken)} />
               </label>
-              {isTokenRejected && <ErrorMessage>Invalid token.</ErrorMessage>}
+              {error !== undefined && <ErrorMessage>{formatApiError(error)}</ErrorMessage>}
+              {isOtherTenant && <a href={href("overview", { tenant: "" })}>Go to your own Overview</a>}
               <div class="actions">
                 <button type="submit" class="main">
                   Log in

@@ -2,11 +2,13 @@
 
 import type { VNode } from "preact";
 import type { QueueDetails } from "../../src/contract/results/job-views.ts";
+import type { QueueLoad } from "../../src/contract/results/queue-load.ts";
 import { describePause } from "../../src/contract/text/job-text.ts";
 import {
   defaultJobState,
-  describeBottleneck,
+  describeDelay,
   describeWork,
+  formatGroup,
   formatGroupLimits,
   groupConcurrencyOf,
   limitNames,
@@ -16,23 +18,18 @@ import {
 } from "../../src/contract/text/queue-text.ts";
 import { describeIssue } from "../../src/core/health/describe.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
-import {
-  bidiIsolate,
-  formatDurationLabel,
-  sentence,
-  sentences,
-  shortId,
-  withoutBidiControls,
-} from "../../src/text/prose.ts";
+import { bidiIsolate, capitalize, sentence, sentences, shortId, withoutBidiControls } from "../../src/text/prose.ts";
 import { ActivityChart } from "../activity/chart.tsx";
-import { Breadcrumbs, Link, type ScreenView, Section, Title } from "../components.tsx";
+import { Breadcrumbs, ExpandableLines, Link, type ScreenView, Section, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { useFreshHealth } from "../health.tsx";
 import { usePageState } from "../live.ts";
 import { GroupLimitsButton, RemoveGroupLimitsButton } from "../queues/group-limit-dialogs.tsx";
 import { JobList } from "../queues/job-list.tsx";
-import { EditLimitsButton, PauseButton, ResumeGroupButton } from "../queues/queue-dialogs.tsx";
-import { href, hrefWithQuery, queueHref, type Route, searchTerm } from "../route.ts";
+import { PausedGroups } from "../queues/paused-groups.tsx";
+import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { QueueTasks } from "../queues/queue-tasks.tsx";
+import { href, queueHref, type Route, searchTerm } from "../route.ts";
 import { Count, toneOf } from "./queues.tsx";
 
 /** Route: `#/queue/media?state=dead&q=…&range=24h`. */
@@ -41,15 +38,13 @@ export async function queueScreen({ id }: Route): Promise<ScreenView> {
 }
 
 interface DetailsProps {
-  readonly details: QueueDetails;
+  readonly details: QueueDetails & QueueLoad;
 }
 
 function Queue({ details }: DetailsProps): VNode {
-  const { queue, groups, errors, tasks, processes } = details;
-  const { name, limits } = queue;
+  const { queue, groups, errors, tasks, tenants, processes } = details;
+  const { name } = queue;
   const status = queueStatus(queue, useFreshHealth());
-  const hasGroups =
-    groups.length > 0 || (queue.groupLimitCount ?? limits.groupConcurrency ?? limits.groupRate) !== undefined;
 
   return (
     <>
@@ -63,28 +58,16 @@ function Queue({ details }: DetailsProps): VNode {
       <div class="columns queue">
         <div>
           <ActivityChart queue={name} />
+          {tenants.length > 0 && <Tenants details={details} />}
           <JobList queue={name} defaultState={defaultJobState(queue, status.issue)} />
         </div>
         <div>
           <Limits details={details} />
-          {hasGroups && <GroupLimits details={details} />}
-          {queue.pausedGroups !== undefined && <PausedGroups details={details} />}
           {groups.length > 0 && <Groups details={details} />}
           {errors.length > 0 && <TopErrors details={details} />}
-          {tasks.length > 0 && (
-            <Section name="Tasks" note="Median duration">
-              <ul class="lines">
-                {tasks.map(({ task, medianMs }) => (
-                  <li key={task}>
-                    <a class="link truncate" href={hrefWithQuery({ q: searchTerm("task", task), after: "" })}>
-                      {task}
-                    </a>
-                    <span class="end soft">{medianMs !== undefined && formatDurationLabel(medianMs)}</span>
-                  </li>
-                ))}
-              </ul>
-            </Section>
-          )}
+          <QueueTasks queue={queue} tasks={tasks} />
+          <GroupLimits details={details} />
+          <PausedGroups queue={queue} />
           <Section name="Processes">
             <ul class="lines">
               {processes.map(({ name, runningCount }, index) => (
@@ -104,16 +87,18 @@ function Queue({ details }: DetailsProps): VNode {
 
 function Summary({ details, status }: DetailsProps & { readonly status: QueueStatus }): VNode {
   const { times } = usePageState();
-  const { pause } = details.queue;
+  const { pause, pauseAll } = details.queue;
   const { issue, label } = status;
   const text = issue && describeIssue(issue, times.nowMs);
 
   return (
     <>
       {pause !== undefined && issue?.check !== "pauses" && <b class="warn">{sentence(describePause(pause, times))} </b>}
-      {text !== undefined && <b class={toneOf(status)}>{label}. </b>}
-      {label === "Healthy" && "Healthy. "}
-      {text?.cause ?? sentences(describeWork(details.queue), describeBottleneck(details))}{" "}
+      {(text !== undefined || pause === undefined) && (
+        <b class={toneOf(status)}>{label === "Unknown" ? "Status unknown" : label}. </b>
+      )}
+      {text?.cause ??
+        sentences(describeWork(details.queue), (pause ?? pauseAll) === undefined && describeDelay(details))}{" "}
       {text?.error && <code>{bidiIsolate(text.error)}</code>}
     </>
   );
@@ -164,25 +149,61 @@ function Limits({ details: { queue, processes, maxGroupRunningCount } }: Details
   );
 }
 
-const maxGroupRows = 10;
+/** The list of jobs only has those without a tenant, so this accounts for the rest of the queue's load. */
+function Tenants({ details: { queue, tenants, tenantCount } }: DetailsProps): VNode {
+  const states = ["waiting", "running", "retrying", "dead"] as const;
+  return (
+    <section>
+      <table class="group-table">
+        <thead>
+          <tr>
+            <th>
+              <h2>{tenantCount > tenants.length ? `Busiest of ${pluralize(tenantCount, "tenant")}` : "Tenants"}</h2>
+            </th>
+            {states.map((state) => (
+              <th key={state} class="right">
+                {capitalize(state)}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {tenants.map(({ tenant, ...counts }) => (
+            <tr key={tenant}>
+              <td class="truncate">
+                <Link href={queueHref(queue.name, { tenant })}>{tenant}</Link>
+              </td>
+              {states.map((state) => (
+                <td key={state} class="right">
+                  <Count count={counts[state]} href={queueHref(queue.name, { tenant, state })} />
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      <p class="faint">The jobs, groups, and errors on this page are those without a tenant.</p>
+    </section>
+  );
+}
 
 function GroupLimits({ details: { queue, groups } }: DetailsProps): VNode {
   const { groupLimits = [], groupLimitCount = 0 } = queue;
-  const note = groupLimitCount > maxGroupRows && `${maxGroupRows} of ${formatCount(groupLimitCount)}`;
 
-  // The busiest groups come first, since only a few fit.
+  // The busiest groups come first, since only a few show at first.
   const busiest = groups.flatMap(({ group, limits }) => (limits === undefined ? [] : { group, limits }));
   const others = groupLimits.filter(({ group }) => !busiest.some((each) => each.group === group));
-  const rows = [...busiest, ...others].slice(0, maxGroupRows);
+  const rows = [...busiest, ...others];
+  const note = groupLimitCount > rows.length && `${rows.length} of ${formatCount(groupLimitCount)}`;
 
   return (
     <Section name="Group limits" note={note}>
-      <ul class="lines">
+      <ExpandableLines>
         {rows.map(({ group, limits }) => (
           <li key={group}>
             <span class="truncate">
               <a class="link" href={queueHref(queue.name, { q: searchTerm("group", group) })}>
-                {group}
+                {formatGroup(group)}
               </a>
               <br />
               <span class="soft">{formatGroupLimits(limits)}</span>
@@ -193,38 +214,8 @@ function GroupLimits({ details: { queue, groups } }: DetailsProps): VNode {
             <RemoveGroupLimitsButton queue={queue} group={group} />
           </li>
         ))}
-      </ul>
+      </ExpandableLines>
       <GroupLimitsButton queue={queue} />
-    </Section>
-  );
-}
-
-function PausedGroups({ details: { queue } }: DetailsProps): VNode {
-  const { times } = usePageState();
-  const { pausedGroups = [], pausedGroupCount = 0 } = queue;
-  const note = pausedGroupCount > maxGroupRows && `${maxGroupRows} of ${formatCount(pausedGroupCount)}`;
-
-  return (
-    <Section name="Paused groups" note={note}>
-      <ul class="lines">
-        {pausedGroups.slice(0, maxGroupRows).map((pause) => (
-          <li key={`${pause.tenant} ${pause.group}`} title={describePause(pause, times)}>
-            <a
-              class="link truncate"
-              href={queueHref(queue.name, { state: "waiting", q: searchTerm("group", pause.group) })}
-            >
-              {pause.group}
-            </a>
-            <span class="end soft">
-              {pause.tenant === queue.tenant ? (
-                <ResumeGroupButton queue={queue} pause={pause} />
-              ) : (
-                `Tenant ${pause.tenant}`
-              )}
-            </span>
-          </li>
-        ))}
-      </ul>
     </Section>
   );
 }
@@ -255,7 +246,7 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
             return (
               <tr key={group}>
                 <td class="truncate">
-                  <Link href={link(waitingCount > 0 ? "waiting" : startedState)}>{group}</Link>
+                  <Link href={link(waitingCount > 0 ? "waiting" : startedState)}>{formatGroup(group)}</Link>
                 </td>
                 <td class="right">
                   <Count count={waitingCount} href={link("waiting")} />

@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import type { ActivitySeries } from "../../src/contract/results/activity-view.ts";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
 import {
+  describeStatuses,
   describeWork,
   drainsIn,
   filterQueues,
@@ -15,13 +16,13 @@ import {
   sumCounts,
 } from "../../src/contract/text/queue-text.ts";
 import { formatPercent } from "../../src/core/health/describe.ts";
-import { formatCount, pluralize } from "../../src/text/format.ts";
+import { formatCount } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, sentences } from "../../src/text/prose.ts";
 import { formatRate } from "../activity/shapes.ts";
 import { ActivitySparkline } from "../activity/sparkline.tsx";
 import { Code, Filter, Icon, Name, type ScreenView, StableList, Title } from "../components.tsx";
-import { callApi } from "../connection.ts";
-import { issueIcon, useFreshHealth } from "../health.tsx";
+import { callApi, currentTenant } from "../connection.ts";
+import { statusIcon, useFreshHealth } from "../health.tsx";
 import { useLive } from "../live.ts";
 import { PauseButton } from "../queues/queue-dialogs.tsx";
 import { currentRoute, href, hrefWithQuery, queueHref } from "../route.ts";
@@ -62,15 +63,12 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
   const series = new Map(activity?.queues.map((queue) => [queue.name, queue]));
 
   const totals = sumCounts(queues);
-  const statuses = queues.map((queue) => queueStatus(queue, health));
-  const issueCount = statuses.filter(({ issue }) => issue !== undefined).length;
-  const isHealthy = statuses.every(({ label }) => label === "Healthy");
+  const tenants = useLive(currentTenant() === null ? "" : undefined, () => callApi("tenant.list", {}), 60_000).value;
 
   const description = sentences(
-    issueCount > 0 &&
-      `${issueCount} of ${pluralize(queues.length, "queue")} ${issueCount === 1 ? "needs" : "need"} attention.`,
-    isHealthy && (queues.length === 1 ? "1 queue, healthy." : `${pluralize(queues.length, "queue")}, all healthy.`),
+    describeStatuses(queues.map((queue) => queueStatus(queue, health))),
     describeWork(totals),
+    Boolean(tenants?.length) && "Counts include every tenant's jobs.",
   );
   const totalRate = activity?.queues.reduce((sum, { recent }) => sum + (recent.completedPerMinute ?? 0), 0);
 
@@ -182,7 +180,6 @@ function QueueRow(props: {
   const { completedPerMinute, errorRate } = series?.recent ?? {};
   const drain = drainsIn(queue, series?.recent);
   const isRetrying = issue?.filter?.state === "retrying";
-  const stateIcon = queue.isPaused ? "held" : "none";
   const tones: Readonly<Record<string, string | undefined>> = {
     dead: "bad",
     retrying: isRetrying ? "warn" : undefined,
@@ -192,7 +189,7 @@ function QueueRow(props: {
     <tr>
       <td>
         <div class="named">
-          <Icon name={issue ? issueIcon(issue) : stateIcon} />
+          <Icon name={statusIcon(status)} />
           <a href={queueHref(name)}>
             <b>
               <Name>{name}</Name>

@@ -2,6 +2,7 @@
 
 import { Fragment, type VNode } from "preact";
 import type { JobSummary } from "../../src/contract/results/dashboard-views.ts";
+import { isPassedOver, listedAtMs } from "../../src/contract/text/history-text.ts";
 import { isEarlierRun } from "../../src/contract/text/job-text.ts";
 import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
@@ -10,6 +11,8 @@ import { formatCount, formatIndentedJson, pluralize } from "../../src/text/forma
 import { bidiIsolate, capitalize, formatDurationLabel, formatList, sentence, sentences } from "../../src/text/prose.ts";
 import {
   ButtonLink,
+  ErrorMessage,
+  formatApiError,
   Icon,
   type IconName,
   iconTone,
@@ -19,10 +22,11 @@ import {
   Time,
   Title,
 } from "../components.tsx";
-import { callApi } from "../connection.ts";
+import { ApiError, callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { hrefWithQuery, type Route, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
-import { outcomeLabels } from "../text.ts";
+import { outcomeLabels, type TimeFormatter } from "../text.ts";
+import { describePassedOver } from "../timer-history.tsx";
 import { stateIcons } from "./job.tsx";
 
 const pageSize = 50;
@@ -36,8 +40,17 @@ const excerptChars = 140;
 /** Route: `#/search?q=4711+is:dead&after=…`. */
 export async function searchScreen({ query }: Route, timezone: string): Promise<ScreenView> {
   const searchText = query.get("q") ?? "";
-  const after = query.get("after") ?? "";
+  const title = searchText === "" ? "Search" : `Search: ${searchText}`;
 
+  try {
+    return { title, content: await loadResults(searchText, query.get("after") ?? "", timezone) };
+  } catch (error) {
+    if (!(error instanceof ApiError && error.code?.endsWith("_INVALID"))) throw error;
+    return { title, content: <InvalidSearch apiError={error} /> };
+  }
+}
+
+async function loadResults(searchText: string, after: string, timezone: string): Promise<VNode> {
   let page: SearchPage = { items: [], next: after };
   for (let count = 0; count < maxCallsPerPage && page.next !== undefined && page.items.length < pageSize; count++) {
     const more = await callApi("search", {
@@ -52,18 +65,29 @@ export async function searchScreen({ query }: Route, timezone: string): Promise<
   const summaries = await callApi("job.states", { ids: page.items.map(({ timerId }) => timerId) });
   const jobs = new Map(summaries.map((job) => [job.id, job]));
 
-  return {
-    title: searchText === "" ? "Search" : `Search: ${searchText}`,
-    content: (
-      <Search
-        key={`${searchText} ${after}`}
-        searchText={searchText}
-        page={page}
-        jobs={jobs}
-        isLaterPage={after !== ""}
-      />
-    ),
-  };
+  return (
+    <Search key={`${searchText} ${after}`} searchText={searchText} page={page} jobs={jobs} isLaterPage={after !== ""} />
+  );
+}
+
+function InvalidSearch({ apiError }: { readonly apiError: ApiError }): VNode {
+  return (
+    <>
+      <Title name="Search" description="Fix the search above, and press Enter." />
+      <ErrorMessage>{formatApiError(apiError)}</ErrorMessage>
+      <SyntaxHelp />
+    </>
+  );
+}
+
+function SyntaxHelp(): VNode {
+  return (
+    <p class="soft">
+      Search for any text, or use filters like <code>is:dead</code>, <code>task:mail</code>, <code>tag:billing</code>,{" "}
+      <code>id:renew:*</code>, <code>error:timeout</code>, and <code>since:yesterday</code>. Combine terms to narrow the
+      results.
+    </p>
+  );
 }
 
 function Search({
@@ -81,17 +105,17 @@ function Search({
   const filter = parseSearchQuery(searchText, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
 
-  // A retried job has several runs.
-  const noun = jobs.size === items.length ? "job" : "run";
+  // A retried job has several runs, and so does a batch of missed ones.
+  const count = items.reduce((sum, { entry }) => sum + (entry?.count ?? 1), 0);
+  const noun = jobs.size === count ? "job" : "run";
   // We only know about this page, so the count is a lower bound if there's another.
   const isPartial = next !== undefined;
   const more = isLaterPage ? "more " : "";
   const no = isPartial ? "So far, no" : "No";
   const atLeast = isPartial ? "At least " : "";
-  const countLabel =
-    items.length === 0 ? `${no} ${more}runs` : `${atLeast}${pluralize(items.length, `${more}${noun}`)}`;
+  const countLabel = items.length === 0 ? `${no} ${more}runs` : `${atLeast}${pluralize(count, `${more}${noun}`)}`;
 
-  const isSingular = items.length === 1;
+  const isSingular = count === 1;
   const isTextOnly = texts.length > 0 && Object.keys(filter).length === 1;
   let name = `${countLabel} ${isSingular ? "matches" : "match"}`;
   if (isTextOnly) name = `${countLabel} ${isSingular ? "mentions" : "mention"} ${formatList(texts.map(bidiIsolate))}`;
@@ -160,13 +184,7 @@ function Search({
           </div>
         </Section>
       )}
-      {items.length === 0 && (
-        <p class="soft">
-          Search for any text, or use filters like <code>is:dead</code>, <code>task:mail</code>,{" "}
-          <code>tag:billing</code>, <code>id:renew:*</code>, <code>error:timeout</code>, and{" "}
-          <code>since:yesterday</code>. Combine terms to narrow the results.
-        </p>
-      )}
+      {items.length === 0 && <SyntaxHelp />}
     </>
   );
 }
@@ -180,8 +198,9 @@ function SearchResult({
   readonly job: JobSummary | undefined;
   readonly texts: readonly string[];
 }): VNode {
-  const { timerId, runId, atMs, payload, tags, entry } = item;
-  const [icon, status] = job === undefined ? describeState(item) : describeJob(item, job);
+  const { times } = usePageState();
+  const { timerId, runId, payload, tags, entry } = item;
+  const [icon, status] = job === undefined ? describeState(item, times) : describeJob(item, job);
 
   const excerptSources = [
     formatIndentedJson(payload).replace(/\n */g, " "),
@@ -216,7 +235,7 @@ function SearchResult({
           {highlight(status, pattern)}
         </p>
         <p class="faint">
-          <Time atMs={atMs} />
+          <Time atMs={listedAtMs(item)} />
         </p>
       </div>
     </li>
@@ -237,7 +256,12 @@ function describeJob(item: SearchItem, job: JobSummary): readonly [IconName, str
   return [stateIcons[job.state], detail ? `${label}: ${bidiIsolate(detail)}` : label];
 }
 
-function describeState({ state, outcome, error, delayedBy, entry }: SearchItem): readonly [IconName, string] {
+function describeState(
+  { state, outcome, error, delayedBy, entry }: SearchItem,
+  times: TimeFormatter,
+): readonly [IconName, string] {
+  if (entry !== undefined && isPassedOver(entry)) return describePassedOver(entry, times);
+
   const message = error === undefined ? "" : bidiIsolate(summarizeError(error));
   if (outcome === "SUCCEEDED") return ["succeeded", `Completed in ${formatDurationLabel(entry?.durationMs ?? 0)}`];
   if (outcome === "DEAD") return ["failed", `Failed: ${message}`];

@@ -2,13 +2,16 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import type { TimerDetails } from "../../src/contract/results/timer-details.ts";
+import { describePauseChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
 import { hasJobPage } from "../../src/contract/text/job-text.ts";
-import { describeEndingWait, describeWaitUntil, summarizeError } from "../../src/contract/text/step-text.ts";
-import type { CronSpec, TargetSpec } from "../../src/core/model/timers/definition.ts";
+import { describeEndingWait, describeWaitUntil } from "../../src/contract/text/step-text.ts";
+import { type CronSpec, isZoned, type TargetSpec } from "../../src/core/model/timers/definition.ts";
 import { nextOccurrence } from "../../src/core/plan/recurrence.ts";
+import { isFinishedState } from "../../src/core/views/timer-status.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
-import { bidiIsolate, capitalize, formatDurationLabel, sentence, shortId } from "../../src/text/prose.ts";
+import { bidiIsolate, formatDurationLabel, sentence, shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
   ActionResult,
@@ -21,8 +24,6 @@ import {
 import {
   Breadcrumbs,
   DescriptionList,
-  Icon,
-  iconTone,
   JsonSection,
   Link,
   type ScreenView,
@@ -33,17 +34,17 @@ import {
 } from "../components.tsx";
 import { ApiError, callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { href, jobHref, type Route, redirect, runHref, searchHref, searchTerm } from "../route.ts";
+import { href, hrefWithQuery, jobHref, type Route, redirect, runHref, searchHref, searchTerm } from "../route.ts";
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
-import { outcomeLabels } from "../text.ts";
-import { CronField, NextRuns, nextDueTimes, tryParseCron } from "./cron-tester.tsx";
+import { TimerHistory } from "../timer-history.tsx";
+import { CronField, cronTesterHref, NextRuns, nextDueTimes, tryParseCron } from "./cron-tester.tsx";
 
 const historyCount = 30;
 const nextRunCount = 7;
 
 interface TimerData {
-  readonly row: TimerRow;
+  readonly row: TimerDetails;
   /** Newest first. */
   readonly entries: readonly HistoryEntry[];
   readonly runs: readonly RunView[];
@@ -69,7 +70,7 @@ export async function timerScreen(route: Route): Promise<ScreenView> {
 
 function Timer(data: TimerData): VNode {
   const {
-    row: { timer, definition },
+    row: { timer, definition, pauses = [] },
     entries,
     dueMs,
   } = data;
@@ -78,13 +79,17 @@ function Timer(data: TimerData): VNode {
   const { times } = usePageState();
   const triggered = useTriggeredRun(id);
 
+  // Once a later run has started, the triggered one is no longer news.
+  const isSuperseded =
+    !triggered.isBusy && triggered.runId !== undefined && triggered.runId !== (data.runs[0] ?? entries[0])?.runId;
+
   const durations = entries
     .flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : []))
     .sort((a, b) => a - b);
   const typicalMs = durations[durations.length >> 1];
 
   const lastState = entries[0]?.outcome === "DEAD" ? "dead" : "completed";
-  const isFinished = ["completed", "dead", "missed", "dismissed", "cancelled"].includes(state);
+  const isFinished = isFinishedState(state);
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
   const canReopen = isJob && (state === "dead" || state === "missed" || state === "dismissed");
@@ -102,9 +107,9 @@ function Timer(data: TimerData): VNode {
         name={bidiIsolate(id)}
         description={
           <>
-            {describeSchedule(schedule, id)}.{" "}
-            <ActionResult message={triggered.message}>
-              <State {...data} />
+            {describeSchedule(schedule, id)}. <Status {...data} />{" "}
+            <ActionResult message={!isSuperseded && triggered.message}>
+              <LatestRun {...data} />
             </ActionResult>
           </>
         }
@@ -148,7 +153,7 @@ function Timer(data: TimerData): VNode {
       <div class="columns">
         <div>
           <Section
-            name={entries.length > 1 ? `Last ${entries.length} runs` : "Last run"}
+            name="History"
             note={
               entries.length > 1 && (
                 <>
@@ -160,11 +165,7 @@ function Timer(data: TimerData): VNode {
           >
             {entries.length === 0 && <p class="soft">No finished runs yet.</p>}
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
-            <ul class="lines">
-              {entries.slice(0, 3).map((entry, index) => (
-                <HistoryRow key={String(index)} entry={entry} />
-              ))}
-            </ul>
+            <TimerHistory entries={entries} pauses={pauses} />
           </Section>
           {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && !isFinished ? (
             <SchedulePreview definition={definition} schedule={schedule} id={id} dueMs={dueMs} />
@@ -191,6 +192,7 @@ function Timer(data: TimerData): VNode {
             <DescriptionList
               items={[
                 ["Target", <Target key="" target={target} />],
+                ["Time zone", isZoned(schedule) && <ZoneLink key="" name={schedule.timezone} />],
                 ["Jitter", jitterMs > 0 && `up to ${formatDurationLabel(jitterMs)}`],
                 [
                   "Tags",
@@ -221,8 +223,23 @@ async function retry(id: string): Promise<{ readonly runId: string }> {
   throw new ApiError({ error: { code: "KRON_JOB_STATE", message: item?.reason ?? "" } });
 }
 
-/** Describes the timer's current state, or else its last outcome if that's notable. */
-function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNode | null {
+/** Says so if the timer isn't following its schedule. */
+function Status({ row: { timer, pauses } }: TimerData): VNode | null {
+  const { times } = usePageState();
+  const { state } = timer;
+  if (state === "paused") {
+    const last = pauses?.at(-1);
+    return (
+      <span class="warn">{last === undefined ? "Paused" : `${describePauseChange(last)} ${times.at(last.atMs)}`}.</span>
+    );
+  }
+
+  if (state === "cancelled") return <span>Cancelled.</span>;
+  return isFinishedState(state) ? <span>Ended.</span> : null;
+}
+
+/** Describes the timer's unfinished run, or else its last outcome if that's notable. */
+function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNode | null {
   const { times } = usePageState();
   const { id, state, delayedBy, nextRetryAtMs } = timer;
   const link = (tone: string, runId: string | undefined, text: string): VNode =>
@@ -234,8 +251,6 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
       </a>
     );
 
-  if (state === "paused") return link("warn", undefined, "Paused.");
-  if (state === "cancelled") return link("", undefined, "Cancelled.");
   if (state === "orphaned")
     return link("warn", undefined, sentence(`Waiting: ${delayedBy ?? "no running process has a handler for it"}`));
   if (run?.state === "running")
@@ -251,30 +266,14 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
   if (state === "waiting" || delayedBy !== undefined)
     return link("warn", run?.runId, sentence(`Waiting${delayedBy ? `: ${delayedBy}` : ""}`));
   if (last?.outcome === "DEAD") return link("bad", last.runId, `Failed ${times.recently(last.finishedAtMs)}.`);
-  if (last?.outcome === "MISSED")
-    return link("warn", undefined, `Missed a run ${times.recently(last.lastScheduledAtMs)}.`);
-  return state === "completed" ? link("", undefined, "Completed.") : null;
+  if (last?.outcome !== "MISSED" || isMissedOnPurpose(last.reason)) return null;
+  const missed = last.count === 1 ? "a run" : `${pluralize(last.count, "run")}, the last`;
+  return link("warn", undefined, `Missed ${missed} ${times.recently(last.lastScheduledAtMs)}.`);
 }
 
-function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
-  const { timerId, runId, outcome, count, dueAtMs, durationMs, failures, isManual } = entry;
-  const label = outcomeLabels[outcome];
-  const when = <Time atMs={dueAtMs} />;
-  const failure = outcome === "DEAD" ? failures.at(-1) : undefined;
-  const error = failure === undefined ? "" : `: ${bidiIsolate(summarizeError(failure.error))}`;
-
-  return (
-    <li>
-      <Icon name={label} />
-      <span class="day long">{runId === undefined ? when : <Link href={runHref(timerId, runId)}>{when}</Link>}</span>
-      <span class={`truncate ${iconTone(label) || "soft"}`}>
-        {count > 1 ? `${pluralize(count, "run")} ${label}` : capitalize(label)}
-        {isManual && ", triggered manually"}
-        {error}
-      </span>
-      <span class="end faint">{durationMs !== undefined && formatDurationLabel(durationMs)}</span>
-    </li>
-  );
+/** Links to the same page in a timer's own zone. */
+function ZoneLink({ name }: { readonly name: string }): VNode {
+  return <a href={hrefWithQuery({ zone: name })}>{name}</a>;
 }
 
 function SchedulePreview({
@@ -296,20 +295,7 @@ function SchedulePreview({
 
   return (
     <>
-      <Section
-        name="Try another schedule"
-        note={
-          <Link
-            href={href("cron", {
-              cron: expression,
-              in: schedule.timezone,
-              dst: schedule.dst === "vixie" ? "" : schedule.dst,
-            })}
-          >
-            Cron tester
-          </Link>
-        }
-      >
+      <Section name="Try another schedule" note={<Link href={cronTesterHref(preview, id)}>Cron tester</Link>}>
         <div class="cron-input">
           <CronField
             expression={expression}
@@ -394,9 +380,7 @@ function PauseDialog({
   }
 
   const isJob = (options.after ?? options.at) !== undefined;
-  const description = isJob
-    ? "If it's overdue, it will run now, unless it's past its misfire cutoff."
-    : "It will run on its schedule again.";
+  const description = isJob ? "If it's overdue, its misfire policy applies." : "It will run on its schedule again.";
   return (
     <ConfirmDialog
       title={`Resume ${shortId(id)}?`}
@@ -412,7 +396,7 @@ function PauseDialog({
             {[false, true].map((value) => (
               <label key={value}>
                 <input type="radio" name="catch-up" checked={catchUp === value} onChange={() => setCatchUp(value)} />
-                <span>{value ? "Apply the misfire policy" : "Skip them"}</span>
+                <span>{value ? "Apply the misfire policy" : "Don't run them"}</span>
               </label>
             ))}
           </div>

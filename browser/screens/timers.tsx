@@ -62,6 +62,7 @@ function Timers({
       counts.dead > 0 && `${formatCount(counts.dead)} dead`,
       counts.running > 0 && `${formatCount(counts.running)} running`,
       counts.paused > 0 && `${formatCount(counts.paused)} paused`,
+      counts.cancelled > 0 && `${formatCount(counts.cancelled)} cancelled`,
     ),
     match !== "" && `${pluralize(total, "matches", "match")} the filter.`,
   );
@@ -93,7 +94,7 @@ function Timers({
         {(shown) =>
           shown.length === 0 ? (
             <p class="soft">
-              {show === "" && match === "" ? "No active timers." : "No timers match this filter."} Jobs are under{" "}
+              {show === "" && match === "" ? "No timers." : "No timers match this filter."} Jobs are under{" "}
               <a href={href("queues")}>Queues</a>.
             </p>
           ) : (
@@ -106,6 +107,7 @@ function Timers({
                   <th class="wide">
                     <span class="sr-only">From now</span>
                   </th>
+                  <th class="wide">Last run</th>
                   <th class="wide">Typical duration</th>
                   <th class="medium">Last 20 runs</th>
                 </tr>
@@ -139,10 +141,13 @@ const stateIcons: Partial<Record<TableTimer["state"], readonly [IconName, string
   waiting: ["waiting", "waiting"],
   orphaned: ["waiting", "waiting for a process"],
   paused: ["paused", "paused"],
+  completed: ["passed", "ended"],
+  missed: ["missed", "ended"],
+  cancelled: ["cancelled", "cancelled"],
 };
 
 function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
-  const { schedule, isDead, lastRuns, typicalMs } = timer;
+  const { schedule, isDead, lastRuns, lastFinishedAtMs, typicalMs } = timer;
   const { times } = usePageState();
   const [icon, state] =
     isDead && timer.state !== "running"
@@ -165,7 +170,13 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       <td class="medium soft truncate" title={scheduleText}>
         {scheduleText}
       </td>
-      <NextCells atMs={nextAtMsOf(timer)} fallback={timer.state === "dead" ? "never" : state} />
+      <NextCells
+        atMs={nextAtMsOf(timer)}
+        fallback={timer.state === "dead" ? "never" : (stateIcons[timer.state]?.[1] ?? "")}
+      />
+      <td class="wide soft truncate">
+        {lastFinishedAtMs !== undefined && <Time atMs={lastFinishedAtMs}>{times.brief(lastFinishedAtMs)}</Time>}
+      </td>
       <td class="wide soft">{typicalMs !== undefined && formatDurationLabel(typicalMs)}</td>
       <td class="medium">
         <LastRuns runs={lastRuns} isRunning={timer.runningCount > 0} />
@@ -180,7 +191,7 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
   // `H` resolves to a different value for each timer.
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
   const scheduleText = isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
-  const states = stateFilters
+  const states = [...stateFilters, "cancelled" as const]
     .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${name}`)
     .filter(Boolean)
     .join(", ");
@@ -199,7 +210,7 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
       </td>
       <td class="medium soft truncate">{scheduleText}</td>
       <NextCells atMs={nextAtMs} fallback="" />
-      <td class="wide" />
+      <td class="wide" colSpan={2} />
       <td class="medium soft truncate">{states}</td>
     </tr>
   );

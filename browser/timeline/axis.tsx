@@ -42,7 +42,7 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
         ))}
         {ticks.map(({ x, atMs }) => (
           <text key={atMs} class="faint" x={x} y={38} text-anchor="middle">
-            {times.clock(atMs)}
+            {times.tick(atMs)}
           </text>
         ))}
         {!scale.isNarrow && (
@@ -55,7 +55,7 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
         <NowLine x={scale.middle} top={backgroundTop - 4}>
           <rect x={scale.middle - 23} y={25} width={46} height={18} rx={9} />
           <text class="on-color" x={scale.middle} y={38}>
-            {times.clock(times.nowMs)}
+            {times.tick(times.nowMs)}
           </text>
         </NowLine>
         {placeAnnotations(context).map(({ x, text }) => (
@@ -100,7 +100,7 @@ export function Background({ context, top = 0 }: { readonly context: ChartContex
   );
 }
 
-/** The "now" line. It turns amber and dashed while offline. */
+/** The "now" line. It turns amber and dashed while the data is stale. */
 export function NowLine({
   x,
   top = 0,
@@ -111,7 +111,7 @@ export function NowLine({
   readonly children?: VNode[];
 }): VNode {
   return (
-    <g class={usePageState().isOffline ? "now lost" : "now"}>
+    <g class={usePageState().isStale ? "now lost" : "now"}>
       <line x1={x} x2={x} y1={top} y2="100%" />
       {children}
     </g>

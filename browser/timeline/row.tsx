@@ -3,7 +3,7 @@
  */
 
 import type { VNode } from "preact";
-import type { Mark, TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
+import type { Mark, PastSeries, TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, sentence, sentences } from "../../src/text/prose.ts";
@@ -58,7 +58,7 @@ interface Drawing extends ChartContext {
 }
 
 /** A single run, or all the runs in one time bucket. */
-interface Span extends Omit<Bucket, "index"> {
+export interface Span extends Omit<Bucket, "index"> {
   readonly mark?: Mark | undefined;
 }
 
@@ -75,7 +75,8 @@ export function drawRow(row: TimelineRow, context: ChartContext): DrawnRow {
   if (row.kind === "timer") {
     drawDueTimes(drawing);
     drawRuns(drawing);
-    drawMissed(drawing);
+    drawMissed(drawing, "dropped");
+    drawMissed(drawing, "missed");
     drawFailures(drawing);
   } else drawCounts(drawing);
   drawCurrent(drawing);
@@ -90,7 +91,7 @@ export function drawRow(row: TimelineRow, context: ChartContext): DrawnRow {
 
 function drawRuns(drawing: Drawing): void {
   const { row, scale, times, shapes, hotspots } = drawing;
-  const runs = spansFor(drawing, "succeeded", ({ outcome }) => outcome === "SUCCEEDED");
+  const runs = spansFor(drawing, "succeeded");
   const gap = row.hasAllMarks ? medianGap(runs.map(({ left }) => left)) : 1;
 
   if (gap < minRunGap) {
@@ -136,31 +137,36 @@ function drawRuns(drawing: Drawing): void {
   }
 }
 
-function drawMissed(drawing: Drawing): void {
+function drawMissed(drawing: Drawing, list: "missed" | "dropped"): void {
   const { view, times, shapes, hotspots } = drawing;
-  for (const missed of mergeSpans(
-    spansFor(drawing, "missed", ({ outcome }) => outcome === "MISSED"),
-    minFailureGap + 14,
-  )) {
+  const isOnPurpose = list === "dropped";
+  for (const missed of mergeSpans(spansFor(drawing, list), minFailureGap + 14)) {
     const { count, fromMs, toMs } = missed;
     const { left, right } = widen(missed, 14, drawing);
-    shapes.push(bar("missed", left, right - left));
+    shapes.push(bar(isOnPurpose ? "quiet" : "missed", left, right - left));
 
     const wasDown = view.downtimes.some((downtime) => downtime.fromMs <= fromMs && toMs <= downtime.toMs);
     const title =
       count === 1 && missed.mark
         ? `${capitalize(formatInstant(drawing, fromMs))}, missed`
         : `${pluralize(count, "run")} missed, ${formatSpan(missed, times)}`;
-    const text = sentences(wasDown && "Kron wasn't running.", "Missed runs won't be made up.");
+    const text = isOnPurpose
+      ? "The timer was paused, changed, or cancelled."
+      : sentences(wasDown && "Kron wasn't running.", "Missed runs won't be made up.");
     hotspots.push({
       left,
       right,
       title,
       text,
-      tone: "warn",
-      href: searchHref(timerGroupSearchTerm(drawing.row), "is:missed"),
+      tone: isOnPurpose ? undefined : "warn",
+      href: missedHref(drawing),
     });
   }
+}
+
+/** Search goes by when missed runs were recorded, so this link has no time range. */
+function missedHref({ row }: Drawing): string {
+  return searchHref(timerGroupSearchTerm(row), "is:missed");
 }
 
 function labelsOf({ row }: Drawing): typeof outcomeLabels | typeof jobOutcomeLabels {
@@ -169,7 +175,7 @@ function labelsOf({ row }: Drawing): typeof outcomeLabels | typeof jobOutcomeLab
 
 function drawFailures(drawing: Drawing): void {
   const { times, shapes, hotspots } = drawing;
-  const runs = spansFor(drawing, "dead", (mark) => mark.outcome === "DEAD");
+  const runs = spansFor(drawing, "dead");
   for (const failed of mergeSpans(runs, minFailureGap + 4)) {
     const { count, mark } = failed;
     const { left, right } = widen(failed, blockWidth(count), drawing);
@@ -299,7 +305,7 @@ function drawCounts(drawing: Drawing): void {
       title,
       text: formatSpan(step, times),
       tone,
-      href: spanSearchHref(drawing, step, failedCount > 0 ? "is:dead" : ""),
+      href: tone === "warn" ? missedHref(drawing) : spanSearchHref(drawing, step, failedCount > 0 ? "is:dead" : ""),
     });
   }
 
@@ -370,13 +376,12 @@ export function findPeak(steps: readonly Bucket[]): Bucket | undefined {
 }
 
 /** Returns the runs with one kind of outcome: individually if the server sent them all, otherwise by bucket. */
-function spansFor(
-  { row, view, scale }: Drawing,
-  list: "succeeded" | "dead" | "missed",
-  matches: (mark: Mark) => boolean,
-): Span[] {
+export function spansFor({ row, view, scale }: ChartContext & Pick<Drawing, "row">, list: PastSeries): Span[] {
   return row.hasAllMarks
-    ? marksToSpans(row.marks.filter(matches), scale)
+    ? marksToSpans(
+        row.marks.filter((mark) => mark.series === list),
+        scale,
+      )
     : scale.buckets(view, "past", row.counts[list]);
 }
 
@@ -433,8 +438,7 @@ function formatInstant({ view, times }: Drawing, atMs: number): string {
 }
 
 function formatSpan({ fromMs, toMs }: Span, times: TimeFormatter): string {
-  const hasSeconds = toMs - fromMs < minuteMs;
-  return `${times.when(fromMs, { hasSeconds })} to ${times.clock(toMs, { hasSeconds })}`;
+  return times.range(fromMs, toMs);
 }
 
 /**

@@ -5,7 +5,7 @@
 
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
+import type { PastSeries, TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
 import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
@@ -14,10 +14,10 @@ import { Filter, type ScreenView, SegmentedControl, StableList, Title } from "..
 import { callApi } from "../connection.ts";
 import { useLive, usePageState, useWidth } from "../live.ts";
 import { type Route, timerGroupHref } from "../route.ts";
-import { type TimeFormatter, timerGroupName, zoneCity } from "../text.ts";
+import { timerGroupName, zoneCity } from "../text.ts";
 import { Axis, Background, NowLine, zoneChangesInView } from "./axis.tsx";
 import { Legend } from "./legend.tsx";
-import { type DrawnRow, drawRow, type Hotspot } from "./row.tsx";
+import { type ChartContext, type DrawnRow, drawRow, type Hotspot, spansFor } from "./row.tsx";
 import { chooseBucketMs, Scale } from "./scale.ts";
 
 const defaultSpan = { name: "24h", label: "24 hours", halfMs: 24 * hourMs };
@@ -67,7 +67,7 @@ function Timeline({
 
   return (
     <>
-      <Title name="Timeline" description={summary(view, scale, span.label, times)}>
+      <Title name="Timeline" description={summary(context, span.label)}>
         <div class="filters">
           <Filter label="Filter rows" />
           <SegmentedControl
@@ -286,25 +286,28 @@ function groupName({ needsAttention, kind, tag }: TimelineRow, hasTags: boolean)
   return hasTags ? "Untagged" : "Timers";
 }
 
-function summary(view: TimelineView, scale: Scale, spanLabel: string, times: TimeFormatter): string {
-  const { succeeded, dead, missed } = view.all;
-  const sum = (...lists: readonly (readonly number[] | undefined)[]): number =>
-    scale.buckets(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
-  const failedCount = sum(dead);
-  const missedCount = sum(missed);
+function summary(context: ChartContext, spanLabel: string): string {
+  const { view, scale, times } = context;
+  // Counts what's drawn, so that the summary agrees with the rows.
+  const sum = (list: PastSeries): number =>
+    view.rows.flatMap((row) => spansFor({ ...context, row }, list)).reduce((total, { count }) => total + count, 0);
+  const failedCount = sum("dead");
+  const missedCount = sum("missed");
+  const droppedCount = sum("dropped");
   const problems = [
     failedCount > 0 && `${pluralize(failedCount, "run")} failed`,
     missedCount > 0 && pluralize(missedCount, "run was missed", "runs were missed"),
   ].filter(Boolean);
   const problemText = `${view.isComplete ? "" : "at least "}${problems.join(" and ")}`;
 
-  const healthyText = sum(succeeded) > 0 ? "no runs failed" : "nothing ran";
+  const healthyText = sum("succeeded") > 0 ? "no runs failed" : "nothing ran";
   const [change] = zoneChangesInView(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${zoneCity(change?.zone.name ?? "")}`;
 
   return sentences(
     (view.isComplete || problems.length > 0) &&
       `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : problemText}.`,
+    droppedCount > 0 && `${pluralize(droppedCount, "run was", "runs were")} missed on purpose, as during a pause.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.relative(change.atMs)}.`,
     !view.isComplete && "Still loading…",
   );

@@ -10,6 +10,7 @@ import type { JobAction } from "../contract/text/job-text.ts";
 import type { Health } from "../core/health/health.ts";
 import type { RunOutcome } from "../core/model/runs/outcome.ts";
 import type { RestartOptions } from "../core/model/runs/restart.ts";
+import type { QueuePart } from "../core/policy/queue.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
 
 /** A user action. `kind` is the name of the API operation, except for `job.change`, `job.previewCancel`, `job.retry`, and `jobs.change`. */
@@ -19,7 +20,7 @@ export type Action =
   | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
   | { readonly kind: "queue.pause"; readonly input: InputOf<"queue.pause"> }
   | { readonly kind: "queue.update"; readonly input: InputOf<"queue.update"> }
-  | { readonly kind: "queue.resume"; readonly queue: string }
+  | ({ readonly kind: "queue.resume"; readonly queue: string } & QueuePart)
   | {
       readonly kind: "job.change";
       readonly action: JobAction;
@@ -203,8 +204,11 @@ export interface TimersWindow extends Pick<TimerTable, "offset" | "total" | "sca
 }
 
 /** A finished occurrence in a timer's history. */
-export interface HistoryInfo
-  extends Pick<HistoryEntry, "outcome" | "isManual" | "finishedAtMs" | "durationMs" | "attempts" | "count"> {
+/** A run, a batch of occurrences that didn't run, or a pause or resume. */
+export interface HistoryInfo extends Pick<HistoryEntry, "isManual" | "durationMs" | "attempts" | "count"> {
+  readonly outcome: RunOutcome | "PAUSED" | "RESUMED";
+  /** When it happened. See `happenedAtMs`. */
+  readonly atMs: number;
   /** A one-line reason, result, or error. */
   readonly note: string;
   readonly failures: readonly (Pick<AttemptView, "attempt" | "outcome" | "durationMs"> & { readonly error: string })[];

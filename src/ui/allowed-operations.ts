@@ -11,7 +11,7 @@ export const allowedOperations = [
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
   ...(["job.table", "job.explain", "job.copy", "job.update", "job.signal", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
-  ...(["search", "job.states", "tenant.list", "pulse", "health"] as const),
+  ...(["search", "job.states", "group.match", "tenant.list", "pulse", "health"] as const),
 ] satisfies readonly MethodName[];
 
 /** The name of an operation in `allowedOperations`. */

@@ -15,7 +15,7 @@
  * That leaves `authorization` free for a proxy's basic authentication. Behind a proxy that buffers responses, the
  * browser polls `?call=pulse`. It also does if `?pulse` responds with a single `Pulse` as `application/json`, as the
  * Fetch API handler does. Kron sets no cookies. IDs are relative to `tenant`, which defaults to the viewer's own tenant,
- * if any.
+ * if any. The responses to `?session` and `?call` have `x-kron-viewer`, which changes if someone else logs in.
  */
 
 import type { OutputOf } from "../contract/operations.ts";

@@ -19,6 +19,7 @@ import type { Clock, Logger } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
+import { stableHash } from "../primitives/hash.ts";
 import { toHttpError } from "../server/http/call.ts";
 import { isAllowedHostName, isOwnOrigin } from "../server/http/gate.ts";
 import { sleep } from "../system/waiting.ts";
@@ -139,7 +140,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     }
 
     const viewer = await backend.authenticate(request);
-    if (query.has("session")) return json(this.#session(viewer));
+    if (query.has("session")) return forViewer(viewer, json(this.#session(viewer)));
     if (query.has("pulse")) return this.#openPulse(request, viewer);
 
     const name = allowedOperations.find((allowed) => allowed === query.get("call"));
@@ -155,7 +156,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     });
 
     await backend.record?.(viewer, call, undefined);
-    return json(operations[name].kind === "stream" ? { items: output } : withoutTenant(output));
+    return forViewer(viewer, json(operations[name].kind === "stream" ? { items: output } : withoutTenant(output)));
   }
 
   #session({ name, canChange, tenant }: Viewer): Session {
@@ -334,9 +335,7 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
     if (typeof id === "string") input[field] = lookupId(tenant, id) ?? "";
   }
 
-  // Without a tenant, pauses and limits apply to every tenant. Other operations see only timers that have no tenant.
-  const isShared = operations[name].kind === "change" && /^(?:all|queue)\./.test(name);
-  if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : noTenant);
+  if ("tenant" in properties) input.tenant = tenant ?? (coversAllTenants(name, input) ? undefined : noTenant);
 
   // Other options could point a job at another task.
   if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload", "group"]));
@@ -345,6 +344,23 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";
   if (operations[name].kind === "stream") input.limit = Math.min(Number(input.limit ?? maxListItems), maxListItems);
   return input;
+}
+
+/**
+ * Without a tenant, pauses and limits apply to every tenant, so a queue's load includes them all, unless the call asks for
+ * `noTenant`. Other operations see only timers that have no tenant.
+ */
+function coversAllTenants(name: CallableName, input: RawOptions): boolean {
+  if (operations[name].kind === "change") return /^(?:all|queue)\./.test(name);
+  if (input.tenant === noTenant) return false;
+  if (name === "activity") return input.queue !== undefined || input.byQueue === true;
+  return name === "queue.list" || name === "queue.get" || name === "group.match";
+}
+
+/** Says who a response is for, so that a page that was opened by someone else doesn't show it. */
+function forViewer({ name, canChange, tenant }: Viewer, response: DashboardResponse): DashboardResponse {
+  const viewer = stableHash(JSON.stringify([name, canChange, tenant]));
+  return { ...response, headers: { ...response.headers, "x-kron-viewer": String(viewer) } };
 }
 
 function tooMany(what: string): KronError {

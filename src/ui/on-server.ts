@@ -64,10 +64,12 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
       if (rejection !== undefined) auditRejection("ui", identity, rejection);
       if (rejection?.status === 429) throw new KronError("KRON_LIMIT_REACHED", "Too many requests");
       if (rejection !== undefined || identity === undefined) {
-        const hint = "Create one with: kron token create <name> --role reader";
-        throw new KronError("KRON_UNAUTHORIZED", "A token with the reader, operator, or admin role is required", {
-          hint,
-        });
+        // Only a valid token learns anything about itself.
+        const message =
+          identity === undefined
+            ? "This token is unknown, expired, or revoked"
+            : `This token has the ${identity.role} role, but the dashboard requires reader, operator, or admin`;
+        throw new KronError("KRON_UNAUTHORIZED", message);
       }
 
       return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };

@@ -323,7 +323,7 @@ export const detail: TimerDetail = {
     return {
       outcome: isDead ? "DEAD" : "SUCCEEDED",
       isManual: at === 2,
-      finishedAtMs: nowMs - (at + 1) * 24 * hour + 1_400,
+      atMs: nowMs - (at + 1) * 24 * hour + 1_400,
       durationMs: 900 + 37 * at,
       attempts: isDead ? 3 : hasFailed ? 2 : 1,
       count: 1,

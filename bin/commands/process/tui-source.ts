@@ -6,13 +6,16 @@ import { type InputOf, type OutputOf, operations } from "../../../src/contract/o
 import type { JobSummary, TableTimer } from "../../../src/contract/results/dashboard-views.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/contract/results/results.ts";
 import { fillPage } from "../../../src/contract/search-query.ts";
+import { happenedAtMs, listedAtMs } from "../../../src/contract/text/history-text.ts";
 import { hasJobPage, isEarlierRun } from "../../../src/contract/text/job-text.ts";
 import { formatLimits } from "../../../src/contract/text/queue-text.ts";
 import { formatSelectionResult, formatTimerCount } from "../../../src/contract/text/selection-text.ts";
 import { describeSignalResult } from "../../../src/contract/text/step-text.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { traceOf } from "../../../src/core/model/runs/logged-error.ts";
+import type { PauseChange } from "../../../src/core/model/timers/pause-change.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
+import { formatQueuePart } from "../../../src/core/policy/queue.ts";
 import { describeCalendar } from "../../../src/core/time/calendar.ts";
 import { stringifyJson } from "../../../src/core/values/json.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
@@ -140,10 +143,12 @@ export class LiveSource implements Source {
       }
       case "queue.pause":
         await client.call(action.kind, { ...action.input, by: userName() });
-        return `Paused ${action.input.queue}.`;
-      case "queue.resume":
-        await client.call(action.kind, { queue: action.queue });
-        return `Resumed ${action.queue}.`;
+        return `Paused ${pauseSubjectOf(action.input)}.`;
+      case "queue.resume": {
+        const { kind, ...input } = action;
+        const { changed } = await client.call(kind, input);
+        return changed ? `Resumed ${pauseSubjectOf(input)}.` : `${capitalize(pauseSubjectOf(input))} wasn't paused.`;
+      }
       case "queue.update": {
         const { queue } = await client.call(action.kind, { ...action.input, by: userName() });
         return `Limits for ${queue.name}: ${formatLimits(queue.limits) || "none"}.`;
@@ -154,7 +159,8 @@ export class LiveSource implements Source {
         await client.call(action.kind, null, { deadlineMs: 0 });
         return "App reloaded";
       default: {
-        const { changed } = await client.call(action.kind, { id: action.timerId });
+        const by = "by" in operations[action.kind].input.fields && { by: userName() };
+        const { changed } = await client.call(action.kind, { id: action.timerId, ...by });
         return `${printable(action.timerId)}: ${operations[action.kind].messages[changed ? 0 : 1]}`;
       }
     }
@@ -239,7 +245,10 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
-        history: history.map(toHistoryInfo),
+        history: [
+          ...history.map((entry) => toHistoryInfo(entry, zone)),
+          ...(row.pauses ?? []).map(toPauseInfo).reverse(),
+        ].sort((a, b) => b.atMs - a.atMs),
         runs: runs.map(withTenant),
         output: hasOutput ? await lastOutput(client, id, signal) : undefined,
         errorLines: errorLines(row.timer.lastError),
@@ -293,7 +302,7 @@ function toSearchResult(item: SearchItem, job: JobSummary | undefined, zone: Dis
     timerId: scopedIdOf(item),
     isJob: job !== undefined,
     state: job?.state ?? item.outcome ?? item.state,
-    atMs: item.atMs,
+    atMs: listedAtMs(item),
     detail: job !== undefined && isEarlierRun(item, job) ? `(earlier run) ${itemDetail(item)}` : itemDetail(item),
     payload: payloadPreview(item.payload) ?? "",
     lines: itemLines(item, (ms) => formatLocalTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
@@ -319,6 +328,10 @@ function selectionOutcome(input: InputOf<"timer.change">, result: OutputOf<"time
   return { prompt: `${verb} ${formatTimerCount(result.changedCount)} (${first})?`, action };
 }
 
+function pauseSubjectOf({ queue, group, task }: InputOf<"queue.resume">): string {
+  return (group ?? task) === undefined ? queue : formatQueuePart(queue, { group: group?.toString(), task });
+}
+
 /** After a dry run, returns a confirmation prompt with its counts. Otherwise, describes the result. */
 function pauseOutcome(
   { kind, input }: Extract<Action, { readonly kind: "all.pause" | "all.resume" }>,
@@ -328,7 +341,7 @@ function pauseOutcome(
   if (!isPause && !changed) return "No global pause is in effect";
 
   const period = isPause && (input.for ?? input.until) === undefined ? " in the next hour" : "";
-  const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due${period}: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
+  const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due${period}: ${runCount} kept, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
   const prompt = `${isPause ? "Pause" : "Resume"} ${formatWorkCount(timerCount)}? ${due}.`;
   return { prompt, action: { kind, input: { ...input, dryRun: false } } };
@@ -440,12 +453,20 @@ function definitionLines(
   ];
 }
 
-function toHistoryInfo(entry: HistoryEntry): HistoryInfo {
+function toHistoryInfo(entry: HistoryEntry, zone: DisplayZone): HistoryInfo {
   const failures = entry.failures.map((failure) => {
     const termination = failure.termination === undefined ? "" : ` (${failure.termination})`;
     return { ...failure, error: errorSummary(failure.error, maxNoteLength) + termination };
   });
-  return { ...entry, note: historyNote(entry), failures };
+  const through = entry.count > 1 && `through ${formatLocalTime(entry.lastScheduledAtMs, zone)}`;
+  const note = [through, historyNote(entry)].filter(Boolean).join(": ");
+  return { ...entry, atMs: happenedAtMs(entry), note, failures };
+}
+
+function toPauseInfo({ action, atMs, by }: PauseChange): HistoryInfo {
+  const outcome = action === "paused" ? "PAUSED" : "RESUMED";
+  const note = by === undefined ? "" : `by ${printable(by)}`;
+  return { outcome, atMs, note, isManual: false, durationMs: undefined, attempts: 0, count: 1, failures: [] };
 }
 
 function historyNote({ outcome, reason, failures, result, resultOmittedReason }: HistoryEntry): string {

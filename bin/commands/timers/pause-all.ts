@@ -47,10 +47,7 @@ export async function pauseAll(
     printEffect(context, result, [
       ["paused:", `${formatWorkCount(timerCount)}, plus any new ones`],
       ["running:", `${pluralize(runningCount, "run")} will continue`],
-      [
-        "coming due:",
-        formatDueCounts(result, pause?.untilMs === undefined ? "in the next hour" : "during the pause", "afterward"),
-      ],
+      ["coming due:", formatDueCounts(result, pause?.untilMs === undefined ? "in the next hour" : "during the pause")],
     ]);
   });
   return provenance.report();
@@ -79,8 +76,8 @@ export async function resumeAll(
     if (pause !== undefined) output.message(`note: ${printable(formatPause(pause, timeFormatter(context)))}`);
     if (!changed || pause !== undefined) return;
     printEffect(context, result, [
-      ["came due:", formatDueCounts(result, "during the pause", "now")],
-      ["waiting:", `${pluralize(waitingCount, "run")} can start now`],
+      ["came due:", formatDueCounts(result, "during the pause")],
+      ["waiting:", pluralize(waitingCount, "run")],
       ["paused:", `${formatWorkCount(pausedCount)} still paused individually`],
     ]);
   });
@@ -110,13 +107,13 @@ function timeFormatter(context: CommandContext): (ms: number) => string {
   return (ms) => formatTimeInline(ms, displayZone(context), context.nowMs());
 }
 
-function formatDueCounts({ dueCount, runCount, missedCount }: PauseResult, period: string, when: string): string {
-  return `${dueCount} ${period}: ${runCount} to run ${when}, ${missedCount} missed`;
+function formatDueCounts({ dueCount, runCount, missedCount }: PauseResult, period: string): string {
+  return `${dueCount} ${period}: ${runCount} kept, ${missedCount} missed`;
 }
 
 const columns: readonly Column[] = [
   { heading: "ID", minWidth: 24, isId: true },
-  { heading: "TO RUN", align: "right" },
+  { heading: "KEPT", align: "right" },
   { heading: "MISSED", align: "right" },
 ];
 

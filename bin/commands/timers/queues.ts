@@ -6,7 +6,7 @@ import type {
   QueueClearResult,
   QueueView,
 } from "../../../src/contract/schemas/queue-schemas.ts";
-import { formatLimits } from "../../../src/contract/text/queue-text.ts";
+import { describeUnknownGroup, formatLimits } from "../../../src/contract/text/queue-text.ts";
 import { parseQueueChanges, type QueueChanges } from "../../../src/core/options/queue-options.ts";
 import { formatQueuePart, formatQueuePause, type QueuePart } from "../../../src/core/policy/queue.ts";
 import { queueLimitNames } from "../../../src/core/policy/queue-limits.ts";
@@ -75,6 +75,7 @@ export async function queuePause(
   const input = { queue, tenant, group, task, reason, for: options.for, until, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.pause", input));
   printPauseState(context, result, { group, task }, "");
+  await warnIfUnknownGroup(context, queue, options);
 }
 
 /** Resumes a queue, a group, or a task. */
@@ -112,6 +113,20 @@ export async function queueUpdate(
     const verb = result.changed ? "updated" : "is unchanged";
     context.output.line(`${printable(formatQueuePart(queue, { group }))} ${verb}: ${summary || "no limits"}`);
   });
+  await warnIfUnknownGroup(context, queue, options);
+}
+
+/** A group's jobs may come later, so any name is allowed. But a typo would silently match nobody. */
+async function warnIfUnknownGroup(
+  context: CommandContext,
+  queue: string,
+  { tenant, group }: Options<"tenant" | "group">,
+): Promise<void> {
+  if (group === undefined || context.output.options.isJson) return;
+  const matches = await withConnection(context, "read", ({ client }) =>
+    client.call("group.match", { queue, tenant, match: group }),
+  );
+  if (!matches.isKnown) context.output.message(`note: ${printable(describeUnknownGroup(group, matches))}`);
 }
 
 /** Cancels a queue's pending jobs, or removes its dead ones. */
@@ -206,7 +221,7 @@ function rowOf(queue: QueueView, group: string | undefined): Cell[] {
   const unpausedState = pausedParts.length === 0 ? "active" : `${pausedParts.join(" and ")} paused`;
   return [
     name,
-    isPaused ? ["paused", "warn"] : unpausedState,
+    isPaused || queue.pauseAll !== undefined ? ["paused", "warn"] : unpausedState,
     ...[waiting, running, scheduled, blocked, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
     summarizeLimits(queue, group) || "-",

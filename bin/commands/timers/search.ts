@@ -2,6 +2,7 @@
 
 import type { InputOf } from "../../../src/contract/operations.ts";
 import { fillPage } from "../../../src/contract/search-query.ts";
+import { listedAtMs } from "../../../src/contract/text/history-text.ts";
 import { parseSearchQuery } from "../../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../../src/core/views/views.ts";
 import { callOperation } from "../../../src/ipc/call-operation.ts";
@@ -112,7 +113,7 @@ function itemsTable(items: readonly SearchItem[], zone: DisplayZone): Table {
     const state = item.outcome ?? item.state;
     const durationMs = item.entry?.durationMs;
     return [
-      formatLocalTime(item.atMs, zone),
+      formatLocalTime(listedAtMs(item), zone),
       scopedIdOf(item),
       [state, toneOf(state)] as const,
       item.task ?? "-",

@@ -1,6 +1,7 @@
 /** The read-only timer commands: `kron timer list`, `status`, `history`, and `next`. */
 
 import type { JobHistoryEntry } from "../../../src/contract/results/job-views.ts";
+import type { TimerDetails } from "../../../src/contract/results/timer-details.ts";
 import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
@@ -185,7 +186,7 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
   return provenance.report();
 }
 
-type TimerStatus = { readonly row: TimerRow; readonly runs: readonly RunView[] };
+type TimerStatus = { readonly row: TimerDetails; readonly runs: readonly RunView[] };
 
 function statusLines(
   { row, runs, provenance }: QueryResult<TimerStatus>,
@@ -219,6 +220,12 @@ function statusLines(
     ["group:", timer.group && printable(timer.group)],
     ["policies:", formatPolicies(definition)],
     ["created:", time(timer.createdAtMs)],
+    ...(row.pauses ?? [])
+      .slice(-2)
+      .map(
+        ({ action, atMs, by }) =>
+          [`${action}:`, time(atMs) + (by === undefined ? "" : ` by ${printable(by)}`)] as const,
+      ),
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],
     ["duration:", timer.lastDurationMs === undefined ? undefined : formatElapsed(timer.lastDurationMs)],
     ["last_outcome:", timer.lastOutcome],

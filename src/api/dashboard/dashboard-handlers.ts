@@ -16,6 +16,7 @@ import { explainRun } from "./explain-run.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
 import { allTenants, type Scope, scanAllTimers, TimerGrouping } from "./groups.ts";
 import { getJobStates } from "./job-states.ts";
+import { matchGroups } from "./match-groups.ts";
 import { overview } from "./overview.ts";
 import { getQueueDetails } from "./queue-details.ts";
 import { timeline } from "./timeline.ts";
@@ -36,6 +37,7 @@ export const dashboardHandlers = withoutUndefinedProperties({
   "job.table": (context, input, signal) => getJobTable(context, input, deadlineOf(input), signal),
   "job.explain": getJobDetails,
   "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
+  "group.match": matchGroups,
   "process.list": (context, input) => listProcesses(context, decodeTenant(input.tenant)),
   "job.states": getJobStates,
   "tenant.list": listTenants,

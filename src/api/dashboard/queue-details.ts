@@ -2,37 +2,49 @@
 
 import type { InputOf } from "../../contract/operations.ts";
 import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../../contract/results/job-views.ts";
+import type { QueueLoad, TenantLoad } from "../../contract/results/queue-load.ts";
 import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
-import { decodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
+import { decodeTenantScope, noTenant, type Tenant, type TenantScope, tenantOf } from "../../core/model/ids.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { formatQueueLimits } from "../../core/options/queue-options.ts";
 import { currentRunOf, lastErrorOf } from "../../core/views/timer-status.ts";
+import type { TimerState } from "../../core/views/views.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { getOrCreate, increment } from "../../primitives/maps.ts";
 import { median } from "../../primitives/median.ts";
+import { didYouMean } from "../../primitives/suggest.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { nameProcesses } from "../jobs/job-row.ts";
-import { getQueue, groupOverridesOf } from "../queues/queue-handlers.ts";
+import { getQueue, groupOverridesOf, listQueues } from "../queues/queue-handlers.ts";
 import { JobMatcher, type Visit } from "../search/job-filter.ts";
 import { cachedScan, type Deadline } from "../shared/aggregates.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 
 const topCount = 5;
+const maxTenants = 20;
 const durationSampleSize = 100;
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
-/** Rejects with `KRON_QUEUE_NOT_FOUND`, or a history read error. */
+/**
+ * Limits and pauses that are set without a tenant apply to all of them. So for `noTenant`, the counts include every
+ * tenant's jobs, and only the groups and errors don't. Rejects with `KRON_QUEUE_NOT_FOUND`, or a history read error.
+ */
 export async function getQueueDetails(
   context: QueryContext,
   { queue: name, tenant }: InputOf<"queue.details">,
   deadline: Deadline,
-): Promise<QueueDetails> {
-  const queue = await getQueue(context, { queue: name, tenant });
-  const [{ runningByWorker, runningGroups, busiestGroups, ...errors }, tasks] = await Promise.all([
+): Promise<QueueDetails & QueueLoad> {
+  const counted = tenant === noTenant ? undefined : tenant;
+  const queue = await getQueue(context, { queue: name, tenant: counted });
+  if (queue.tasks.length === 0) await requireListed(context, name, counted);
+
+  const [{ runningByWorker, runningGroups, busiestGroups, ...scanned }, tasks] = await Promise.all([
     cachedScan(context.engine, queue.tenant, ["queue", name, tenant], () => scanJobs(context, name, tenant, deadline)),
-    readDurations(context, queue.tasks, decodeTenantScope(tenant), deadline),
+    readDurations(context, queue.tasks, decodeTenantScope(counted), deadline),
   ]);
 
   // The scan is cached, but a change to a group's limits should show at once.
@@ -45,8 +57,18 @@ export async function getQueueDetails(
     .filter(({ group }) => overrides?.get(group)?.limits.groupConcurrency === undefined)
     .reduce((max, { runningCount }) => Math.max(max, runningCount), 0);
 
-  const processes = processesOf(context, queue, tenant, runningByWorker);
-  return { queue, groups, maxGroupRunningCount, ...errors, tasks, processes };
+  const processes = processesOf(context, queue, counted, runningByWorker);
+  return { queue, groups, maxGroupRunningCount, ...scanned, tasks, processes };
+}
+
+/** `queue.get` accepts any name, since a process may be about to declare it. On a screen, that would hide a typo. */
+async function requireListed(context: QueryContext, name: string, tenant: string | undefined): Promise<void> {
+  const names = (await listQueues(context, { tenant })).map((queue) => queue.name);
+  if (names.includes(name)) return;
+
+  const hint =
+    didYouMean(name, names, quote) ?? "A queue is listed while it has a handler, unfinished jobs, or dead ones";
+  throw new KronError("KRON_QUEUE_NOT_FOUND", `Queue ${quote(name)} doesn't exist`, { hint });
 }
 
 async function scanJobs(context: QueryContext, queue: string, tenant: string | undefined, deadline: Deadline) {
@@ -54,6 +76,17 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   const groups = new Map<string, Mutable<QueueGroup>>();
   const errors = new Map<string, Mutable<QueueError>>();
   const runningByWorker = new Map<number, number>();
+  const tenants = new Map<string, Mutable<TenantLoad>>();
+  const oldest = { timerIndex: -1, sinceMs: Number.POSITIVE_INFINITY };
+
+  /** Returns whether the job belongs to a tenant that's only counted. */
+  const countTenant = (owner: Tenant, state: TimerState): boolean => {
+    if (tenant !== noTenant || owner === null) return false;
+    const create = () => ({ tenant: owner, waiting: 0, running: 0, retrying: 0, dead: 0 });
+    if (state === "waiting" || state === "running" || state === "retrying" || state === "dead")
+      getOrCreate(tenants, owner, create)[state] += 1;
+    return true;
+  };
 
   const countError = (error: LoggedError | undefined, state: "retrying" | "dead"): void => {
     if (error === undefined) return;
@@ -63,12 +96,15 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     getOrCreate(errors, query, create)[`${state}Count`] += 1;
   };
 
-  const filter = await JobMatcher.create(context, "jobs", { queue, tenant });
-  const visit: Visit = (timerIndex, [state], timerJob) => {
-    if (state === "retrying" || state === "dead")
-      countError(timerJob?.run?.failures?.latest().error ?? lastErrorOf(engineState, timerIndex), state);
+  const filter = await JobMatcher.create(context, "jobs", { queue, tenant: tenant === noTenant ? undefined : tenant });
+  const visit: Visit = (timerIndex, [state, atMs], timerJob) => {
     const running = state === "running" ? (timerJob?.run ?? currentRunOf(engineState, timerIndex)) : undefined;
     if (running !== undefined) increment(runningByWorker, running.worker);
+    if (state === "waiting" && atMs < oldest.sinceMs) Object.assign(oldest, { timerIndex, sinceMs: atMs });
+    if (countTenant(engineState.timers.tenantOf(timerIndex), state)) return;
+
+    if (state === "retrying" || state === "dead")
+      countError(timerJob?.run?.failures?.latest().error ?? lastErrorOf(engineState, timerIndex), state);
 
     const group = engineState.timers.groups.get(timerIndex);
     if (group === undefined || (state !== "waiting" && state !== "retrying" && state !== "running")) return;
@@ -78,12 +114,14 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     else counts.runningCount += 1;
   };
   await filter.scan(visit, { isCheap: false });
+  const isStillThere = oldest.timerIndex >= 0 && engineState.timers.has(oldest.timerIndex);
+  const delayedBy = isStillThere ? context.engine.scheduler.delayedBy(oldest.timerIndex) : undefined;
 
   const timeSlice = new TimeSlice(systemClock());
   let hasAllErrors = true;
   for await (const { jobs, below } of filter.readEvicted(["dead"])) {
     for (const { row } of jobs) {
-      countError(row.detail?.failures?.at(-1)?.error, "dead");
+      if (!countTenant(tenantOf(row.timerId), "dead")) countError(row.detail?.failures?.at(-1)?.error, "dead");
       if (timeSlice.isOver) await timeSlice.next();
     }
     hasAllErrors = below <= 1 || !deadline.isExpired;
@@ -91,7 +129,11 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   }
 
   const backlogOf = ({ waitingCount, retryingCount }: QueueGroup): number => waitingCount + retryingCount;
+  const loadOf = ({ waiting, running, retrying, dead }: TenantLoad): number => waiting + running + retrying + dead;
   return {
+    delayedBy,
+    tenants: topOf(tenants.values(), (a, b) => loadOf(b) - loadOf(a), maxTenants),
+    tenantCount: tenants.size,
     busiestGroups: topOf(groups.values(), (a, b) => backlogOf(b) - backlogOf(a) || b.runningCount - a.runningCount),
     runningGroups: [...groups.values()].filter(({ runningCount }) => runningCount > 0),
     errors: topOf(errors.values(), (a, b) => b.retryingCount + b.deadCount - a.retryingCount - a.deadCount),
@@ -101,12 +143,12 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
 }
 
 /** Returns the first few items in sort order, without sorting them all. */
-function topOf<Item>(items: Iterable<Item>, compare: (a: Item, b: Item) => number): Item[] {
+function topOf<Item>(items: Iterable<Item>, compare: (a: Item, b: Item) => number, count = topCount): Item[] {
   const top: Item[] = [];
   for (const item of items) {
-    if (top.length === topCount && compare(item, top.at(-1) as Item) >= 0) continue;
+    if (top.length === count && compare(item, top.at(-1) as Item) >= 0) continue;
     top.push(item);
-    top.sort(compare).splice(topCount);
+    top.sort(compare).splice(count);
   }
   return top;
 }

@@ -10,7 +10,15 @@
  */
 
 import type { InputOf } from "../../contract/operations.ts";
-import type { GroupKey, Mark, StepCounts, TimelineRow, TimelineView } from "../../contract/results/dashboard-views.ts";
+import type {
+  GroupKey,
+  Mark,
+  PastSeries,
+  StepCounts,
+  TimelineRow,
+  TimelineView,
+} from "../../contract/results/dashboard-views.ts";
+import { isMissedOnPurpose } from "../../contract/text/history-text.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { formatRunId, type Run } from "../../core/model/runs/run.ts";
@@ -20,6 +28,7 @@ import type { State } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
+import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate, increment } from "../../primitives/maps.ts";
 import { median } from "../../primitives/median.ts";
 import { systemClock } from "../../system/system.ts";
@@ -38,6 +47,7 @@ import type { BucketWindow } from "./activity-ledger.ts";
 import { DueCounts, dueTimes, PeakFinder } from "./due-counts.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
 import { formatGroupKey, overflowGroup, type Scope, TimerGrouping } from "./groups.ts";
+import { missedByStep, type StepRange } from "./missed-by-step.ts";
 
 const maxTimerRows = 120;
 const maxRows = 199;
@@ -53,6 +63,7 @@ class PastRow {
   readonly group: GroupKey;
   readonly succeeded = new Map<number, number>();
   readonly missed = new Map<number, number>();
+  readonly dropped = new Map<number, number>();
   readonly dead = new Map<number, number>();
   /** Undefined if there are too many, or if the row covers several timers. */
   marks: Mark[] | undefined;
@@ -68,19 +79,16 @@ class PastAggregate implements Aggregate {
   readonly rows = new Map<string, PastRow>();
   /** Looks up shared groups by identity, to avoid building a key for each of a million timers. */
   readonly #shared = new Map<GroupKey, PastRow>();
+  readonly #engine: Engine;
   readonly #grouping: TimerGrouping;
-  readonly #stepMs: number;
-  /** No window that uses this aggregate starts before this. */
-  readonly #sinceMs: number;
-  /** No window that uses this aggregate extends this far. */
-  readonly #untilMs: number;
+  /** Covers every window that uses this aggregate. */
+  readonly #range: StepRange;
   readonly #match: string | undefined;
 
-  constructor(grouping: TimerGrouping, stepMs: number, sinceMs: number, untilMs: number, match: string | undefined) {
+  constructor(engine: Engine, grouping: TimerGrouping, range: StepRange, match: string | undefined) {
+    this.#engine = engine;
     this.#grouping = grouping;
-    this.#stepMs = stepMs;
-    this.#sinceMs = sinceMs;
-    this.#untilMs = untilMs;
+    this.#range = range;
     this.#match = match?.toLowerCase();
   }
 
@@ -103,41 +111,40 @@ class PastAggregate implements Aggregate {
   }
 
   add(run: FinishedRun): void {
-    const { outcome, count, scheduledAtMs } = run;
-    const fromMs = run.run === 0 ? scheduledAtMs : firstStartOf(run);
-    const toMs = run.run === 0 ? run.lastScheduledAtMs : run.finishedAtMs;
-    const row = fromMs < this.#untilMs ? this.rowOf(this.#grouping.ofRow(run)) : undefined;
-    // Ignore occurrences skipped on purpose, by a pause, an update or an overlap policy.
-    if (row === undefined || (run.run === 0 && !isUnexpectedMiss(run))) return;
+    const { outcome, scheduledAtMs, finishedAtMs } = run;
+    const series = seriesOf(run);
+    const fromMs = run.run === 0 || outcome === "MISSED" ? scheduledAtMs : firstStartOf(run);
+    const row = fromMs < this.#range.untilMs ? this.rowOf(this.#grouping.ofRow(run)) : undefined;
+    // Ignore overlapping occurrences, and jobs that were cancelled before they started.
+    if (row === undefined || (run.run === 0 && outcome !== "MISSED")) return;
 
     row.tag ??= headingOf(run.tags);
-    const step = Math.floor(fromMs / this.#stepMs);
-    if (outcome === "SUCCEEDED") increment(row.succeeded, step);
-    else if (outcome === "MISSED") this.#spread(row.missed, step, Math.floor(toMs / this.#stepMs), count);
-    else if (outcome === "DEAD") increment(row.dead, step);
+    const mark = { outcome, series, timerId: row.group.id };
+    if (outcome === "MISSED") {
+      if (series === undefined) return;
+      for (const due of missedByStep(this.#engine, run, this.#range))
+        this.#count(row, { ...mark, ...due, dueAtMs: due.fromMs });
+      return;
+    }
 
-    if (row.marks === undefined) return;
-    const runId = run.run === 0 ? undefined : formatRunId(run.run);
     const dueAtMs = Math.min(run.isManual ? run.dueAtMs : scheduledAtMs, fromMs);
-    row.marks.push({ outcome, timerId: row.group.id, runId, dueAtMs, fromMs, toMs, count });
-    if (row.marks.length > 2 * maxMarks) row.marks = undefined;
+    this.#count(row, { ...mark, runId: formatRunId(run.run), dueAtMs, fromMs, toMs: finishedAtMs, count: 1 });
   }
 
-  /**
-   * Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. Skips those that no
-   * window shows.
-   */
-  #spread(counts: Map<number, number>, first: number, last: number, count: number): void {
-    const upTo = (step: number): number => Math.ceil((count * (step - first)) / (last - first + 1));
-    const lastShown = Math.min(last, Math.floor(this.#untilMs / this.#stepMs));
-    for (let step = Math.max(first, Math.floor(this.#sinceMs / this.#stepMs)); step <= lastShown; step++)
-      increment(counts, step, upTo(step + 1) - upTo(step));
+  #count(row: PastRow, mark: Mark): void {
+    const step = Math.floor((mark.outcome === "MISSED" ? mark.toMs : mark.fromMs) / this.#range.stepMs);
+    if (mark.series !== undefined) increment(row[mark.series], step, mark.count);
+    if (row.marks !== undefined && row.marks.push(mark) > 2 * maxMarks) row.marks = undefined;
   }
 }
 
-/** Whether the occurrences were missed unintentionally, because they were too late or orphaned. */
-function isUnexpectedMiss({ outcome, detail }: FinishedRun): boolean {
-  return outcome === "MISSED" && (detail?.reason === "late" || detail?.reason === "orphaned");
+function seriesOf(run: FinishedRun): PastSeries | undefined {
+  if (run.outcome === "SUCCEEDED") return "succeeded";
+  if (run.outcome === "DEAD") return "dead";
+  if (run.outcome !== "MISSED") return undefined;
+
+  if (!isMissedOnPurpose(run.detail?.reason)) return "missed";
+  return run.isOneShot ? undefined : "dropped";
 }
 
 /** Picks a tag to file the row under. Tags like `customer:4711` identify a single timer, so they make poor headings. */
@@ -189,7 +196,7 @@ export async function timeline(
   const sinceMs = floorToMultiple(window.fromMs, quarterMs);
   const key = ["timeline", prefixes, stepMs, wanted, sinceMs, match];
   const incremental = cached(engine, tenant, key, () => {
-    const past = new PastAggregate(grouping, stepMs, sinceMs, toMs + quarterMs, match);
+    const past = new PastAggregate(engine, grouping, { stepMs, sinceMs, untilMs: toMs + quarterMs }, match);
     return new IncrementalAggregate(past, { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
   const { aggregate } = incremental;
@@ -217,7 +224,8 @@ export async function timeline(
       (row.waitingSinceMs ?? atMs) < atMs - minOverdueMs &&
       isLive(context) &&
       engine.state.pauses.of(tenant) === undefined;
-    const isShown = present?.rows.has(past) === true || row.runCount > 0 || row.counts.missed !== undefined;
+    const isShown =
+      present?.rows.has(past) === true || row.runCount > 0 || (row.counts.missed ?? row.counts.dropped) !== undefined;
     if (isShown) rows.push({ ...row, needsAttention: isLate || unhealthyRows.has(past) });
     if (timeSlice.isOver) await timeSlice.next();
   }
@@ -363,7 +371,9 @@ function toTimelineRow(
       .flat()
       .reduce((a, b) => a + b, 0),
     tag: ["timer", "prefix"].includes(past.group.kind) ? tag : undefined,
-    counts: sumCounts([{ ...ran, missed: toCounts(past.missed), due: due?.counts ?? [] }]),
+    counts: sumCounts([
+      { ...ran, missed: toCounts(past.missed), dropped: toCounts(past.dropped), due: due?.counts ?? [] },
+    ]),
     marks: [...marks.sort((a, b) => a.fromMs - b.fromMs), ...running],
     hasAllMarks,
     typicalMs: median(
@@ -377,7 +387,7 @@ function toTimelineRow(
 /** Sums the counts, omitting all-zero arrays. */
 function sumCounts(all: readonly StepCounts[]): StepCounts {
   const total: { -readonly [Name in keyof StepCounts]: StepCounts[Name] } = {};
-  for (const name of ["succeeded", "dead", "missed", "due"] as const) {
+  for (const name of ["succeeded", "dead", "missed", "dropped", "due"] as const) {
     const lists = all.map((counts) => counts[name] ?? []).filter((list) => list.some((count) => count > 0));
     if (lists.length > 0) total[name] = lists.reduce((sums, list) => sums.map((sum, at) => sum + (list[at] as number)));
   }

@@ -119,7 +119,7 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
 
 function isOmitted(state: State, timerIndex: number, hasStateFilter: boolean): boolean {
   if (taskOfJob(state, timerIndex) !== undefined) return true;
-  return !hasStateFilter && !isDead(state, timerIndex) && !isAlive(state, timerIndex);
+  return !hasStateFilter && state.isJob(timerIndex) && !isDead(state, timerIndex) && !isAlive(state, timerIndex);
 }
 
 /** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
@@ -175,7 +175,7 @@ interface Group {
 }
 
 /**
- * Counts the timers that are active or dead, leaving out tasks' jobs. Without a filter, it also collapses each prefix
+ * Counts the timers that `isOmitted` doesn't leave out. Without a filter, it also collapses each prefix
  * into one row.
  */
 class SummaryCollector {
@@ -230,9 +230,10 @@ class SummaryCollector {
     if (conditions.dead(this.#state, timerIndex)) counts.dead += 1;
     if (conditions.running(this.#state, timerIndex)) counts.running += 1;
     if (conditions.paused(this.#state, timerIndex)) counts.paused += 1;
+    if (this.#state.timers.status.get(timerIndex) === Status.CANCELLED) counts.cancelled += 1;
   }
 }
 
 function zeroCounts(): Counts {
-  return { all: 0, dead: 0, running: 0, paused: 0 };
+  return { all: 0, dead: 0, running: 0, paused: 0, cancelled: 0 };
 }

@@ -14,6 +14,7 @@ import type {
   TimerTable,
 } from "../results/dashboard-views.ts";
 import { type JobDetails, type JobPage, jobStates, type QueueDetails } from "../results/job-views.ts";
+import type { GroupMatches, QueueLoad } from "../results/queue-load.ts";
 import { array, boolean, duration, integer, object, oneOf, optional, string, typed } from "../schemas/schema.ts";
 import { cursor, filterFields, id, queueInput, tenant, timeParam, wait } from "./fields.ts";
 import { type Operations, read } from "./operation.ts";
@@ -79,12 +80,10 @@ export const dashboardOperations = {
       before: optional(integer("Start up to this many rows before the cursor", 0, 500)),
       limit: optional(integer("Default 50", 1, 500)),
       omitJobs: optional(
-        boolean("Omit jobs that run a task and, without `state`, finished timers unless they're dead"),
+        boolean("Omit jobs that run a task and, without `state`, finished one-time timers unless they're dead"),
       ),
       lastRuns: optional(boolean("Include each timer's last 20 runs")),
-      summary: optional(
-        boolean("Add totals, group a tenant's timers by prefix, and omit tasks' jobs and finished timers unless dead"),
-      ),
+      summary: optional(boolean("Add totals, group a tenant's timers by prefix, and omit what `omitJobs` does")),
       wait,
     }),
     output: typed<TimerTable>("`{ rows, offset, total, next, summary, scanMs, … }`"),
@@ -165,6 +164,12 @@ export const dashboardOperations = {
     ...read,
     summary: "Get a queue's busiest groups, most common errors, task durations and processes",
     input: object({ queue: queueInput.queue, tenant, wait }),
-    output: typed<QueueDetails>("`{ queue, groups, errors, tasks, processes, … }`"),
+    output: typed<QueueDetails & QueueLoad>("`{ queue, groups, errors, tasks, processes, … }`"),
+  },
+  "group.match": {
+    ...read,
+    summary: "Find a queue's groups that resemble some text",
+    input: object({ queue: queueInput.queue, tenant, match: string("What someone has typed", { max: 200 }) }),
+    output: typed<GroupMatches>("`{ isKnown, similar }`"),
   },
 } as const satisfies Operations;

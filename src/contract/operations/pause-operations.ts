@@ -1,7 +1,7 @@
 /** The operations that pause everything, or everything of one tenant's. */
 
-import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { PauseResult } from "../results/results.ts";
+import { pauseOfAll } from "../schemas/queue-schemas.ts";
 import {
   array,
   boolean,
@@ -20,27 +20,19 @@ import { change, type Operations, read } from "./operation.ts";
 const pausedTenant = optional(
   string("Apply only to this tenant's timers. Defaults to all timers", { min: 1, max: 200 }),
 );
-const pause = schemaOf<Pause>()(
-  object({
-    tenant: nullable(string("Null if all tenants are paused")),
-    sinceMs: instant(),
-    untilMs: optional(instant("When the pause expires")),
-    reason: optional(string()),
-  }),
-);
 const occurrenceCounts = {
-  runCount: integer("Occurrences that will run when the pause ends"),
+  runCount: integer("Occurrences that their misfire policies keep. Other pauses and limits still apply"),
   missedCount: integer("Occurrences that will be missed"),
 };
 const pauseResult = schemaOf<PauseResult>()(
   object({
     changed: boolean("False if the request was a no-op"),
-    pause: optional(pause),
+    pause: optional(pauseOfAll),
     asOfMs: instant("When the pause ends, or an hour from now if it's indefinite"),
     timerCount: integer("Timers and jobs covered by the pause, excluding those paused individually"),
     pausedCount: integer("Timers that are paused individually and will stay paused"),
     runningCount: integer("Attempts in progress, which keep running"),
-    waitingCount: integer("Runs that will start an attempt when the pause ends"),
+    waitingCount: integer("Runs that are waiting for an attempt when the pause ends"),
     dueCount: integer("Occurrences that fall within the pause"),
     ...occurrenceCounts,
     timers: array(
@@ -77,7 +69,7 @@ export const pauseOperations = {
     outboxWait: "none",
     summary: "List active global and per-tenant pauses",
     input: object({ tenant: optional(string("Only pauses that affect this tenant")) }),
-    output: array(pause, "pauses"),
+    output: array(pauseOfAll, "pauses"),
     http: "GET /v1/pauses",
   },
 } as const satisfies Operations;

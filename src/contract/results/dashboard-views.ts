@@ -168,18 +168,24 @@ export interface ZonedTimer {
   readonly endsMs?: number | undefined;
 }
 
-/** Run counts per timeline step. Past runs are bucketed by start time. All-zero arrays are omitted. */
+/** Run counts per timeline step. Runs are bucketed by start time, and missed ones by due time. All-zero arrays are omitted. */
 export interface StepCounts {
   readonly succeeded?: readonly number[];
   readonly dead?: readonly number[];
   readonly missed?: readonly number[];
+  /** Missed on purpose, because the timer was paused, changed, or cancelled. */
+  readonly dropped?: readonly number[];
   /** An estimate for `every` schedules and timers with jitter. */
   readonly due?: readonly number[];
 }
 
-/** A run on the timeline, or a batch of occurrences that were missed together. */
+export type PastSeries = Exclude<keyof StepCounts, "due">;
+
+/** A run on the timeline, or the occurrences that were missed together within one step. */
 export interface Mark {
   readonly outcome: RunOutcome | "RUNNING";
+  /** The counts that include it, if any do. */
+  readonly series?: PastSeries | undefined;
   readonly timerId: string;
   readonly runId?: string | undefined;
   /**
@@ -277,7 +283,9 @@ export interface TableTimer
 }
 
 /** Timer counts. `dead` means that the latest run is dead. */
-export type TableCounts = Readonly<Record<"all" | "dead" | Extract<TimerState, "running" | "paused">, number>>;
+export type TableCounts = Readonly<
+  Record<"all" | "dead" | Extract<TimerState, "running" | "paused" | "cancelled">, number>
+>;
 
 /** Timers that share a row of `timer.table`. */
 export interface TableGroup extends GroupKey {
@@ -289,7 +297,7 @@ export interface TableGroup extends GroupKey {
 
 /** Totals for `timer.table`. */
 export interface TableSummary {
-  /** Counts unfinished and dead timers other than tasks' jobs, and ignores the query's filters. */
+  /** Counts recurring timers, and unfinished or dead one-time ones that aren't tasks' jobs. Ignores the filters. */
   readonly counts: TableCounts;
   /** At most 100, and only on the first page of an unfiltered query. Their timers have no rows of their own. */
   readonly groups: readonly TableGroup[];

@@ -51,7 +51,7 @@ export interface PauseResult {
    */
   readonly runningCount: number;
   /**
-   * Runs that will start an attempt when the pause ends.
+   * Runs that are waiting for an attempt when the pause ends.
    *
    * @experimental
    */
@@ -64,7 +64,7 @@ export interface PauseResult {
    */
   readonly dueCount: number;
   /**
-   * Occurrences in `dueCount` that will run when the pause ends.
+   * Occurrences in `dueCount` that their misfire policies keep. Other pauses and limits still apply.
    *
    * @experimental
    */
@@ -83,7 +83,7 @@ export interface PauseResult {
 export interface PausedTimer {
   readonly timerId: string;
   readonly tenant: Tenant;
-  /** Occurrences that will run when the pause ends. */
+  /** Occurrences that their misfire policies keep. Other pauses and limits still apply. */
   readonly runCount: number;
   /** Occurrences that will be missed. */
   readonly missedCount: number;

@@ -3,6 +3,7 @@
 import type { Tenant } from "../../core/model/ids.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { maxQueueLimit, type QueuePause } from "../../core/policy/queue.ts";
+import type { Pause } from "../../core/state/queues/pauses.ts";
 import { array, boolean, instant, integer, nullable, object, optional, schemaOf, string } from "./schema.ts";
 
 /**
@@ -42,6 +43,8 @@ export interface QueueView extends QueueCounts {
   /** The limits set with `update`, and when and by whom they were last changed. */
   readonly override?: { readonly limits: QueueLimitOptions; readonly atMs: number; readonly by?: string | undefined };
   readonly pause?: QueuePause;
+  /** The pause from `pauseAll` that holds its jobs, whatever `isPaused` says. */
+  readonly pauseAll?: Pause;
   /** Up to 100 of its paused groups, and how many there are in all. Both are absent if there are none. */
   readonly pausedGroups?: readonly GroupPause[];
   readonly pausedGroupCount?: number;
@@ -125,6 +128,15 @@ export const queueChanges = object({
   groupRate: optional(nullable(groupRate)),
 });
 
+export const pauseOfAll = schemaOf<Pause>()(
+  object({
+    tenant: nullable(string("Null if all tenants are paused")),
+    sinceMs: instant(),
+    untilMs: optional(instant("When the pause expires")),
+    reason: optional(string()),
+  }),
+);
+
 const queuePause = object({
   sinceMs: instant(),
   untilMs: optional(instant("When the pause expires")),
@@ -153,6 +165,7 @@ export const queueView = schemaOf<QueueView>()(
     declared: queueLimits,
     override: optional(object({ limits: queueLimits, atMs: instant(), by: optional(string()) })),
     pause: optional(queuePause),
+    pauseAll: optional(pauseOfAll),
     pausedGroups: optional(array(groupPause, "Up to 100 of its paused groups")),
     pausedGroupCount: optional(integer()),
     pausedTasks: optional(array(taskPause)),

@@ -4,11 +4,12 @@ import { describeIssue } from "../../core/health/describe.ts";
 import type { Health, HealthIssue } from "../../core/health/health.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { minuteMs } from "../../core/time/units.ts";
-import { median } from "../../primitives/median.ts";
+import { nearestWord } from "../../primitives/suggest.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
-import { bidiIsolate, formatRoughDuration, sentences } from "../../text/prose.ts";
-import type { Activity, ActivitySeries, RecentActivity } from "../results/activity-view.ts";
-import type { JobState, QueueDetails, QueueGroup } from "../results/job-views.ts";
+import { bidiIsolate, formatRoughDuration, sentence, sentences } from "../../text/prose.ts";
+import type { Activity, RecentActivity } from "../results/activity-view.ts";
+import type { JobState, QueueGroup } from "../results/job-views.ts";
+import type { GroupMatches, QueueLoad } from "../results/queue-load.ts";
 import type { QueueView } from "../schemas/queue-schemas.ts";
 
 /** A short status label for a queue, and its severity. */
@@ -27,12 +28,40 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
   const issue = health?.issues.find((issue) => issue.queue === queue.name);
   if (health !== undefined && issue !== undefined)
     return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
-  if (queue.isPaused) return { label: "Paused", severity: "warning" };
+  if (isHeld(queue)) return { label: "Paused", severity: "warning" };
+  if (isStalled(queue)) return stalled;
 
   // The list of issues is capped, so this queue's may have been left out.
   const isFullyChecked =
     health?.issues.length === health?.issueCount && health?.checks.every(({ status }) => status !== "pending");
-  return { label: isFullyChecked ? "Healthy" : "Unknown" };
+  // A summary of a tenant's issues doesn't say which queues they're in.
+  const mayHaveTenantIssue =
+    queue.waiting + queue.retrying + queue.dead > 0 && health?.issues.some(({ kind }) => kind === "tenant-issues");
+  return { label: isFullyChecked && !mayHaveTenantIssue ? "Healthy" : "Unknown" };
+}
+
+const stalled: StatusLabel = { label: "Stalled", severity: "critical" };
+
+function isHeld({ isPaused, pauseAll }: QueueView): boolean {
+  return isPaused || pauseAll !== undefined;
+}
+
+function isStalled({ waiting, processCount }: QueueView): boolean {
+  return waiting > 0 && processCount === 0;
+}
+
+/** Sums up a list of queues from their own statuses, so that the two can't disagree. */
+export function describeStatuses(statuses: readonly QueueStatus[]): string {
+  const queues = pluralize(statuses.length, "queue");
+  if (statuses.every(({ label }) => label === "Healthy"))
+    return `${queues}, ${statuses.length === 1 ? "" : "all "}healthy.`;
+
+  const pausedCount = statuses.filter(({ label, issue }) => label === "Paused" && issue === undefined).length;
+  const urgentCount = statuses.filter(({ severity }) => severity !== undefined).length - pausedCount;
+  return sentences(
+    urgentCount > 0 && `${urgentCount} of ${queues} ${urgentCount === 1 ? "needs" : "need"} attention.`,
+    pausedCount > 0 && `${pluralize(pausedCount, "queue is", "queues are")} paused.`,
+  );
 }
 
 /**
@@ -91,8 +120,8 @@ export function defaultJobState(counts: Counts, issue: HealthIssue | undefined):
 /** Returns the "Drains in" value. The label is empty if nothing is waiting, or it's too early to tell. */
 export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): StatusLabel {
   if (queue.waiting === 0) return { label: "" };
-  if (queue.isPaused) return { label: "Paused" };
-  if (queue.processCount === 0) return { label: "Stalled", severity: "critical" };
+  if (isHeld(queue)) return { label: "Paused" };
+  if (isStalled(queue)) return stalled;
 
   const { drainsInMs, isGrowing } = recent ?? {};
   if (drainsInMs !== undefined)
@@ -141,26 +170,29 @@ export function describePausing({ running }: QueueView): string {
   );
 }
 
-export function describeResuming({ waiting, slots, processCount }: QueueView): string {
-  if (waiting === 0) return "No jobs are waiting.";
-  const jobs = pluralize(waiting, "waiting job");
-  if (processCount === 0) return `${jobs} will start once a process has a handler.`;
-  return `${jobs} will start${slots !== undefined && slots < waiting ? `, up to ${formatCount(slots)} at a time` : ""}.`;
+/** Only the scheduler knows what starts when a pause ends, so no confirmation says. */
+export const otherLimitsApply = "Other pauses and limits still apply.";
+
+export const pausingPartText =
+  "None of its jobs or retries will start, including future ones. Running jobs will finish.";
+
+export function describeResuming({ waiting }: QueueView): string {
+  return `${waiting === 0 ? "No jobs are" : pluralize(waiting, "job is", "jobs are")} waiting. ${otherLimitsApply}`;
 }
 
-/**
- * Estimates how many jobs arrive per minute, from the last five whole minutes of a one-hour series. It's their median,
- * so that one bulk enqueue isn't mistaken for a trend. Undefined if there's no data.
- */
-export function arrivalsPerMinute({ buckets }: ActivitySeries): number | undefined {
-  const window = buckets.slice(-7, -1);
-  const counts = window.flatMap((bucket, at) => {
-    const before = window[at - 1];
-    if (!bucket || !before) return [];
-    const growth = bucket.waiting + bucket.retrying - before.waiting - before.retrying;
-    return Math.max(0, bucket.completed + bucket.dead + growth);
-  });
-  return median(counts);
+/** Quotes a group that starts or ends with a space, which would look like another. */
+export function formatGroup(group: string): string {
+  return group === group.trim() ? group : `"${group}"`;
+}
+
+/** Warns that a typed group has no jobs. Returns an empty string if it has some. */
+export function describeUnknownGroup(group: string, { isKnown, similar }: GroupMatches): string {
+  if (isKnown) return "";
+  const suggestion = nearestWord(group.trim(), similar);
+  return sentences(
+    `No current job in this queue has the group "${bidiIsolate(group)}".`,
+    suggestion !== undefined && `Did you mean "${bidiIsolate(suggestion)}"?`,
+  );
 }
 
 /** Summarizes the work in one queue or several. */
@@ -172,41 +204,7 @@ export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "
   return `${pluralize(waiting, "job is", "jobs are")} waiting and ${runningText} running.`;
 }
 
-/**
- * Says whether a missing process, a paused group, or a concurrency limit is holding up a queue's waiting jobs. Returns
- * an empty string otherwise.
- */
-export function describeBottleneck({ queue, groups }: QueueDetails): string {
-  const { waiting, running, slots, limits, isPaused, processCount } = queue;
-  if (waiting === 0 || isPaused) return "";
-  if (processCount === 0) return "No running process handles them.";
-  if (slots !== undefined && running >= slots) return "Every slot is in use.";
-  if (queue.pausedGroupCount !== undefined)
-    return `${pluralize(queue.pausedGroupCount, "group is", "groups are")} paused.`;
-
-  const full = groups.find(
-    (group) => group.waitingCount > 0 && group.runningCount >= groupConcurrencyOf(group, limits),
-  );
-  if (full === undefined) return "";
-  return `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(groupConcurrencyOf(full, limits))}.`;
-}
-
-/**
- * Previews the effect of new limits. The count is an upper bound, since the rate limit and the process's own limit also
- * apply.
- */
-export function previewLimits({ queue, groups }: QueueDetails, limits: QueueLimitOptions): string {
-  const { waiting, running, processCount } = queue;
-  const { concurrency = Infinity, globalConcurrency = Infinity } = limits;
-  const slots = processCount === 0 || queue.isPaused ? 0 : Math.min(concurrency * processCount, globalConcurrency);
-  const heldCount = groups.reduce(
-    (sum, group) =>
-      sum + Math.max(0, group.waitingCount - Math.max(0, groupConcurrencyOf(group, limits) - group.runningCount)),
-    0,
-  );
-
-  const count = Math.min(waiting - heldCount, slots - running);
-  if (count <= 0) return "No additional jobs would start now. Lowering a limit never stops a running job.";
-  if (slots === Infinity) return "Waiting jobs would start as each process's shared slots free up.";
-  return `Up to ${pluralize(count, "more job")} would start now, using ${formatCount(running + count)} of ${pluralize(slots, "slot")}.`;
+/** Gives the scheduler's reason why a queue's jobs are waiting, or an empty string if it has none. */
+export function describeDelay({ delayedBy }: QueueLoad): string {
+  return delayedBy === undefined ? "" : sentence(`The oldest is held up: ${bidiIsolate(delayedBy)}`);
 }

@@ -5,7 +5,6 @@
  * running, so either can finish in between. Each job therefore looks up the ones that it's waiting for as it arrives.
  */
 
-import { setPauseHistory } from "../state/timers/pause-history.ts";
 import { fieldsOf, maxSkippedRecordNumber, type RecordOf } from "../model/record.ts";
 import { isUnfinished, type LiveChildren, packOutcome } from "../model/runs/children.ts";
 import { Failures } from "../model/runs/failures.ts";
@@ -18,6 +17,7 @@ import type { ImportedRun, ImportedState } from "../model/timers/imported-state.
 import type { State } from "../state/state.ts";
 import { toStored } from "../state/timers/dependency-table.ts";
 import { exportedColumnsOf } from "../state/timers/exported-columns.ts";
+import { setPauseHistory } from "../state/timers/pause-history.ts";
 import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
 import { type Accepted, type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
 import { adoptChildren, wakeParent } from "./apply-children.ts";

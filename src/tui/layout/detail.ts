@@ -88,11 +88,11 @@ function historySection(model: Model, { history }: TimerDetail, columns: number,
 }
 
 function entryRows({ zone }: Model, entry: HistoryInfo): Row[] {
-  const { outcome, finishedAtMs, durationMs, attempts, failures, note, isManual, count } = entry;
+  const { outcome, atMs, durationMs, attempts, failures, note, isManual, count } = entry;
   const attemptsLabel = attempts > 1 ? `${attempts} attempts` : "";
   const countLabel = count > 1 ? `${formatCount(count)} times` : attemptsLabel;
   const first = row(
-    [`  ${dayTime(finishedAtMs, zone)} `, "dim"],
+    [`  ${dayTime(atMs, zone)} `, "dim"],
     [cell(outcome, 16), toneOf(outcome)],
     cell(durationMs === undefined ? "" : formatElapsed(durationMs), 8, "right"),
     [` ${cell(isManual ? "manual" : "", 7)} ${cell(countLabel, 11)} `, "dim"],

@@ -96,6 +96,7 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
 
   const sinceStatsMs = nowMs - statsAtMs;
   if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${shortDuration(sinceStatsMs)}`, "bad"];
+  if (stats?.status.cluster?.leaderId === null) return ["✗ no leader", "bad"];
   if (stats?.status.isWritable === false) return ["✗ can't write", "bad"];
   if (stats?.status.pauses.some(({ tenant }) => tenant === null)) return ["● paused", "warn"];
   const state = stats?.status.state ?? "running";

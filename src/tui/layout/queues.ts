@@ -5,6 +5,7 @@ import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
 import { describeJobRow, describePause, formatTotal, jobStateText } from "../../contract/text/job-text.ts";
 import {
   drainsIn,
+  formatGroup,
   formatGroupLimits,
   formatLimits,
   queueStatus,
@@ -155,9 +156,15 @@ function pausedGroupRows({ pausedGroups = [], pausedGroupCount }: QueueView): Ro
   return [
     row(
       [`  ${pluralize(pausedGroupCount, "group")} paused: `, "warn"],
-      pausedGroups.map(({ group }) => group).join(", "),
+      pausedGroups.map(({ group }) => formatGroup(group)).join(", "),
     ),
   ];
+}
+
+function pausedTaskRows({ pausedTasks }: QueueView): Row[] {
+  if (pausedTasks === undefined) return [];
+  const names = pausedTasks.map(({ task, tenant }) => (tenant === null ? task : `${task} (tenant ${tenant})`));
+  return [row([`  ${pluralize(names.length, "task")} paused: `, "warn"], names.join(", "))];
 }
 
 function groupLimitRows({ groupLimits = [], groupLimitCount }: QueueView): Row[] {
@@ -165,7 +172,7 @@ function groupLimitRows({ groupLimits = [], groupLimitCount }: QueueView): Row[]
   return [
     row(
       [`  ${pluralize(groupLimitCount, "group override")} `, "dim"],
-      groupLimits.map(({ group, limits }) => `${group} (${formatGroupLimits(limits)})`).join(", "),
+      groupLimits.map(({ group, limits }) => `${formatGroup(group)} (${formatGroupLimits(limits)})`).join(", "),
     ),
   ];
 }
@@ -187,6 +194,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
     ...(queue.pause === undefined || issue?.kind === "paused"
       ? []
       : [row([`  ${describePause(queue.pause, timesOf(model))}`, "warn"])]),
+    ...pausedTaskRows(queue),
     ...pausedGroupRows(queue),
     row(
       ["  limits ", "dim"],

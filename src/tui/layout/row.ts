@@ -3,6 +3,7 @@
  * tone that the screen maps to a color.
  */
 
+import { repeatedTimeSuffix } from "../../contract/text/history-text.ts";
 import type { Times } from "../../contract/text/job-text.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
@@ -153,7 +154,7 @@ export function clockTime(ms: number, zone: Zone): string {
 
 /** Formats a date and time: `11-24 12:03:04`. */
 export function dayTime(ms: number, zone: Zone): string {
-  return local(ms, zone).slice(5, 19).replace("T", " ");
+  return local(ms, zone).slice(5, 19).replace("T", " ") + repeatedTimeSuffix(zone, ms);
 }
 
 /** Returns the time formatters for text shared with the web dashboard. They omit the date if it's today. */

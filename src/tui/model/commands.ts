@@ -34,8 +34,10 @@ import {
   visibleTabs,
 } from "./model.ts";
 import {
+  askForPart,
   confirmLimits,
   confirmPause,
+  confirmResume,
   editLimits,
   handleItemsKey,
   handleJobKey,
@@ -501,6 +503,13 @@ const palette: readonly PaletteEntry[] = [
     description: "pause or resume the selected queue",
     run: (model) => withQueue(model, (queue) => togglePause(model, queue)),
   },
+  ...["group", "task"].flatMap((part) =>
+    ["pause", "resume"].map((verb) => ({
+      name: `${verb} ${part}`,
+      description: `${verb} one ${part} of the selected queue`,
+      run: (model: Model) => askForPart(model, `${verb} queue ${part}:`),
+    })),
+  ),
   {
     name: "limit queue",
     description: "edit the selected queue's limits",
@@ -555,7 +564,8 @@ function pauseEntry(text: string): PaletteEntry | undefined {
  */
 function queueEntry(text: string): PaletteEntry | undefined {
   const commands = [
-    ["pause queue", "for: until: reason:", confirmPause],
+    ["pause queue", "for: until: reason: group: task:", confirmPause],
+    ["resume queue", "group: task:", confirmResume],
     ["limit queue", "concurrency: global: group: rate: grouprate:", confirmLimits],
   ] as const;
   const [name, keys, confirm] = commands.find(([candidate]) => text.startsWith(`${candidate} `)) ?? [];

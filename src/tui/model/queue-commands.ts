@@ -15,8 +15,16 @@ import {
   jobStateText,
   needsConfirmation,
 } from "../../contract/text/job-text.ts";
-import { describePausing, describeResuming, formatLimits } from "../../contract/text/queue-text.ts";
+import {
+  describePausing,
+  describeResuming,
+  formatLimits,
+  otherLimitsApply,
+  pausingPartText,
+} from "../../contract/text/queue-text.ts";
 import { awaitedSignalOf, confirmSignal } from "../../contract/text/step-text.ts";
+import { formatQueuePart, type QueuePart } from "../../core/policy/queue.ts";
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
 import {
@@ -217,8 +225,10 @@ export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult)
 /** Asks to resume a paused queue. Otherwise, opens the palette to edit the pause's duration and reason. */
 export function togglePause(model: Model, queue: QueueView): UpdateResult {
   if (queue.pause === undefined) return openPalette(pinSelection(model, queue), "pause queue for:1h reason:");
-  const action = { kind: "queue.resume", queue: queue.name } as const;
-  return askToConfirm(model, { prompt: `Resume ${queue.name}?`, details: [describeResuming(queue)], action });
+  return askToConfirm(
+    model,
+    confirmResume(queue, () => undefined),
+  );
 }
 
 /** The palette's names for a queue's limits. */
@@ -237,6 +247,11 @@ export function editLimits(model: Model, queue: QueueView): UpdateResult {
   return openPalette(pinSelection(model, queue), `limit queue ${set.length === 0 ? "concurrency:" : set.join(" ")}`);
 }
 
+/** Opens the palette with a `command` for one of the queue's groups or tasks. */
+export function askForPart(model: Model, command: string): UpdateResult {
+  return withQueue(model, (queue) => openPalette(pinSelection(model, queue), command));
+}
+
 /** Keeps the selection on `queue` while the user types, even if the list is reordered. */
 function pinSelection(model: Model, queue: QueueView): Model {
   if (model.view === "queue") return model;
@@ -250,14 +265,31 @@ function pinSelection(model: Model, queue: QueueView): Model {
 /** Returns the value of a `key:value` argument, or undefined if it's missing or blank. */
 type GetArg = (key: string) => string | undefined;
 
+/** Returns the group or task that the arguments name, and what to call it. */
+function partOf({ name }: QueueView, getArg: GetArg): { readonly part: QueuePart; readonly subject: string } {
+  const part = omitUndefined({ group: getArg("group"), task: getArg("task") });
+  return { part, subject: Object.keys(part).length === 0 ? name : formatQueuePart(name, part) };
+}
+
 /** Returns the confirmation for `pause queue`. */
 export function confirmPause(queue: QueueView, getArg: GetArg): Confirmation {
   const [length, until, reason] = ["for", "until", "reason"].map(getArg);
+  const { part, subject } = partOf(queue, getArg);
   const end = length === undefined ? `until ${until ?? "it's resumed"}` : `for ${length}`;
   return {
-    prompt: `Pause ${queue.name} ${end}?`,
-    details: [describePausing(queue)],
-    action: { kind: "queue.pause", input: { queue: queue.name, for: length, until, reason } },
+    prompt: `Pause ${subject} ${end}?`,
+    details: [subject === queue.name ? describePausing(queue) : pausingPartText],
+    action: { kind: "queue.pause", input: { queue: queue.name, ...part, for: length, until, reason } },
+  };
+}
+
+/** Returns the confirmation for `resume queue`. */
+export function confirmResume(queue: QueueView, getArg: GetArg): Confirmation {
+  const { part, subject } = partOf(queue, getArg);
+  return {
+    prompt: `Resume ${subject}?`,
+    details: [subject === queue.name ? describeResuming(queue) : otherLimitsApply],
+    action: { kind: "queue.resume", queue: queue.name, ...part },
   };
 }
 

@@ -239,7 +239,8 @@ test("shows downtime along with the occurrences missed during it", async () => {
     rows[0]?.marks.map(({ outcome, count }) => [outcome, count]),
     [
       ["SUCCEEDED", 1],
-      ["MISSED", 2],
+      ["MISSED", 1],
+      ["MISSED", 1],
     ],
   );
   assert.equal((await shop.query("run.explain", { id: "feed" })).downtime, downtimes[0]);
@@ -373,7 +374,7 @@ test("the timer table sorts failed timers first and supports grouping, filtering
     assert.is((await table({ match: "early" })).rows[0]?.lastRuns.length, runCount);
   }
   const { summary, next, total } = await table({ limit: 2 });
-  assert.equal([summary?.counts, total], [{ all: 23, dead: 1, running: 0, paused: 1 }, 3]);
+  assert.equal([summary?.counts, total], [{ all: 23, dead: 1, running: 0, paused: 1, cancelled: 0 }, 3]);
   assert.equal(
     summary?.groups.map(({ id, counts, nextAtMs }) => [id, counts.all, nextAtMs]),
     [["renew-", 20, startMs + 9 * hour]],

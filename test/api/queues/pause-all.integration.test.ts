@@ -42,10 +42,7 @@ test("a global pause is visible on every transport, blocks workers, and can be l
   await attached.shutdown();
   await rig.stop();
   match((await kron("doctor")).stdout, pauseNotice);
-  match(
-    (await kron("resume", "--all", "--dry-run")).stdout,
-    /would resume.*\n.*1 during the pause: 1 to run now, 0 missed/,
-  );
+  match((await kron("resume", "--all", "--dry-run")).stdout, /would resume.*\n.*1 during the pause: 1 kept, 0 missed/);
   match((await kron("resume", "--all")).stdout, /^resumed all timers and jobs\n/);
   const usageError = await kron("pause", "job");
   equal([usageError.exitCode, usageError.stderr.includes("kron timer pause job")], [2, true]);

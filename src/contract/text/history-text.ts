@@ -1,0 +1,47 @@
+/** Says when things happened to a timer, for the dashboard, the terminal UI, and the CLI. */
+
+import type { PauseChange } from "../../core/model/timers/pause-change.ts";
+import { dayMs, minuteMs } from "../../core/time/units.ts";
+import type { Zone } from "../../core/time/zone.ts";
+import type { HistoryEntry, SearchItem } from "../../core/views/views.ts";
+import { bidiIsolate } from "../../text/prose.ts";
+
+type Entry = Pick<HistoryEntry, "outcome" | "scheduledAtMs" | "startedAtMs" | "finishedAtMs">;
+
+/** Whether an entry is about due times that passed without a run. Those are recorded later, even days later. */
+export function isPassedOver({ outcome }: Pick<HistoryEntry, "outcome">): boolean {
+  return outcome === "MISSED" || outcome === "SKIPPED_OVERLAP";
+}
+
+/** Returns when a run started, or when the first of an entry's missed or skipped runs was due. */
+export function happenedAtMs(entry: Entry): number {
+  return isPassedOver(entry) ? entry.scheduledAtMs : (entry.startedAtMs ?? entry.finishedAtMs);
+}
+
+/** Returns the time to list a search result under. */
+export function listedAtMs({ atMs, entry }: Pick<SearchItem, "atMs" | "entry">): number {
+  return entry !== undefined && isPassedOver(entry) ? entry.scheduledAtMs : atMs;
+}
+
+/** Whether runs were missed because someone paused, changed, or cancelled their timer. */
+export function isMissedOnPurpose(reason: string | undefined): boolean {
+  return reason === "paused" || reason === "updated" || reason === "cancelled";
+}
+
+/** Returns text like `Paused by ada`. */
+export function describePauseChange({ action, by }: PauseChange): string {
+  return `${action === "paused" ? "Paused" : "Resumed"}${by === undefined ? "" : ` by ${bidiIsolate(by)}`}`;
+}
+
+/** Returns text like ` (UTC+2)` if the clock shows this time twice, as it goes back. Otherwise, an empty string. */
+export function repeatedTimeSuffix(zone: Zone, atMs: number): string {
+  const offsetMs = zone.offsetMs(atMs);
+  const isRepeated = [zone.offsetMs(atMs - dayMs), zone.offsetMs(atMs + dayMs)].some(
+    (otherMs) => otherMs !== offsetMs && zone.offsetMs(atMs + offsetMs - otherMs) === otherMs,
+  );
+  if (!isRepeated) return "";
+
+  const minutes = Math.round(Math.abs(offsetMs) / minuteMs);
+  const fraction = minutes % 60 === 0 ? "" : `:${String(minutes % 60).padStart(2, "0")}`;
+  return ` (UTC${offsetMs < 0 ? "-" : "+"}${Math.floor(minutes / 60)}${fraction})`;
+}
