@@ -119,6 +119,8 @@ export function openApi(
         (saved) => saved !== undefined,
       ),
     claim: (request) => leader.run(() => work.claim(request)),
+    holdPrefetchSession: (tenant, session, signal) =>
+      leader.run(() => work.holdPrefetchSession(tenant, session, signal)),
     releaseUndelivered: (claims) => work.releaseUndelivered(claims),
     report: (workerId, tenant, reports, requestId) =>
       leader.run(

@@ -20,5 +20,5 @@ export const toPlainBody: Readonly<Record<BatchedPath, (body: RawOptions) => Raw
     runs: (body.runs as readonly RawOptions[]).map(({ duration_us: _, ...report }) => report),
   }),
   // A poll that only wanted to prefetch may still have to recover a lost response. The worker gives back any surplus.
-  "/v1/workers/poll": ({ encode_payloads: _, prefetch_id: __, ...poll }) => ({ ...poll, max: poll.max || 1 }),
+  "/v1/workers/poll": ({ encode_payloads: _, prefetch: __, ...poll }) => ({ ...poll, max: poll.max || 1 }),
 };

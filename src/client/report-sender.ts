@@ -4,14 +4,13 @@ import type { ProgressReport, Report, ReportResult } from "../contract/work-api.
 import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
 import type { Logger } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
-import { inMicrotask } from "../primitives/microtask.ts";
 import { deliverSeparably } from "./refusals.ts";
 
 export interface ReportSenderDeps {
   /** Outlasts outages, so it only rejects for a refusal. */
   readonly send: (reports: readonly Report[]) => Promise<readonly ReportResult[]>;
-  /** Called after each batch. */
-  readonly onDelivered: () => void;
+  /** Called when a report is added, and after each batch. It must call `sendBatches` soon. */
+  readonly onChanged: () => void;
   readonly logger: Logger;
 }
 
@@ -35,6 +34,7 @@ export class ReportSender {
   /** The run ID of each report that's queued or in flight, by fencing token. */
   readonly #unacknowledged = new Map<number, string>();
   #requestsInFlight = 0;
+  #releaseCount = 0;
 
   constructor(deps: ReportSenderDeps) {
     this.#deps = deps;
@@ -44,24 +44,37 @@ export class ReportSender {
     return this.#unacknowledged;
   }
 
-  /** Reports from the same tick are batched, as are those that arrive while requests are in flight. */
-  add(queued: QueuedReport): void {
-    this.#unacknowledged.set(queued.report.fencingToken, queued.report.runId);
-    if (this.#queue.push(queued) === 1) inMicrotask(() => this.#sendBatches());
+  /** Whether any of those gives back a run that never started. */
+  get hasReleases(): boolean {
+    return this.#releaseCount > 0;
   }
 
-  #sendBatches(): void {
-    while (this.#requestsInFlight < maxRequestsInFlight && this.#queue.length > 0) {
+  add(queued: QueuedReport): void {
+    this.#unacknowledged.set(queued.report.fencingToken, queued.report.runId);
+    if (queued.report.outcome === "released") this.#releaseCount += 1;
+    if (this.#queue.push(queued) === 1) this.#deps.onChanged();
+  }
+
+  /**
+   * Sends what it can, and returns whether it sent anything. `heldCount` is how many requests may be waiting for a poll
+   * that they share, which mustn't hold up the others.
+   */
+  sendBatches(heldCount: number): boolean {
+    const countBefore = this.#requestsInFlight;
+    while (this.#requestsInFlight < maxRequestsInFlight + heldCount && this.#queue.length > 0) {
       const reports = this.#takeBatch();
 
       this.#requestsInFlight += 1;
       void this.#deliver(reports).then(() => {
         this.#requestsInFlight -= 1;
-        for (const { fencingToken } of reports) this.#unacknowledged.delete(fencingToken);
-        this.#sendBatches();
-        this.#deps.onDelivered();
+        for (const { fencingToken, outcome } of reports) {
+          this.#unacknowledged.delete(fencingToken);
+          if (outcome === "released") this.#releaseCount -= 1;
+        }
+        this.#deps.onChanged();
       });
     }
+    return this.#requestsInFlight > countBefore;
   }
 
   #takeBatch(): Report[] {

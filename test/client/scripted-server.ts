@@ -32,6 +32,9 @@ export class ScriptedServer implements WorkerTransport {
   /** Whether to drop claim responses. */
   dropsClaims = false;
   knowsWorker = true;
+  /** How many jobs the next poll that has a prefetch session gets on top of its `max`. */
+  prefetchCount = 0;
+  endPrefetchSession: (() => void) | undefined;
   stop: StopRequest[] = [];
   /** Reports with these fencing tokens are rejected. */
   readonly fenced = new Set<number>();
@@ -78,6 +81,9 @@ export class ScriptedServer implements WorkerTransport {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) reject(this.failure);
       else if (cachedResponse !== undefined) resolve(cachedResponse);
+      else if (request.prefetch !== undefined && this.prefetchCount > 0) resolve(this.#prefetch(request));
+      // A poll that shares a request hardly waits.
+      else if (request.canShare && (this.#due.length === 0 || request.max === 0)) resolve([]);
       else {
         const cancel = (): void => {
           const at = this.#waiting.indexOf(waiting);
@@ -98,6 +104,18 @@ export class ScriptedServer implements WorkerTransport {
         this.#dispatch();
       }
     });
+  }
+
+  holdPrefetchSession(): Promise<void> {
+    return new Promise((resolve) => {
+      this.endPrefetchSession = resolve;
+    });
+  }
+
+  #prefetch({ max }: WorkRequest): Claim[] {
+    const claims = this.#due.splice(0, max + this.prefetchCount);
+    this.prefetchCount = 0;
+    return claims.map((claim, index) => (index < max ? claim : { ...claim, isPrefetched: true }));
   }
 
   async report(_workerId: string, reports: readonly Report[]): Promise<readonly ReportResult[]> {

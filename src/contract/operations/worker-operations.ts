@@ -16,6 +16,13 @@ export const workerOperations = {
     summary: "Long-poll for runs. Responds as soon as one is due",
     http: "POST /v1/workers/poll",
   },
+  "worker.prefetch": {
+    ...work,
+    audit: "rejections",
+    summary:
+      "Hold a prefetch session open. Once it ends, the worker must give back the prefetched runs that it hasn't started",
+    http: "POST /v1/workers/prefetch",
+  },
   "worker.list": {
     ...read,
     outboxWait: "none",

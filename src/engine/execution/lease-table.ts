@@ -39,6 +39,8 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly spec: RunAttemptSpec;
   readonly startedMs: number;
   renewedMs: number;
+  /** How long after `startedMs` its holder may really start it. It's 0 unless a worker has prefetched it. */
+  maxWaitMs: number;
   /** Whether a heartbeat has listed the run, which shows that its holder keeps track of what it's executing. */
   isListed: boolean;
   /**
@@ -138,6 +140,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
       spec: new RunAttemptSpec(this.#deps.logWriter.state, run, run.startedAtMs, this.#deps.notificationContext),
       startedMs: nowMs - ageMs,
       renewedMs: nowMs,
+      maxWaitMs: 0,
       isListed: false,
       phase: "executing",
       stopReason: undefined,

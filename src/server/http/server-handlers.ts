@@ -291,6 +291,7 @@ const boundsSeconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 
 /** Long polls and streams would skew the latency histogram. */
 const longLivedRoutes: ReadonlySet<string> = new Set([
   routes["worker.poll"].id,
+  routes["worker.prefetch"].id,
   routes["job.wait"].id,
   routes.events.id,
 ]);

@@ -4,11 +4,11 @@
  */
 
 import { equal, ok } from "uvu/assert";
+import { maxPrefetchWaitMs } from "../../../src/attempts/prefetched-jobs.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
-import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import { choose } from "../../lifecycle/sequence.ts";
 import { EngineRig } from "../../support/engine-rig.ts";

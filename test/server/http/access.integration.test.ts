@@ -20,6 +20,7 @@ const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   registerWorker: "worker",
   heartbeat: "worker",
   poll: "worker",
+  holdPrefetchSession: "worker",
   completeRuns: "worker",
   succeedRun: "worker",
   failRun: "worker",
