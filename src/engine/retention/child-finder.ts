@@ -28,11 +28,20 @@ export class ChildFinder {
     this.#history = history;
   }
 
-  /** Whether `childrenOf` is worth calling. It's false for a job that has never run. */
-  mayHaveChildren(id: string): boolean {
+  /**
+   * Whether `childrenOf` is worth calling. It's false for a job that has never run, and for an evicted one whose only
+   * `row` made no calls.
+   */
+  mayHaveChildren(id: string, row?: FinishedRun): boolean {
     const { timers, tombstones, runs } = this.#state;
+    if (timerIdOfJob(id) !== undefined) return true;
+
     const timerIndex = timers.indexOf(id);
-    if (timerIdOfJob(id) !== undefined || tombstones.get(id) !== undefined) return true;
+    const evicted = tombstones.get(id);
+    if (evicted !== undefined) {
+      const isOnlyRow = timerIndex === undefined && evicted.rowCount === 1 && evicted.lastRow === row?.seq;
+      return !(isOnlyRow && row.madeNoCalls === true);
+    }
     // A dead child outlasts its pruned parent.
     if (timerIndex === undefined) return tombstones.reservationOf(id) !== undefined;
     if (!this.#state.isJob(timerIndex)) return false;
