@@ -15,8 +15,8 @@ export class RequestUrl {
   /** Whether any of it came from the environment. */
   readonly hasVariables: boolean;
   readonly #template: string;
-  /** Longest first, since one may contain another. */
-  readonly #secrets: readonly string[];
+  /** The values of its variables. */
+  readonly #values: readonly string[];
 
   /** Throws `KRON_OPTION_INVALID` if a variable is unset or doesn't make a URL, or else `KRON_HTTP_FAILED`. */
   constructor(template: string, environment: Environment) {
@@ -24,14 +24,7 @@ export class RequestUrl {
     this.hasVariables = hasReference(template);
     this.url = this.hasVariables ? parseResolvedUrl(text, template) : parseLiteralUrl(text);
     this.#template = template;
-
-    // A server only sees the path and query, so that's what it can echo of a variable that holds the whole URL.
-    const values = referencedValues(template, environment).map((value) => value.trim());
-    const paths = values.map((value) => value.replace(/^https?:\/\/[^/?#]*\/?/i, "").replace(/[?#].*/s, ""));
-    this.#secrets = [...values, ...paths, ...secretsInUrl(this.url.href)]
-      .filter((secret) => secret.length >= minSecretLength)
-      .flatMap((secret) => [secret, encodeURIComponent(secret.toWellFormed())])
-      .sort((a, b) => b.length - a.length);
+    this.#values = this.hasVariables ? referencedValues(template, environment).map((value) => value.trim()) : [];
   }
 
   /** Names this URL, or one that it redirected to, without credentials, query, or secrets. */
@@ -42,7 +35,17 @@ export class RequestUrl {
 
   /** Hides this URL's secrets in a text that may echo them, such as a 404 page. */
   hideSecrets(text: string): string {
-    return this.#secrets.reduce((result, secret) => result.replaceAll(secret, redactedPlaceholder), text);
+    return this.#listSecrets().reduce((result, secret) => result.replaceAll(secret, redactedPlaceholder), text);
+  }
+
+  /** Longest first, since one may contain another. */
+  #listSecrets(): string[] {
+    // A server only sees the path and query, so that's what it can echo of a variable that holds the whole URL.
+    const paths = this.#values.map((value) => value.replace(/^https?:\/\/[^/?#]*\/?/i, "").replace(/[?#].*/s, ""));
+    return [...this.#values, ...paths, ...secretsInUrl(this.url.href)]
+      .filter((secret) => secret.length >= minSecretLength)
+      .flatMap((secret) => [secret, encodeURIComponent(secret.toWellFormed())])
+      .sort((a, b) => b.length - a.length);
   }
 }
 

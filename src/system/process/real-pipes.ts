@@ -16,6 +16,7 @@ import type { Readable } from "node:stream";
 import { isMainThread } from "node:worker_threads";
 import { ignoreErrors } from "../../primitives/errors.ts";
 import { createTempDirectory } from "../own-directory.ts";
+import { systemClock } from "../system.ts";
 import { isBun } from "./bun.ts";
 
 export interface PipedSpawnOptions extends Omit<SpawnOptions, "stdio"> {
@@ -30,11 +31,14 @@ interface Pipe {
 }
 
 const needsRealPipes = process.platform === "linux" && !("deno" in process.versions);
-/** Each call to `mkfifo` costs as much as starting a command, so it makes several. */
-const fifosPerBatch = 16;
+/** Each call to `mkfifo` costs as much as starting a command, so it makes several, and more if they go quickly. */
+const fifosPerBatch = { usual: 16, busy: 96 };
+/** A batch that's used up within this long counts as busy. */
+const busyBatchMs = 1_000;
 const mkfifoTimeoutMs = 5_000;
 /** The read ends of unused FIFOs. */
 const spareFifos: number[] = [];
+let lastBatchAtMs = Number.NEGATIVE_INFINITY;
 
 /**
  * Like `spawn` with piped output, except that the child's `close` event doesn't wait for `stdout` and `stderr`. Watch
@@ -98,7 +102,11 @@ function openPipe(): Pipe {
 }
 
 function createFifos(directory: string): void {
-  const paths = Array.from({ length: fifosPerBatch }, (_, index) => join(directory, String(index)));
+  const nowMs = systemClock().monotonicMs();
+  const length = nowMs - lastBatchAtMs < busyBatchMs ? fifosPerBatch.busy : fifosPerBatch.usual;
+  lastBatchAtMs = nowMs;
+
+  const paths = Array.from({ length }, (_, index) => join(directory, String(index)));
   spawnSync("mkfifo", paths, { env: toolEnvironment(), stdio: "ignore", timeout: mkfifoTimeoutMs });
   for (const path of paths) spareFifos.push(openForAnyUser(path, constants.O_RDONLY | constants.O_NONBLOCK, 0o666));
 }
