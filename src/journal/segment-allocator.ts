@@ -70,6 +70,8 @@ export class SegmentAllocator {
   readonly #context: AllocatorContext;
   readonly #path: string;
   #allocation: Allocation | undefined;
+  /** How full the active segment was when preallocation could first begin. */
+  #startFill: number | undefined;
   #cancel: CancelWait | undefined;
   #failedAtMs = Number.NEGATIVE_INFINITY;
   /** Keeps a persistent failure from being reported more than once. */
@@ -103,8 +105,12 @@ export class SegmentAllocator {
   prepareNext(segment: SegmentUsage, maxBytes: number): void {
     if (segment.fill < preallocateThreshold) return;
     this.prepare(Math.min(maxBytes, this.#context.maxNextSegmentBytes?.() ?? maxBytes, segment.capacity * 2));
-    // Finish by the time the active segment is 75% full, which leaves time for the sync.
-    this.fillTo((segment.fill - preallocateThreshold) / (0.75 - preallocateThreshold));
+
+    // After a restart, the active segment may be nearly full already. Catching up at once would delay the first jobs.
+    this.#startFill ??= segment.fill;
+    const startFill = this.#startFill;
+    // Finish with a third of the remaining room to spare, which leaves time for the sync.
+    if (startFill < 1) this.fillTo((segment.fill - startFill) / ((1 - startFill) * (2 / 3)));
   }
 
   /**
@@ -148,6 +154,7 @@ export class SegmentAllocator {
   /** Gives up ownership of the segment, which is now the active one. */
   release(): void {
     this.#allocation = undefined;
+    this.#startFill = preallocateThreshold;
     this.#isFailureReported = false;
   }
 

@@ -62,6 +62,23 @@ test("limits the bytes in flight when storing timers, and preserves their order"
   assert.is(rejected.ids.size, 1);
 });
 
+test("lets the event loop turn while storing many timers, even if one has been rejected", async () => {
+  let count = 0;
+  const runtime = {
+    async schedule({ id }: Registration) {
+      if (count++ > 0) return { id, action: "created" } as const;
+
+      for (const endMs = performance.now() + 5; performance.now() < endMs; );
+      throw new KronError("KRON_DISK_FULL", "no");
+    },
+  };
+  const ids = Array.from({ length: 1_000 }, (_, n) => `t${n}`);
+  const countAtTurn = new Promise((resolve) => setImmediate(() => resolve(count)));
+
+  assert.is(await codeOf(() => queue(ids, 0).store(runtime)), "KRON_DISK_FULL");
+  assert.is(await countAtTurn, 100);
+});
+
 test.slow("keeps the calls in flight below the connection's limit", async () => {
   let calls = 0;
   let peakCalls = 0;

@@ -60,6 +60,20 @@ test("prepare() writes in paced chunks and syncs every 4 MiB, one sync at a time
   is(disk.calls, calls, "taking a prepared segment makes no disk calls");
 });
 
+for (const [startFill, halfwayFill, endFill] of [
+  [0.25, 0.5, 0.75],
+  [0.625, 0.75, 0.875],
+] as const) {
+  test(`prepareNext() keeps pace with a segment that starts out ${100 * startFill}% full, without catching up at once`, () => {
+    const { allocator, disk } = createFixture();
+    const mibAt = (fill: number): number => {
+      allocator.prepareNext({ fill, capacity: 4 * mib }, 8 * mib);
+      return Math.round(disk.contents(next).length / mib);
+    };
+    equal([startFill, halfwayFill, endFill].map(mibAt), [0, 4, 8]);
+  });
+}
+
 test("prepare() is a no-op while a segment is already being prepared", () => {
   const { allocator, disk, clock } = createFixture();
   allocator.prepare(mib);

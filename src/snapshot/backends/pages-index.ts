@@ -98,7 +98,7 @@ export class PagesIndex {
   locationOf(entry: number): ValueLocation {
     const at = this.#offsets.get(entry);
     const keyEnd = at + 1 + this.#keyBytesAt(at);
-    return { position: readU64(this.#packed, keyEnd), bytes: this.#packed.readUInt32LE(keyEnd + 8) };
+    return { position: readU64(this.#packed, keyEnd), bytes: readU32(this.#packed, keyEnd + 8) };
   }
 
   /** Returns an entry as the file stores it. */
@@ -145,6 +145,12 @@ export function writeU64(into: Buffer, at: number, value: number): void {
 
 /** Reads a little-endian 64-bit integer, or NaN if it isn't a safe integer. */
 export function readU64(from: Buffer, at: number): number {
-  const high = from.readUInt32LE(at + 4);
-  return high < 0x20_0000 ? high * 0x1_0000_0000 + from.readUInt32LE(at) : Number.NaN;
+  const high = readU32(from, at + 4);
+  return high < 0x20_0000 ? high * 0x1_0000_0000 + readU32(from, at) : Number.NaN;
+}
+
+/** Much faster than `readUInt32LE` until the code has been optimized, and a start reads six of these for each job. */
+function readU32(from: Uint8Array, at: number): number {
+  const low = (from[at] as number) | ((from[at + 1] as number) << 8) | ((from[at + 2] as number) << 16);
+  return low + (from[at + 3] as number) * 0x100_0000;
 }

@@ -84,6 +84,8 @@ export function discard(disk: Disk, file: FileHandle | undefined, path: string):
 const windowBytes = 2 ** 15;
 /** A read that skips less than this still counts as sequential. */
 const maxGapBytes = 2 ** 12;
+/** How much `visitInSlices` visits between looks at its slice. */
+const stepBytes = 1_024;
 
 /** Reads ranges of a file, reading ahead when access is sequential. Reuses one buffer to avoid garbage. */
 export class ReadWindow {
@@ -169,9 +171,15 @@ export async function visitInSlices(
 ): Promise<void> {
   for (let start = from; ; await slice.next()) {
     let resumeKey: Uint8Array | undefined;
+    let bytes = 0;
     backend.visit({ from: start, to }, (key, value) => {
       visit(key, value);
-      if (slice.spend(key.length + value.length)) resumeKey = Uint8Array.of(...key, 0);
+      // Reading the clock for every tiny value would slow a load down.
+      bytes += key.length + value.length;
+      if (bytes < stepBytes) return true;
+
+      if (slice.spend(bytes)) resumeKey = Uint8Array.of(...key, 0);
+      bytes = 0;
       return resumeKey === undefined;
     });
 
