@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import type { JobSteps } from "../../src/contract/results/job-steps.ts";
 import type { JobDetails, JobRow, JobState } from "../../src/contract/results/job-views.ts";
 import {
   describeNoAttempts,
@@ -13,10 +14,8 @@ import {
 import {
   awaitedSignalOf,
   currentRunOf,
-  describeTimeline,
   followUpNote,
   isWaitingForChildren,
-  timelineLines,
 } from "../../src/contract/text/step-text.ts";
 import { shortId } from "../../src/text/prose.ts";
 import {
@@ -61,13 +60,14 @@ const commands: Partial<Readonly<Record<JobState, string>>> = {
 /** Route: `#/job/<id>?shown=…`, where `shown` is the ID of an earlier run. */
 export async function jobScreen(route: Route): Promise<ScreenView> {
   const { id } = route;
-  const details = await callApi("job.explain", { id }).catch((error: unknown) => {
+  const loading = Promise.all([callApi("job.explain", { id }), callApi("job.steps", { id })]);
+  const [details, record] = await loading.catch((error: unknown) => {
     const { code } = toApiError(error);
     if (code !== "KRON_JOB_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
   });
 
-  return { title: id, content: <Job details={details} /> };
+  return { title: id, content: <Job details={details} record={record} /> };
 }
 
 /** Route: `#/run/<timer>?run=…`, which leads to the run's job. Without `run`, it's the current or latest one. */
@@ -82,7 +82,7 @@ export async function runScreen(route: Route): Promise<ScreenView> {
   );
 }
 
-function Job({ details }: { readonly details: JobDetails }): VNode {
+function Job({ details, record }: { readonly details: JobDetails; readonly record: JobSteps }): VNode {
   const { times, session } = usePageState();
   const { job, run, history, conditions, idempotencyKey } = details;
   const { id, queue, state } = job;
@@ -106,8 +106,8 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
   const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
   const attempts = view === undefined || hasNeverStarted ? [] : listAttempts(view, times.nowMs);
-  const ledger = details.kept ?? current ?? {};
-  const steps = timelineLines(earlier ?? ledger, run?.retryAtMs, times.nowMs);
+  // The record is that of its latest run, and those that it retries.
+  const hasSteps = record.steps.length > 0 && earlier === undefined;
   const earlierRuns = history.filter((entry) => entry !== current);
   // Before a job is due, the limits say nothing about when it will start.
   const hasConditions = state === "waiting" || isStalled(conditions);
@@ -169,7 +169,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           )}
           {entry?.result !== undefined && <JsonSection name="Result" value={entry.result} />}
           {!hasSucceeded && errors}
-          {steps.length > 0 && <Steps lines={steps} note={describeTimeline(earlier ?? ledger)} />}
+          {hasSteps && <Steps record={record} details={details} />}
           {details.pipeline !== undefined && <Pipeline details={details} />}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
           {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
@@ -177,7 +177,8 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           {hasSucceeded && errors && <Section name="Earlier errors">{errors}</Section>}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
           {!hasConditions &&
-            steps.length + attempts.length + earlierRuns.length === 0 &&
+            !hasSteps &&
+            attempts.length + earlierRuns.length === 0 &&
             details.pipeline === undefined && <p class="soft">{describeNoAttempts(details, times)}</p>}
         </div>
         <div>

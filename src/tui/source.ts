@@ -3,6 +3,7 @@
 import type { InputOf, TimerOperationName } from "../contract/operations.ts";
 import type { Activity, ActivityRange } from "../contract/results/activity-view.ts";
 import type { Peak, TimerTable } from "../contract/results/dashboard-views.ts";
+import type { JobSteps } from "../contract/results/job-steps.ts";
 import type { JobDetails, JobPage, JobState, QueueDetails } from "../contract/results/job-views.ts";
 import type { RuntimeStats, TaskView } from "../contract/results/results.ts";
 import type { QueueView } from "../contract/schemas/queue-schemas.ts";
@@ -176,6 +177,8 @@ export interface JobsQuery {
 }
 
 export interface JobInfo extends JobDetails {
+  /** What it has done, in the order that the steps began. */
+  readonly record: JobSteps;
   /** Its task, payload, result, and so on, as label and value pairs. */
   readonly fields: readonly (readonly [name: string, value: string])[];
   /** Its latest error with the stack trace, or empty if there is none. */

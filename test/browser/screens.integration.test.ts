@@ -324,7 +324,7 @@ test("retries a failure group", async () => {
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
   shop.isFixed = true;
   await confirm("Retry 4 jobs…", "Retry 4 jobs");
-  await pageRig.waitForText("You retried 4 jobs");
+  await pageRig.waitForText("Queued 4 jobs");
   await shop.clock.advance("5s");
   await group.getByText("Nothing left to retry.").waitFor();
 });

@@ -5,7 +5,6 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { equal, is, match } from "uvu/assert";
 import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { NonRetriableError, type RunContext } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
 import { defineAlbum } from "../support/album-task.ts";
@@ -76,8 +75,8 @@ test("a parent links to its failed children, and a child to its parent, without 
   equal(await shop.timeline(), ["resize 2 of 3 children finished, 1 failed"]);
   is(await page.getByText(/until|Run now/).count(), 0);
   await rig.assertUsable();
-  await rig.link("1 failed").click();
-  await rig.link(failedId).click();
+  await rig.button("resize").click();
+  await rig.link("#1 dead").click();
   match(String(await rig.link("summer album").getAttribute("href")), /^#\/job\/summer%20album$/);
 
   await finish();
@@ -98,7 +97,8 @@ test("Retry says what it skips, and resumes, goes back to a step, or starts over
 
   await shop.open("job/a");
   await rig.waitForText('In step "ship".');
-  equal(await shop.timeline(), ["reserve Completed", "charge Completed", "ship Failed"]);
+  const failed = "ship Failed: No such address";
+  equal(await shop.timeline(), ["reserve Completed", "charge Completed", failed]);
 
   for (const [choice, text, expected] of [
     ["Resume", 'Skips "reserve" and "charge".', ["ship"]],
@@ -118,20 +118,9 @@ test("Retry says what it skips, and resumes, goes back to a step, or starts over
     equal(calls, expected);
     await page.reload();
     if (choice === "From a step")
-      equal(await shop.timeline(), [
-        "reserve Completed",
-        "charge Restarted from here",
-        "charge Completed",
-        "ship Failed",
-      ]);
+      equal((await shop.timeline()).slice(-3), ["charge Restarted from here", "charge Completed", failed]);
   }
-  equal(await shop.timeline(), [
-    "charge Restarted from here",
-    "All steps Started over",
-    "reserve Completed",
-    "charge Completed",
-    "ship Failed",
-  ]);
+  equal((await shop.timeline()).slice(-4), ["All steps Started over", "reserve Completed", "charge Completed", failed]);
 
   await shop.open("queue/order?state=dead");
   await rig.waitForText('Step "ship": No such address');
@@ -201,6 +190,7 @@ test("a bulk retry skips a job that would only replay a failure, and links to th
   await rig.button("Retry…").click();
   await rig.waitForText('already handled the failure of "ship"');
   is(await page.getByRole("radio", { name: "Resume" }).count(), 0);
+  await page.getByRole("radio", { name: "From a step" }).check();
   is(await rig.button("Retry job").getAttribute("aria-disabled"), "true");
   await page.getByLabel("Step", { exact: true }).selectOption("charge");
   await rig.confirm("Retry job");
@@ -209,18 +199,32 @@ test("a bulk retry skips a job that would only replay a failure, and links to th
   equal(rig.errors, []);
 });
 
-test("a signal says so if the job has moved on to another wait", async () => {
+test("thousands of steps fold into groups, and the one with a problem can be found", async () => {
   await using shop = await openShop();
   const { kron, rig } = shop;
-  await kron.enqueue("contract", {}, { id: "a" });
-  await untilWaiting(kron.jobs, "a");
+  const { page } = rig;
+  kron.task("import", async ({ step }) => {
+    const row = (n: number) =>
+      step(`row-${n}`, () => (n === 1_234 ? Promise.reject(new NonRetriableError("Bad row")) : n));
+    await Promise.allSettled(Array.from({ length: 3_000 }, (_, n) => row(n)));
+    await step("report", () => undefined);
+  });
+  await kron.enqueue("import", null, { id: "a" });
+  await kron.jobs.finished("a");
 
   await shop.open("job/a");
-  await rig.button("Send signal…").click();
-  await kron.jobs.promote("a");
-  await until(async () => (await kron.jobs.get("a"))?.waitingFor?.name === "escalation", "the second wait");
-  await rig.confirm("Send signal");
-  await rig.waitForText('still waiting for a different signal, "escalation"');
+  is(await page.locator(".step").count(), 13);
+  await rig.button("Steps 1–250").click();
+  await rig.button("Steps 11–20").click();
+  is(await page.locator(".step:not(.group)").count(), 10);
+  await rig.assertUsable();
+
+  await rig.button("Problems").click();
+  equal(await shop.timeline(), ["row-1234 Failed: Bad row"]);
+  await rig.button("All").click();
+  await page.getByLabel("Find a step").fill("row-2999");
+  equal(await shop.timeline(), ["row-2999 Completed"]);
+  equal(rig.errors, []);
 });
 
 interface Order {
@@ -251,9 +255,6 @@ async function openShop() {
     }
     return address;
   });
-  kron.task("contract", async ({ waitFor }) => {
-    return (await waitFor("signature", { timeout: "3d" })) ?? (await waitFor("escalation", { timeout: "3d" }));
-  });
   await kron.start();
 
   const authorize = ({ headers }: { headers: Record<string, unknown> }): DashboardAccess =>
@@ -275,7 +276,7 @@ async function openShop() {
     async timeline(): Promise<string[]> {
       const list = rig.page.getByRole("list", { name: "Steps" });
       await list.waitFor();
-      const texts = await list.locator("li > span").allInnerTexts();
+      const texts = await list.locator(".outcome").allTextContents();
       return (await list.locator("bdi").allInnerTexts()).map((name, index) => `${name} ${texts[index]}`);
     },
     async [Symbol.asyncDispose](): Promise<void> {

@@ -234,6 +234,7 @@ export function jobResponse(job: JobRow, overrides: Partial<JobInfo> = {}): TuiE
     tags: [],
     history: isDead ? [{ attempts: 3, failures: [1, 2, 3].map(failure), log } as never] : [],
     version: "seen",
+    record: { steps: [], omittedCount: 0, totalMs: 0, workingMs: 0, keepsResults: false },
     snoozeCount: 0,
     conditions: isDead
       ? []

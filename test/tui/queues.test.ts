@@ -252,11 +252,16 @@ test("a queue shows its groups' own limits, and its jobs' costs", () => {
 test("a waiting job shows its steps, takes a signal, and asks before it's timed out", () => {
   const waitingFor = { kind: "signal", name: "approval" } as const;
   const job = { ...jobAt(0, "scheduled"), waitingFor };
-  const timeline = [{ kind: "step", name: "ask", atMs: nowMs }];
-  const run = { waitingFor, timeline, retryAtMs: nowMs + 60_000, failures: [] } as never;
+  const entry = { round: 1, tries: 1, startedAtMs: nowMs - 2_000, durationMs: 2_000 };
+  const steps = [
+    { ...entry, kind: "step", name: "ask", outcome: "completed", result: "Sure\u001b[2J" },
+    { ...entry, kind: "waitFor", name: "approval", outcome: "waiting", untilMs: nowMs + 60_000 },
+  ] as const;
+  const record = { steps, omittedCount: 0, totalMs: 4_000, workingMs: 2_000, keepsResults: true };
   const opened = after(listOf("scheduled"), ...keys("enter"));
-  const model = after(opened, jobResponse(job, { run }));
-  match(text(model), /ask +Completed.*\n.*approval +Waiting/);
+  const model = after(opened, jobResponse(job, { record }));
+  match(text(model), /ask +█+ +2 s +Completed.*\n +Sure.*\n.*approval +─+ +2 s +Waiting/);
+  equal(text(model).includes("\u001b"), false);
 
   const signal = { kind: "job.signal", id: job.id, name: "approval", version: "seen" };
   equal(actionsOf(model, "s", "enter", "y"), [{ ...signal, json: "true" }]);

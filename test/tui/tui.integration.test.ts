@@ -97,7 +97,10 @@ terminalTest("retries a job from a step, and with a new payload", async () => {
   terminal.press("Enter");
   await terminal.shows(/order:1/);
   terminal.press("r");
-  await terminal.shows(/only\s[\s\S]*replay[\s\S]*› Retry from "ship"[\s\S]*Skips "charge" and "label"/);
+  await terminal.shows(/only\s[\s\S]*replay[\s\S]*Retry from "ship"/);
+  // Only the user knows whether an earlier step was undone, so nothing is selected yet.
+  for (const _ of ["charge", "label", "ship"]) terminal.press("Down");
+  await terminal.shows(/› Retry from "ship"[\s\S]*Skips "charge" and "label"/);
   terminal.press("y");
   await until(async () => calls.length > 0 && (await app.jobs.get("order:1"))?.state === "dead", "it fails again");
   equal(calls.splice(0), ["ship"]);

@@ -3,6 +3,8 @@
  * marked.
  */
 
+import type { JobSteps } from "../../../src/contract/results/job-steps.ts";
+import { parseInteger } from "../../../src/core/options/option-parser.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";
 import { isPlainObject } from "../../../src/primitives/guards.ts";
 import { pluralize } from "../../../src/text/format.ts";
@@ -37,6 +39,16 @@ export async function fetchPage(limit: number, fetch: (limit: number) => Promise
     return chars > maxItemsChars;
   });
   return fittingCount < 1 ? { ...page, items } : fetchPage(fittingCount, fetch);
+}
+
+/** Returns a job's record with one page of its steps, which the runtime only sends whole. The cursor is a position. */
+export async function pageOfSteps({ steps, ...totals }: JobSteps, limit: number, cursor: unknown): Promise<object> {
+  const start = parseInteger(Number(cursor ?? 0), "cursor", 0, Number.MAX_SAFE_INTEGER);
+  const { items, next } = await fetchPage(limit, async (count) => ({
+    items: steps.slice(start, start + count),
+    next: start + count < steps.length ? String(start + count) : undefined,
+  }));
+  return { ...totals, stepCount: steps.length, steps: items, next };
 }
 
 /**

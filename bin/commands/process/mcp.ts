@@ -12,6 +12,7 @@ import { filterFields } from "../../../src/contract/operations/fields.ts";
 import type { Operation } from "../../../src/contract/operations/operation.ts";
 import { type InputOf, isList, type MethodName, methodNames, operations } from "../../../src/contract/operations.ts";
 import type { BulkResult } from "../../../src/contract/results/change-results.ts";
+import type { JobSteps } from "../../../src/contract/results/job-steps.ts";
 import type { JsonSchema } from "../../../src/contract/schemas/schema.ts";
 import { neededChoiceOf, retryHint } from "../../../src/contract/text/restart-hints.ts";
 import { tenantSeparator } from "../../../src/core/model/ids.ts";
@@ -33,7 +34,7 @@ import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, hintOf } from "../../exit-codes.ts";
 import { formatJson } from "../../format/output.ts";
 import { printable } from "../../format/printable.ts";
-import { fetchPage, maxResultChars, type ResultPage, truncateToFit } from "./mcp-results.ts";
+import { fetchPage, maxResultChars, pageOfSteps, type ResultPage, truncateToFit } from "./mcp-results.ts";
 
 interface ExposedTool {
   readonly name: MethodName;
@@ -80,6 +81,8 @@ const deadlineMs = 50_000;
 const instructions = `A task is a handler with limits, a job is one call of it, and a timer creates jobs on a schedule.
 Timestamps in fields that end in Ms are Unix epoch milliseconds. Durations in options are strings such as "90s" or "2h".
 To run a pending job early, promote it. Retrying a dead job keeps its idempotency key. Triggering a timer creates a new job.
+job_steps says what a job did, live or finished: each step and wait, with its times, tries, error and any kept result.
+To fix a dead job's payload, pass "andRetry" and the "version" from job_explain to job_update, so that it's refused if the job has changed.
 A retry skips the job's finished "steps". To run one again, pass "from" (one of its "restartPoints") or "startOver" to job_change. Neither undoes anything.
 A job with "waitingFor" is sleeping or waiting for a signal until dueAtMs. Send the signal with job_signal: promoting the job times out its wait.
 If its kind is "children", the job is waiting for jobs that it invoked, with no due time. Its "timeline" counts them, and has a "prefix" for job_list. A child has "parentId". Retrying a dead parent retries its failed children.
@@ -183,7 +186,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
 }
 
 function isPaged(name: MethodName): boolean {
-  return name === "search" || name === "job.list" || isList(name);
+  return name === "search" || name === "job.list" || name === "job.steps" || isList(name);
 }
 
 function unknownToolError(name: string, exposedTools: readonly ExposedTool[]): Error {
@@ -211,8 +214,14 @@ async function callTool(
   rejectNullConditions(exposed.name, input);
 
   if (!isPaged(exposed.name)) return dispatch(context, exposed, input, signal);
+
+  const pageSize = parseInteger(input.limit ?? defaultPageSize, "limit", 1, maxPageSize);
+  if (exposed.name === "job.steps") {
+    const record = (await dispatch(context, exposed, { id: input.id }, signal)) as JobSteps;
+    return pageOfSteps(record, pageSize, input.cursor);
+  }
   const fetch = (limit: number) => dispatch(context, exposed, { ...input, limit }, signal) as Promise<ResultPage>;
-  return fetchPage(parseInteger(input.limit ?? defaultPageSize, "limit", 1, maxPageSize), fetch);
+  return fetchPage(pageSize, fetch);
 }
 
 /**
@@ -248,7 +257,7 @@ async function dispatch(
 
 function accessFor({ name, tool }: ExposedTool, input: RawOptions): Access {
   if (operations[name].worksOffline || input.dryRun === true) return "read";
-  const needsRuntime = /^job\.wait|trigger|retry/.test(`${name} ${input.action}`);
+  const needsRuntime = /^job\.wait|trigger|retry/.test(`${name} ${input.andRetry === true ? "retry" : input.action}`);
   // Offline changes take the lock, which a read-only session must never do.
   return needsRuntime || tool.annotations?.readOnlyHint === true ? "runtime" : "write";
 }

@@ -10,6 +10,7 @@ import { happenedAtMs, listedAtMs } from "../../../src/contract/text/history-tex
 import { hasJobPage, isEarlierRun } from "../../../src/contract/text/job-text.ts";
 import { formatLimits } from "../../../src/contract/text/queue-text.ts";
 import { formatSelectionResult, formatTimerCount } from "../../../src/contract/text/selection-text.ts";
+import { inStartOrder } from "../../../src/contract/text/step-record.ts";
 import { describeSignalResult } from "../../../src/contract/text/step-text.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { traceOf } from "../../../src/core/model/runs/logged-error.ts";
@@ -198,12 +199,16 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
     jobs: (query, signal) => timed(() => fetchJobs(client, query, zone, signal)),
     job: (id, signal) =>
       timed(async () => {
-        const details = await client.call("job.explain", { id }, { signal });
+        const [details, { steps, ...totals }] = await Promise.all([
+          client.call("job.explain", { id }, { signal }),
+          client.call("job.steps", { id }, { signal }),
+        ]);
+        const record = { ...totals, steps: inStartOrder(steps) };
         const error =
           details.job.error && ((details.run ?? details.history[0])?.failures.at(-1)?.error ?? details.job.error);
         const payloadJson =
           details.payload === undefined ? undefined : printableJson(stringifyJson(details.payload, "tagged"));
-        return { ...details, fields: jobDetailRows(details, zone), errorLines: errorLines(error), payloadJson };
+        return { ...details, record, fields: jobDetailRows(details, zone), errorLines: errorLines(error), payloadJson };
       }),
     async upcoming(limit, signal) {
       const query = { sort: "next", state: ["scheduled", "running"], omitJobs: true, limit } as const;

@@ -10,15 +10,20 @@ import {
   isStalled,
   pipelineLines,
 } from "../../contract/text/job-text.ts";
-import { describeTimeline, summarizeError, timelineLines } from "../../contract/text/step-text.ts";
+import { stepLines } from "../../contract/text/step-lines.ts";
+import { summarizeSteps } from "../../contract/text/step-record.ts";
+import { summarizeError } from "../../contract/text/step-text.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
-import { formatDurationLabel } from "../../text/prose.ts";
+import { formatDurationLabel, sentences } from "../../text/prose.ts";
 import { wrapText } from "../../text/width.ts";
 import type { Model } from "../model/model.ts";
+import type { JobInfo } from "../source.ts";
 import { activityOf } from "./activity.ts";
 import { cell, clockTime, dayTime, heading, type Row, row, timesOf, wrapRows } from "./row.ts";
 
 const labelWidth = 10;
+/** Every frame lays out every line. */
+const maxStepRows = 200;
 const levelTones: Readonly<Record<string, Tone>> = { error: "bad", warn: "warn" };
 
 /** Renders the job view, scrolled. */
@@ -75,14 +80,26 @@ export function jobLines(model: Model, columns: number): Row[] {
   ];
 }
 
-function stepRows({ zone, nowMs }: Model, { run, history, conditions }: JobDetails, columns: number): Row[] {
-  // A pending job's history is from before it was retried or replaced.
-  const view = run ?? (conditions.length === 0 ? history[0] : undefined) ?? {};
-  const rows = timelineLines(view, run?.retryAtMs, nowMs).map(({ name, text, tone, atMs }) =>
-    row([`  ${dayTime(atMs, zone)}  `, "dim"], `${cell(name, Math.floor(columns / 4))} `, [text, tone]),
-  );
-  const note = describeTimeline(view);
-  return note === "" ? rows : [row([`  ${note}`, "dim"]), ...rows];
+function stepRows({ zone, nowMs }: Model, { record }: JobInfo, columns: number): Row[] {
+  if (record.steps.length === 0) return [];
+
+  const width = Math.floor(columns / 6);
+  const lines = stepLines(record.steps.slice(-maxStepRows), nowMs, width);
+  const rows = lines.flatMap(({ heading: round, atMs, name, bar, duration, text, tone, notes }) => [
+    ...(round === undefined ? [] : [row([`  ${round}`, "strong"])]),
+    row(
+      [`  ${dayTime(atMs, zone)}  `, "dim"],
+      `${cell(name, width)} `,
+      [bar, tone],
+      [`${cell(duration, 11, "right")}  `, "dim"],
+      [text, tone],
+    ),
+    ...notes.map((note) => row([`    ${note}`, "dim"])),
+  ]);
+
+  const rest =
+    record.steps.length > maxStepRows && `These are the latest ${maxStepRows}. \`kron job show\` has them all.`;
+  return [...wrapRows(sentences(summarizeSteps(record), rest), columns, "dim"), ...rows];
 }
 
 function pipelineRows(details: JobDetails): Row[] {

@@ -22,7 +22,7 @@ test("a tenant's waiting job is shown, signaled while Kron is stopped, and watch
   try {
     await watcher.waitForStdout(/approval/);
     const { stdout } = await job("show", "a");
-    match(stdout, /ask +Completed\n.*approval +Waiting/);
+    match(stdout, /ask +█.*Completed\n.*approval .*Waiting/);
     not.match(stdout, "private");
     match((await job("list")).stdout, "signal approval");
     match((await job("signal", "a", "aproval")).stdout, /different signal, ".?approval/);
@@ -74,8 +74,9 @@ test("a retry says what it skips, and the job shows its failed step and its rest
   match((await cli("job", "retry", "a", "--from", "label")).stdout, /Skips "charge"\. Runs "label" again/);
   await kron.jobs.finished("a");
   equal(calls, ["label", "ship"]);
-  match((await cli("job", "show", "a")).stdout, /label +Restarted.*\n.*label +Completed\n.*ship +Failed/);
-  is(JSON.parse((await cli("job", "show", "a", "--json")).stdout).job.error.step, "ship");
+  match((await cli("job", "show", "a")).stdout, /label .*Restarted.*\n.*label .*Completed\n.*ship .*Failed/);
+  const shown = JSON.parse((await cli("job", "show", "a", "--json")).stdout);
+  equal([shown.job.error.step, shown.steps], ["ship", await kron.jobs.steps("a")]);
   match((await cli("job", "history", "a")).stdout, 'step "ship"');
   match((await cli("events", "--type", "RUN_DEAD", "--since", "1h")).stdout, 'step "ship"');
 });
@@ -98,8 +99,7 @@ test("a refused edit names the flags, and one of them repairs the job", async ()
   const update = ["job", "update", "a", "--payload", '{"zip":"10001"}'];
 
   match((await shop.cli(...update)).stderr, /--from <step>.*--start-over.*--keep-progress/);
-  is((await shop.cli(...update, "--from", "label")).exitCode, 0);
-  is((await shop.cli("job", "retry", "a")).exitCode, 0);
+  is((await shop.cli(...update, "--from", "label", "--and-retry")).exitCode, 0);
   equal([(await shop.kron.jobs.finished("a")).result, shop.calls], ["10001", ["label", "ship"]]);
 });
 
@@ -108,7 +108,7 @@ test("a parent leads to its failed children, and a child's refused retry leads t
   const { failedId, finish } = await defineAlbum(shop.kron)("album:1");
 
   const parent = (await shop.cli("job", "show", "album:1")).stdout;
-  match(parent, /resize +2 of 3 children finished, 1 failed/);
+  match(parent, /resize .*2 of 3 children finished, 1 failed/);
   not.match(parent, /due:/);
   const [, list = ""] = /children: +kron (.*)/.exec(parent) ?? [];
   const { jobs } = JSON.parse((await shop.cli(...list.split(" "), "--json")).stdout);
