@@ -44,8 +44,8 @@ export class PendingWaits {
     }
 
     const stop = new AbortController();
-    const { signal, unlink } = linkSignals([callerSignal, stop.signal]);
-    const answer = send(signal);
+    const linked = callerSignal && linkSignals([callerSignal, stop.signal]);
+    const answer = send(linked?.signal ?? stop.signal);
     const wait = { id, stop, settled: answer.catch(() => undefined) };
 
     this.#waits.add(wait);
@@ -54,7 +54,7 @@ export class PendingWaits {
       return await answer;
     } finally {
       this.#waits.delete(wait);
-      unlink();
+      linked?.unlink();
     }
   }
 

@@ -52,8 +52,8 @@ export class GuardedDirectory {
       remove: (path) => guard(() => disk.remove(path)),
       syncDirectory: (path) => guard(() => disk.syncDirectory(path)),
       syncData: (file, done) => {
-        const error = this.#check();
-        disk.syncData(file, error === undefined ? done : () => done(error));
+        disk.syncData(file, (error) => done(this.#lostError ?? error));
+        this.#check();
       },
     });
   }
@@ -92,7 +92,7 @@ export class GuardedDirectory {
     return watcher;
   }
 
-  /** Returns the error if the directory is lost. It runs before every sync, and costs one system call. */
+  /** Returns the error if the directory is lost. It runs during every sync, and costs one system call. */
   #check(): KronError | undefined {
     if (this.#lockFile === undefined || this.#lostError !== undefined || isAt(this.#lockPath, this.#lockFile))
       return this.#lostError;

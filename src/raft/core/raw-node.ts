@@ -242,13 +242,33 @@ function newStorageAppendMsg(
 ): Message {
   const responses = [...msgsAfterAppend];
   if (!log.unstable.isEmpty || snapshot !== undefined) {
-    const end = log.unstable.isEmpty ? {} : { index: log.lastIndex, logTerm: log.lastTerm };
-    const confirmation = { type: "MsgStorageAppendResp", from: LOCAL_APPEND_THREAD, to: id, term, snapshot } as const;
-    responses.push(createMessage({ ...confirmation, ...end }));
+    const hasEntries = !log.unstable.isEmpty;
+    const index = hasEntries ? log.lastIndex : 0;
+    const logTerm = hasEntries ? log.lastTerm : 0;
+    responses.push(
+      createMessage({
+        type: "MsgStorageAppendResp",
+        from: LOCAL_APPEND_THREAD,
+        to: id,
+        term,
+        snapshot,
+        index,
+        logTerm,
+      }),
+    );
   }
 
-  const written = { ...hardState, entries, snapshot };
-  return createMessage({ type: "MsgStorageAppend", from: id, to: LOCAL_APPEND_THREAD, ...written, responses });
+  return createMessage({
+    type: "MsgStorageAppend",
+    from: id,
+    to: LOCAL_APPEND_THREAD,
+    term: hardState?.term ?? 0,
+    vote: hardState?.vote ?? 0,
+    commit: hardState?.commit ?? 0,
+    entries,
+    snapshot,
+    responses,
+  });
 }
 
 function newStorageApplyMsg({ id }: Raft, entries: readonly Entry[]): Message {
