@@ -71,8 +71,10 @@ async function enqueue(): Promise<string | undefined> {
   }
 }
 
+/** The second and third jobs of each round share a call. */
 async function keepEnqueuing(): Promise<void> {
-  for (; isLoading && kron.state === "running"; await pause(loadPauseMs)) await enqueue();
+  for (; isLoading && kron.state === "running"; await pause(3 * loadPauseMs))
+    await Promise.all([enqueue(), enqueue(), enqueue()]);
 }
 
 const methods = {

@@ -145,7 +145,7 @@ else {
   void churnPayloads(kron.tenant(payloadTenant), { from: seed }, () => kron.state === "running");
   void sequencer?.run();
   void poolJobs.run(name, new Seeded(seed + 5));
-  for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
+  for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJobs);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
   if (url !== undefined) void repeat(maybeCheckpoint);
   if (url !== undefined) void runReminders(kron, new Seeded(seed + 4));
@@ -175,6 +175,11 @@ async function repeat(step: () => Promise<void>): Promise<void> {
 async function maybeCheckpoint(): Promise<void> {
   // This can fail in many ways while the database is down.
   if (random.chance(0.01)) await kron.checkpoint().catch(noop);
+}
+
+/** An attached app combines the jobs that it enqueues together. */
+async function enqueueJobs(): Promise<void> {
+  await Promise.all(Array.from({ length: random.chance(0.1) ? 10 : 1 }, enqueueJob));
 }
 
 /** Enqueues a job, sometimes in a transaction that may be rolled back. */

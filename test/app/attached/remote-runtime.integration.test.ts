@@ -53,6 +53,22 @@ test("deeply nested, large and empty values read the same over the socket as in 
   await close(attached, leader);
 });
 
+test("jobs that are enqueued together keep their order and their own results", async () => {
+  const { leader, attached } = await startPair();
+  const started: unknown[] = [];
+  leader.task("echo", { concurrency: 1 }, ({ payload }) => {
+    started.push(payload);
+    return payload;
+  });
+
+  const numbers = Array.from({ length: 100 }, (_, n) => n);
+  const enqueue = (n: number) => attached.enqueue("echo", n, n % 40 === 39 ? { id: `own-${n}` } : {});
+  const jobs = await Promise.all(numbers.map(enqueue));
+  assert.equal(await Promise.all(jobs.map((job) => job.result())), numbers);
+  assert.equal(started, numbers);
+  await close(attached, leader);
+});
+
 test("waiting for thousands of jobs leaves room for other calls and waits", async () => {
   const { leader, attached } = await startPair();
   const child = attached.task("child", () => "done");
