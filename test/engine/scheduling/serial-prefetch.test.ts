@@ -81,6 +81,20 @@ test("the jobs behind a recalled one don't overtake it", async () => {
   assert.deepEqual(await finish(), ids);
 });
 
+test("the order survives crashes", async () => {
+  const { rig, work } = await startBacklog();
+  for (let crash = 0; crash < 3; crash++) {
+    rig.restart();
+    rig.task("work", work.run, { concurrency: 1 });
+    rig.log.isHeld = true;
+    await write(rig, 3);
+  }
+
+  rig.log.release();
+  await rig.clock.advance("1h");
+  assert.deepEqual([...new Set(work.contexts.map(({ timerId }) => timerId))], ids);
+});
+
 test("nothing is prefetched while groups take turns", async () => {
   const { rig, finish } = await startBacklog((n) => ({ group: `group-${n % 2}` }));
   assert.equal(rig.engine.state.runningCount, 1);
