@@ -130,8 +130,9 @@ class Connection extends EventTarget {
     let deadline = startTimeout();
 
     try {
-      await redeemLink(signal);
-      this.#token = readSetting("token");
+      await redeemLink(signal).finally(() => {
+        this.#token = readSetting("token");
+      });
       const sessionRequest = post("session", {}, signal).then((response): Promise<Session> => {
         this.#viewer = viewerOf(response);
         return response.json();
@@ -164,6 +165,12 @@ class Connection extends EventTarget {
   }
 
   #onError(apiError: ApiError): void {
+    // Another window has just logged in, and this error is about the previous token.
+    if (apiError.login !== undefined && readSetting("token") !== this.#token) {
+      this.#startOver();
+      return;
+    }
+
     if (apiError.login === undefined && this.pulse !== undefined && !this.#hasFailed) {
       // Proxies cut off long-lived requests, so reconnect once before showing the offline banner.
       this.#hasFailed = true;
@@ -183,7 +190,7 @@ class Connection extends EventTarget {
       this.session = undefined;
       this.pulse = undefined;
       this.disconnection = undefined;
-      writeSetting("token", "");
+      if (this.#token !== "") writeSetting("token", "");
     }
 
     this.dispatchEvent(new Event("change"));

@@ -16,7 +16,7 @@ const maxHealthAgeMs = 30_000;
 export interface HealthState {
   /** Undefined until the first response. */
   readonly health?: Health | undefined;
-  /** True if the connection is lost or `health` is older than `maxHealthAgeMs`. */
+  /** True if the connection or the leader has been lost since, or `health` is older than `maxHealthAgeMs`. */
   readonly isStale: boolean;
   /** Set if the latest request failed. */
   readonly apiError?: ApiError | undefined;
@@ -35,9 +35,11 @@ export function useHealthPoll(canFetch: boolean): HealthState {
   });
 
   const health = live.key === key ? live.value?.health : undefined;
+  const isOld = health !== undefined && times.nowMs - health.asOfMs > maxHealthAgeMs;
+  const predatesLostLeader = pulse.lacksLeader && health?.issues.every(({ kind }) => kind !== "no-leader") === true;
   return {
     health,
-    isStale: isOffline || (health !== undefined && times.nowMs - health.asOfMs > maxHealthAgeMs),
+    isStale: isOffline || isOld || predatesLostLeader,
     apiError: live.error?.key === key ? live.error.apiError : undefined,
   };
 }

@@ -15,10 +15,11 @@ import { usePauseFields } from "../pause-all.tsx";
 import { queueHref, searchTerm } from "../route.ts";
 import { GroupField } from "./group-field.tsx";
 
-export function PausedGroups({ queue }: { readonly queue: QueueView }): VNode {
-  const { times } = usePageState();
+export function PausedGroups({ queue }: { readonly queue: QueueView }): VNode | null {
+  const { times, session } = usePageState();
   const { name, pausedGroups = [], pausedGroupCount = 0 } = queue;
   const hasUnlisted = pausedGroupCount > pausedGroups.length;
+  if (pausedGroupCount === 0 && !session.canChange) return null;
 
   return (
     <Section name="Paused groups" note={hasUnlisted && `${pausedGroups.length} of ${formatCount(pausedGroupCount)}`}>

@@ -187,8 +187,10 @@ function Tenants({ details: { queue, tenants, tenantCount } }: DetailsProps): VN
   );
 }
 
-function GroupLimits({ details: { queue, groups } }: DetailsProps): VNode {
+function GroupLimits({ details: { queue, groups } }: DetailsProps): VNode | null {
+  const { session } = usePageState();
   const { groupLimits = [], groupLimitCount = 0 } = queue;
+  if (groupLimitCount === 0 && !session.canChange) return null;
 
   // The busiest groups come first, since only a few show at first.
   const busiest = groups.flatMap(({ group, limits }) => (limits === undefined ? [] : { group, limits }));

@@ -22,6 +22,7 @@ const reads: readonly (readonly [name: string, input: object])[] = [
     .map((name) => [name, { tenant: "acme" }] as const),
   ["job.table", { tenant: "acme", state: "waiting" }],
   ["queue.details", { tenant: "acme", queue: "mail" }],
+  ["group.match", { tenant: "acme", queue: "mail", match: "" }],
   ["job.states", { tenant: "acme", ids: ["waiting", idOf("rival", "secret")] }],
   ["job.explain", { id: idOf("acme", "waiting") }],
   ["timer.get", { id: idOf("acme", "secret-of-the-neighbor") }],

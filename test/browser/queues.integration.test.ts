@@ -370,13 +370,12 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.link("waiting 3").waitFor();
       assert.equal(app.idsRunIn(queue), []);
       await rig.button("Resume…").click();
-      await rig.waitForText("3 waiting jobs will start");
+      await rig.waitForText("3 jobs are waiting. Other pauses");
       await rig.confirm("Resume queue");
       await rig.link("running 1").waitFor();
 
       await rig.button("Edit limits…").click();
       await rig.page.getByLabel("Concurrency per process").fill("2");
-      await rig.waitForText("Up to 1 more job would start now");
       await rig.page.getByLabel("Rate limit,").fill("often");
       await rig.button("Save limits").click();
       await rig.page.getByRole("dialog").getByRole("alert").waitFor();

@@ -284,7 +284,7 @@ test("holds back new rows while the pointer is over the list, and reuses existin
 test("pauses, resumes and triggers a timer, then cancels its job", async () => {
   await open("timer/vacuum");
   await confirm("Pause…", "Pause");
-  await page.getByText("Paused.", { exact: true }).waitFor();
+  await pageRig.waitForText("Paused by ada at");
   await confirm("Resume…", "Resume");
   await button("Run now").click();
   await page.getByRole("status").getByRole("link", { name: "View job" }).click();
@@ -299,10 +299,8 @@ test("pauses, resumes and triggers a timer, then cancels its job", async () => {
 test("previews the effect of pausing and resuming everything", async () => {
   await open("overview");
   await button("Pause all…").click();
-  const { dueCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
-  await pageRig.waitForText(
-    `${dueCount} runs will be due by 10:41. ${runCount} will run afterward, and 4 will be missed.`,
-  );
+  const { dueCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
+  await pageRig.waitForText(`${dueCount} runs will be due by 10:41. 4 will be missed.`);
   await pageRig.assertAccessible();
   await page.getByLabel("Until resumed").check();
   await pageRig.waitForText("will be due within an hour.");
@@ -519,7 +517,7 @@ test("a server prompts for a token, then opens the requested screen", async () =
     await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
     await page.getByLabel("Token").fill("wrong");
     await button("Log in").click();
-    await pageRig.waitForText("Invalid token.");
+    await pageRig.waitForText("This token is unknown, expired, or revoked.");
     await pageRig.assertAccessible();
     await page.getByLabel("Token").fill(token);
     await button("Log in").click();

@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { Worker } from "../../src/client.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
+import { ServerRig, silent } from "../client/server-rig.ts";
 import { token as clusterToken, startCluster } from "../cluster/server-cluster.ts";
 import { send } from "../server/http/http-rig.ts";
 import { freshDirectory, noop } from "../support/runtimes.ts";
@@ -38,6 +38,7 @@ test("a login that fails says why, and a second window follows one that succeeds
     await server.start();
     const workerToken = await createToken(server, "robot", "--role", "worker");
     const acmeToken = await createToken(server, "ada", "--role", "reader", "--tenant", "acme");
+    const adminToken = await createToken(server, "root", "--role", "admin");
     const url = `http://${server.address}/ui`;
     await rig.page.goto(`${url}#/queues?tenant=globex`);
 

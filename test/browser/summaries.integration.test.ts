@@ -84,6 +84,21 @@ test("rows that are gone leave a list that's under the pointer", async (rig) => 
   assert.equal(await rig.page.locator("tbody b").allInnerTexts(), ["a", "c"]);
 });
 
+test("a typo in Search keeps the page, and dismissed jobs can be found", async (rig) => {
+  await using app = new DashboardApp(onFiles());
+  const task = app.kron.task("fail", { retry: false }, () => Promise.reject(new Error("no route")));
+  await app.start();
+  for (const id of ["seen", "unseen"]) await (await task.enqueue(null, { id })).finished();
+  await app.kron.jobs.dismiss("seen");
+
+  await rig.open(app.urlOf("search?q=since:foo"));
+  await rig.page.getByRole("alert").getByText("since:").waitFor();
+  await rig.waitForText("Combine terms");
+
+  await rig.open(app.urlOf("search?q=is:dismissed"));
+  assert.equal(await rig.page.locator(".results b").allInnerTexts(), ["seen"]);
+});
+
 for (const store of ["files", "PostgreSQL"]) {
   if (store === "PostgreSQL") summariesSuite.skipRest(postgresMissing);
   const optionsFor = (schema: string): KronOptions =>

@@ -207,6 +207,15 @@ test("a typed confirmation needs the exact text", () => {
   equal(actionsOf(model, ..."medix", "enter", "backspace", "a", "enter"), [action]);
 });
 
+test("pauses and resumes one of a queue's groups or tasks", () => {
+  const model = listOf("waiting");
+  for (const part of ["group", "task"]) {
+    const run = (verb: string) => actionsOf(model, ":", ...`${verb} ${part}`, "enter", ..."acme", "enter", "y");
+    equal(run("pause"), [{ kind: "queue.pause", input: { queue: "media", [part]: "acme" } }]);
+    equal(run("resume"), [{ kind: "queue.resume", queue: "media", [part]: "acme" }]);
+  }
+});
+
 test("pauses and resumes a queue, and replaces its overrides", () => {
   const model = listOf("waiting");
   equal(actionsOf(model, "p", "enter", "y"), [{ kind: "queue.pause", input: { queue: "media", for: "1h" } }]);

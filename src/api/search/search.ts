@@ -24,7 +24,7 @@ import { lateMsOf, lineFields } from "../../core/model/runs/run-details.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
-import { payloadOfRun } from "../../core/state/state.ts";
+import { payloadOfRun, type State } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
@@ -43,6 +43,7 @@ import { PageCollector } from "../shared/page-collector.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { RemovedJobs } from "../shared/removed-jobs.ts";
 import { scanTimers } from "../shared/scan-timers.ts";
+import { isDismissedRow } from "./dismissed-row.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";
 
 /** After this long in the history, a search returns what it has so far, with a cursor. */
@@ -113,7 +114,11 @@ export async function search(
   for await (const chunk of context.history.read({ ...historyFilter, below })) {
     for (const row of chunk.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
-      const isMatch = isNew && matcher.matchesRow(row) && !(await removedJobs.hasRow(row));
+      const isMatch =
+        isNew &&
+        matcher.matchesState(context.engine.state, row) &&
+        matcher.matchesRow(row) &&
+        !(await removedJobs.hasRow(row));
       if (isMatch && addAndCheckFull(finishedItem(row))) {
         return withGaps({ items, next: `f${row.seq}`, searchedToMs: row.finishedAtMs });
       }
@@ -222,7 +227,7 @@ export class Matcher {
   }
 
   /** Whether the filter lists this state explicitly. */
-  listsState(state: SearchState): boolean {
+  listsState(state: SearchState | "dismissed"): boolean {
     return this.filter.state?.includes(state) === true;
   }
 
@@ -231,16 +236,27 @@ export class Matcher {
   }
 
   get wantsUnfinished(): boolean {
-    return this.#wantsAll || this.filter.state?.some((state) => state !== "finished") === true;
+    return this.#wantsAll || this.filter.state?.some((state) => state !== "finished" && state !== "dismissed") === true;
   }
 
   get wantsFinished(): boolean {
-    return this.wants("finished") || Boolean(this.filter.outcome?.length);
+    return this.wants("finished") || Boolean(this.#outcomes?.length);
+  }
+
+  /** The outcomes that a matching row can have, unless `finished` allows any. */
+  get #outcomes(): SearchFilter["outcome"] {
+    const { outcome } = this.filter;
+    return this.listsState("dismissed") ? [...(outcome ?? []), "DEAD", "MISSED"] : outcome;
+  }
+
+  /** Rules out the rows that were only read because their job might be dismissed. */
+  matchesState(state: State, row: FinishedRun): boolean {
+    return this.wants("finished") || this.filter.outcome?.includes(row.outcome) || isDismissedRow(state, row);
   }
 
   /** Returns the conditions that can be pushed down to the history. */
   historyFilter(): HistoryFilter {
-    const { task, group, tags, outcome, since, until } = this.filter;
+    const { task, group, tags, since, until } = this.filter;
     return {
       tenant: this.tenant,
       timerId: this.timerId,
@@ -249,7 +265,7 @@ export class Matcher {
       group,
       tags,
       hasError: this.needsError,
-      outcomes: this.wants("finished") ? undefined : outcome,
+      outcomes: this.wants("finished") ? undefined : this.#outcomes,
       sinceMs: since,
       beforeMs: until,
       mayContain: createBytePrefilter([...this.#text, ...this.#error]),

@@ -26,7 +26,8 @@ export interface SearchFilter {
   readonly group?: string;
   readonly tags?: readonly string[];
   readonly outcome?: readonly RunOutcome[];
-  readonly state?: readonly SearchState[];
+  /** `dismissed` matches the last run of a job in that state. */
+  readonly state?: readonly (SearchState | "dismissed")[];
   /**
    * Case-insensitive substrings that must each be in the ID, task, tags, errors, payload, or log. Numeric values only
    * match in full.
@@ -55,6 +56,7 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["missed", { outcome: ["MISSED"] }],
   ["skipped", { outcome: ["SKIPPED_OVERLAP"] }],
   ["finished", { state: ["finished"] }],
+  ["dismissed", { state: ["dismissed"] }],
   ["scheduled", { state: ["scheduled"] }],
   ["paused", { state: ["paused"] }],
   ["blocked", { state: ["blocked"] }],

@@ -259,7 +259,31 @@ test("a short timeline shows missed occurrences at any point in a long outage", 
   }
 });
 
-test("occurrences missed during a pause aren't on the timeline", async () => {
+test("missed occurrences are at their due times, and stay one batch once the schedule has changed", async () => {
+  const shop = new Shop();
+  const options = { cron: "0 9-11 * * *", misfire: "skip" } as const;
+  await shop.add("office", options);
+  await shop.restart(2 * day);
+  await shop.add("office", options);
+  await shop.rig.clock.advance("1m");
+  const marksOf = async (steps: number) => {
+    const { rows } = await shop.query("timeline", { since: startMs, span: "48h", steps });
+    return rows[0]?.marks.map(({ fromMs, toMs, count }) => [(fromMs - startMs) / hour, (toMs - startMs) / hour, count]);
+  };
+
+  assert.equal(
+    await marksOf(48),
+    [9, 10, 11, 33, 34, 35].map((at) => [at, at, 1]),
+  );
+  assert.equal(await marksOf(2), [
+    [9, 11, 3],
+    [33, 35, 3],
+  ]);
+  await shop.add("office", { ...options, cron: "0 * * * *" });
+  assert.equal(await marksOf(24), [[9, 35, 6]]);
+});
+
+test("occurrences missed during a pause don't count as an outage on the timeline", async () => {
   const shop = new Shop();
   await shop.add("feed", { cron: "0 * * * *" });
   await shop.rig.settle(shop.rig.commands.pause("feed"));

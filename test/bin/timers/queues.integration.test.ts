@@ -35,6 +35,16 @@ test("a queue is listed if all it has is a group's limits", () => {
   match(kron(["queue", "list", ...target]).stdout, /^ask /m);
 });
 
+test("a limit for a group that no job has says so, and suggests one that a job does", () => {
+  const target = ["--data-dir", freshDirectory()];
+  kronJson(["enqueue", "ask", "--group", "acme", ...target]);
+  const update = (group: string) =>
+    kron(["queue", "update", "ask", "--group", group, "--group-rate", "1/1m", ...target]);
+
+  match(update("acme ").stderr, 'Did you mean "acme"?');
+  not.match(update("acme").stderr, "No current job");
+});
+
 test("a job's status shows the --cost that it was enqueued with", () => {
   const target = ["--data-dir", freshDirectory()];
   kronJson(["enqueue", "ask", "--id", "a", "--cost", "1500", ...target]);

@@ -12,6 +12,7 @@ import {
   type ImportedRun,
   type ImportedState,
 } from "../../../src/core/model/timers/imported-state.ts";
+import { pauseHistoryOf } from "../../../src/core/state/timers/pause-history.ts";
 import { RetryWindow } from "../../../src/core/state/timers/timer-table.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
@@ -165,6 +166,24 @@ test("renumbering reaches every reference to a row", () => {
     { id: "call:0", row: 11 },
     { id: "a", row: 12 },
   ]);
+});
+
+test("a timer's pauses are the exported ones, and not the import's own", () => {
+  const lab = new StateLab();
+  const pauses = [
+    { action: "paused", atMs: 5, by: "ada" },
+    { action: "resumed", atMs: 6 },
+  ] as const;
+  const { outcomes } = lab.entry(
+    [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, dueMs, null],
+    [Kind.TIMER_PAUSED, previousTimer],
+    stateRecord(previousTimer, { pauses }),
+  );
+
+  assert.equal(outcomes.at(-1)?.kind, "timer");
+  assert.deepEqual(pauseHistoryOf(lab.state.timers, lab.timerIndex("a")), pauses);
+  assert.equal(findInvalidState({ numbers: {}, pauses }), undefined);
+  assert.equal(findInvalidState({ numbers: {}, pauses: [{ action: "napped", atMs: 5 }] }), "pauses");
 });
 
 test.run();

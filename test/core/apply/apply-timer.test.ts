@@ -7,6 +7,7 @@ import { encodeDefinition } from "../../../src/core/model/timers/definition-code
 import { noRetry } from "../../../src/core/model/timers/retry.ts";
 import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { parseTarget } from "../../../src/core/options/target-options.ts";
+import { pauseHistoryOf } from "../../../src/core/state/timers/pause-history.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { cronOf, definitionOf, onceOf, StateLab, storedValue } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -456,6 +457,30 @@ test("a whole batch is rejected if it merges with a job that has since been remo
   ]);
   assert.equal(outcomes.slice(-2), [timerGone, timerGone]);
   assert.is(lab.state.timers.size, 0);
+});
+
+test("from format 8, a recurring timer keeps its latest 20 pauses and resumes, until it's removed", () => {
+  const lab = new StateLab();
+  const { state } = lab;
+  const timer = lab.create("timer", definitionOf(), 9_000_000);
+  const job = lab.create("job", onceOf(), 9_000_000);
+  const timerIndex = lab.timerIndex("timer");
+  const historyOf = (index: number) => pauseHistoryOf(state.timers, index).map(({ action, by }) => `${action} ${by}`);
+
+  state.format = 7;
+  lab.entry([Kind.TIMER_PAUSED, timer], [Kind.TIMER_RESUMED, timer]);
+  state.format = 8;
+  lab.do([Kind.TIMER_PAUSED, job]);
+  assert.equal([historyOf(timerIndex), historyOf(lab.timerIndex("job"))], [[], []]);
+
+  for (let round = 0; round < 12; round++)
+    lab.entry([Kind.TIMER_PAUSED, timer, `user${round}`], [Kind.TIMER_RESUMED, timer]);
+  assert.equal(historyOf(timerIndex).slice(0, 2), ["paused user2", "resumed undefined"]);
+  assert.is(historyOf(timerIndex).length, 20);
+
+  lab.do([Kind.TIMER_CANCELLED, timer]);
+  lab.do([Kind.TIMER_REMOVED, "timer"]);
+  assert.equal(historyOf(timerIndex), []);
 });
 
 test.run();
