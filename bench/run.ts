@@ -41,6 +41,7 @@ import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as pools } from "./workloads/pools.ts";
 import { workload as producer } from "./workloads/producer.ts";
+import { workload as queries } from "./workloads/queries.ts";
 import { workload as rates } from "./workloads/rates.ts";
 import { workload as restart } from "./workloads/restart.ts";
 import { workload as routes } from "./workloads/routes.ts";
@@ -76,6 +77,7 @@ const workloads = [
   producer,
   rates,
   health,
+  queries,
 ];
 
 const { values: flags, positionals: names } = parseArgs({

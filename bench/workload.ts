@@ -23,6 +23,8 @@ export interface Column {
 /** The environment for one measurement. The directory, the database, and Redis start out empty. */
 export interface Context {
   readonly directory: string;
+  /** Unlike `directory`, it keeps its contents from one of a workload's rows to the next. */
+  readonly sharedDirectory?: string;
   readonly postgresUrl: string;
   readonly redisPort: number;
   /** Multiplies counts and durations. It's 1 except in a smoke test. */

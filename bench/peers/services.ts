@@ -58,7 +58,7 @@ export class Services {
       select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid();
       drop schema if exists kron, graphile_worker, pgboss, dbos cascade;
       checkpoint;`);
-    return { directory, postgresUrl: this.#postgres.url, redisPort: port };
+    return { directory, sharedDirectory: this.#directory, postgresUrl: this.#postgres.url, redisPort: port };
   }
 
   async stop(): Promise<void> {
