@@ -150,6 +150,18 @@ export const scripts: Readonly<Record<string, Script>> = {
     await note("resumed", held.result());
   },
 
+  async "jobs are counted by group, task, and error"({ writer, kron }) {
+    for (const group of ["acme", "acme", "globex"]) await writer.enqueue("mirror", 1, { group, at });
+    const countBy = async (by: "group" | "task" | "error") => {
+      const { count, items, omittedCount } = await kron.jobs.count({ state: "scheduled", by, limit: 1 });
+      return [count, items[0]?.key, items[0]?.count, omittedCount];
+    };
+
+    assert.deepEqual(await countBy("group"), [3, "acme", 2, 1]);
+    assert.deepEqual(await countBy("task"), [3, "mirror", 3, 0]);
+    assert.deepEqual(await countBy("error"), [3, null, 3, 0]);
+  },
+
   async "a batch gets several jobs in one call"({ writer }) {
     const jobs = await writer.enqueueMany(Array.from({ length: 6 }, () => ({ task: "triple" })));
     assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [3, 3, 3, 3, 3, 3]);

@@ -58,16 +58,7 @@ const excludedOperations: readonly string[] = [
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */
-const reservedFields = [
-  "targets",
-  "imported",
-  "isDeclared",
-  "follow",
-  "by",
-  "traceparent",
-  "maxPayloadSize",
-  "includeJobs",
-];
+const reservedFields = ["targets", "imported", "isDeclared", "follow", "traceparent", "maxPayloadSize", "includeJobs"];
 const defaultPageSize = 50;
 const maxPageSize = 1_000;
 /** JSON escapes can make each character six times as long. */
@@ -148,7 +139,9 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
   if (isAdministrative || role === "worker" || excludedOperations.includes(name)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
 
-  const hidden = [...reservedFields, ...(isDryRun ? ["dryRun", "requestId"] : [])];
+  // In a read, `by` says what to count by, rather than who is asking.
+  const attribution = kind === "change" ? { by: `${userName()} via MCP`.slice(0, 100) } : {};
+  const hidden = [...reservedFields, ...Object.keys(attribution), ...(isDryRun ? ["dryRun", "requestId"] : [])];
   const properties = Object.fromEntries(
     Object.entries(json.properties)
       .filter(([field]) => !hidden.includes(field))
@@ -177,7 +170,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
     annotations: { readOnlyHint: kind !== "change" || isDryRun },
   };
 
-  const fixedValues = { targets, by: `${userName()} via MCP`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
+  const fixedValues = { targets, ...attribution, ...(isDryRun && { dryRun: true }) };
   return {
     name,
     tool,

@@ -196,6 +196,11 @@ test("job tools only cover a tenant that they name", async () => {
   ] as const) {
     is((await agent.call("job_list", scope)).items.length, count);
     is((await agent.call("job_count", scope)).count, count);
+    const { items } = await agent.call("job_count", { ...scope, by: "task" });
+    is(
+      items.reduce((sum: number, item: { count: number }) => sum + item.count, 0),
+      count,
+    );
     is((await agent.call("job_change_dry_run", { action: "cancel", all: true, ...scope })).changedCount, count);
   }
 });

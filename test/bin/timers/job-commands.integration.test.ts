@@ -42,6 +42,16 @@ test("a change leaves recurring timers and other tenants alone", async () => {
   match(run("job show theirs --tenant acme").stdout, /status: +cancelled/);
 });
 
+test("count prints a total, or a table that keeps tenants apart", async () => {
+  await createJobs();
+  is(run("job count --state scheduled").stdout, "2\n");
+  match(run("job count --by task --all-tenants").stdout, /^JOBS +TASK +TENANT\n +2 +digest +-\n +1 +digest +acme\n$/);
+
+  const { count, items, omittedCount } = json("job count --by group --all-tenants --limit 1");
+  equal([count, items, omittedCount], [3, [{ key: null, count: 2 }], 1]);
+  for (const flags of ["--by payload", "--limit 5"]) is(run(`job count ${flags}`).exitCode, ExitCode.USAGE);
+});
+
 test("status prints a job's pipeline as a tree", async () => {
   await createJobs();
   json("enqueue digest --id merge --depends-on a");

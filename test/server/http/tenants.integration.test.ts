@@ -262,6 +262,11 @@ test("a tenant can't read or change anyone else's jobs", async () => {
   for (const query of ["", "ids=secret", "ids=acme%E2%90%9Fsecret", "prefix=acme", "query=id:acme%E2%90%9Fsecret"]) {
     assert.equal((await read(`/v1/jobs?all_tenants=true&${query}`)).json, { items: [] });
     assert.equal((await read(`/v1/job-count?all_tenants=true&${query}`)).json, { count: 0 });
+    assert.equal((await read(`/v1/job-count?by=task&all_tenants=true&${query}`)).json, {
+      count: 0,
+      items: [],
+      omitted_count: 0,
+    });
   }
   assert.is((await read("/v1/jobs?tenant_id=acme")).status, 400);
   assert.equal((await read("/v1/jobs?queue=send")).json, { items: [] });
