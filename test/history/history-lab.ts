@@ -13,6 +13,7 @@ import { boom, definitionOf, onceOf, storedValue } from "../support/state-lab.ts
 export interface JobOptions {
   readonly task?: string;
   readonly tags?: readonly string[];
+  readonly group?: string;
   readonly payload?: unknown;
   readonly isDead?: boolean;
   readonly definition?: Partial<TimerDefinition>;
@@ -34,7 +35,7 @@ export class HistoryLab {
   }
 
   /** Runs a job to completion and evicts it. */
-  job(id: string, { task, tags = [], payload = null, isDead = false, definition }: JobOptions = {}): void {
+  job(id: string, { task, tags = [], group, payload = null, isDead = false, definition }: JobOptions = {}): void {
     const target = task === undefined ? ({ kind: "callback" } as const) : ({ kind: "task", task } as const);
     this.#apply([
       Kind.TIMER_CREATED,
@@ -45,6 +46,8 @@ export class HistoryLab {
       storedValue(payload),
       tags,
     ]);
+    const { timers } = this.state;
+    timers.groups.set(timers.indexOf(id) as number, group);
     const timer = this.#run(id, 0, { isDead, tags, ...(task !== undefined && { task }) });
     this.#apply([Kind.TIMERS_EVICTED, [timer]]);
   }

@@ -15,6 +15,7 @@ import type { Disk } from "../../src/ports.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { type ExpectedRow, HistoryLab, readAll, toExpectedRows } from "./history-lab.ts";
+import { checkNewerTerms } from "./newer-terms.ts";
 
 const test = suite("segment files");
 const directory = "/data";
@@ -408,6 +409,12 @@ test("reports a segment that's deleted while the writer is open as damage", asyn
   lab.sim.remove(lab.pathsOf("jobs")[0] as string);
   await readAll(lab.history);
   assert.equal(await lab.history.gaps(), { isDamaged: true });
+});
+
+test("a search by group or error skips format 8's other blocks, but no older ones", async () => {
+  const lab = new FilesLab();
+  await checkNewerTerms(lab, lab.history, lab.writer);
+  assert.ok(lab.pathsOf("jobs").length > 2, "some segments are sealed");
 });
 
 test.run();

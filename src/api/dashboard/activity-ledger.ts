@@ -65,7 +65,8 @@ export class Ledger {
       // The common case, which doesn't need the row's `detail` to be decoded.
       this.#tallyAt(startedAtMs).arrived += 1;
     } else {
-      this.#addAttempts(row, row.detail, row.detail?.failures ?? [], createdAtMs, finishedAtMs);
+      const detail = row.isFirstTry ? undefined : row.detail;
+      this.#addAttempts(row, detail, detail?.failures ?? [], createdAtMs, finishedAtMs);
     }
   }
 

@@ -177,7 +177,8 @@ export function scanAllTimers(
   visit: (timerIndex: number) => void,
   signal?: AbortSignal,
 ): Promise<number> {
-  return scanTimers(engine.state, visit, { signal });
+  // A recurring timer may take a search for its next due times, but a job takes less than reading the clock.
+  return scanTimers(engine.state, visit, { signal, isCheap: (timerIndex) => engine.state.isJob(timerIndex) });
 }
 
 /** Returns a number below 2^16 that changes when the index is reused for another timer. */

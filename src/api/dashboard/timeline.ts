@@ -118,7 +118,7 @@ class PastAggregate implements Aggregate {
     // Ignore overlapping occurrences, and jobs that were cancelled before they started.
     if (row === undefined || (run.run === 0 && outcome !== "MISSED")) return;
 
-    row.tag ??= headingOf(run.tags);
+    if (row.group.kind !== "task") row.tag ??= headingOf(run.tags);
     const mark = { outcome, series, timerId: row.group.id };
     if (outcome === "MISSED") {
       if (series === undefined) return;

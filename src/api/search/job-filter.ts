@@ -101,6 +101,8 @@ export class JobMatcher implements JobSelection {
   readonly hasTerms: boolean;
   readonly selectsByStateOrTime: boolean;
   readonly group: string | undefined;
+  readonly tags: readonly string[];
+  readonly readsPayloads: boolean;
   /** Whether `states` and `covers` are its only conditions, which are the ones that counts are kept by. */
   readonly isCountable: boolean;
   readonly #context: QueryContext;
@@ -171,6 +173,8 @@ export class JobMatcher implements JobSelection {
     this.hasTerms = Object.keys(terms.filter).length > 0 || timer !== undefined;
     this.selectsByStateOrTime = selectsByStateOrTime;
     this.group = terms.filter.group;
+    this.tags = terms.filter.tags ?? [];
+    this.readsPayloads = terms.filter.text !== undefined;
     this.isCountable =
       (ids ?? timerIds) === undefined && Object.keys(terms.filter).every((name) => countedTerms.has(name));
     this.#context = context;

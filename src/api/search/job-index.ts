@@ -36,6 +36,9 @@ export interface JobOwner {
 export interface JobSelection {
   readonly states: readonly TimerState[];
   readonly group: string | undefined;
+  readonly tags: readonly string[];
+  /** Whether its other conditions read each job's payload. */
+  readonly readsPayloads: boolean;
   covers(owner: JobOwner): boolean;
 }
 
@@ -133,8 +136,9 @@ export class JobIndex {
     for (let number = 0; number < this.#zoneCount; number++) {
       const nowMs = engine.clock.nowMs();
       const zone = this.#zoneAt(engine, number, nowMs);
-      if (!zone.ranges.some(sieve.wants)) {
+      if (!zone.ranges.some(sieve.wants) || !this.#mayHaveTags(zone, selection)) {
         yield* zone.unindexed;
+        if (selection.tags.length > 0) yield undefined;
         continue;
       }
 
@@ -167,10 +171,16 @@ export class JobIndex {
       if (isPastEnd(first)) return;
       if (opened.has(zone)) continue;
       opened.add(zone);
+      if (!this.#mayHaveTags(zone, selection)) {
+        yield undefined;
+        continue;
+      }
 
       // Newer jobs tend to have higher indexes, and meeting the page's jobs first rules out the rest.
       const isNewestFirst = page.states.length > 1 || isFinishedState(range.state);
-      const isDescending = isNewestFirst !== page.isReversed;
+      // But the operating system only reads ahead in a payload file, not backward.
+      const readsFiles = selection.readsPayloads && !this.#state.timers.payloads.large.needsFetch(zone.from);
+      const isDescending = isNewestFirst !== page.isReversed && !readsFiles;
       const positionOf = this.#createPositions(engine, page);
 
       for (let step = 0; step < zoneSize; step++) {
@@ -319,6 +329,11 @@ export class JobIndex {
     if (!timers.has(timerIndex)) return Number.POSITIVE_INFINITY;
     if (timers.liveRuns.get(timerIndex) > 0 || this.#state.isJob(timerIndex)) return 0;
     return timers.nextAtMs.get(timerIndex) || Number.POSITIVE_INFINITY;
+  }
+
+  #mayHaveTags(zone: Zone, { tags }: JobSelection): boolean {
+    const state = this.#state;
+    return zone.mayHaveTags(tags, (timerIndex) => (state.timers.has(timerIndex) ? state.tagsOf(timerIndex) : []));
   }
 
   get #zoneCount(): number {

@@ -2,11 +2,14 @@
 
 import type { JobState } from "../../contract/results/job-views.ts";
 import { isFinishedState } from "../../core/views/timer-status.ts";
+import { stableHash } from "../../primitives/hash.ts";
 import { finishedPosition, mixedPosition, type Position } from "./job-position.ts";
 
 export const zoneSize = 512;
 /** Beyond this many ranges, the waiting jobs of any further priorities share one. */
 const maxRanges = 12;
+/** With two tags a job, about one zone in seventy is opened for a tag that it doesn't have. */
+const tagFilterBits = 1 << 14;
 
 /** The extremes of what a zone's jobs in one state are sorted by. For finished jobs, the rank is the last row. */
 export class JobRange {
@@ -45,6 +48,8 @@ export class Zone {
   /** The latest record that created or redefined one of its timers. */
   maxRevision = 0;
   readonly #atMs: number;
+  /** A Bloom filter, which the first search for a tag builds. */
+  #tagFilter: Uint8Array | undefined;
   /** Outside of this period, one of its jobs would be in another state, or another timer would have one. */
   #validFromMs = 0;
   #validUntilMs = Number.POSITIVE_INFINITY;
@@ -85,6 +90,19 @@ export class Zone {
     return undefined;
   }
 
+  /** Whether its timers may have all of `tags` among them. */
+  mayHaveTags(tags: readonly string[], tagsOf: (timerIndex: number) => readonly string[]): boolean {
+    if (tags.length === 0) return true;
+
+    const filter = this.#tagFilter ?? new Uint8Array(tagFilterBits / 8);
+    for (let timerIndex = this.from; filter !== this.#tagFilter && timerIndex < this.from + zoneSize; timerIndex++) {
+      for (const tag of tagsOf(timerIndex))
+        for (const bit of bitsOf(tag)) (filter[bit >> 3] as number) |= 1 << (bit & 7);
+    }
+    this.#tagFilter = filter;
+    return tags.flatMap(bitsOf).every((bit) => ((filter[bit >> 3] as number) & (1 << (bit & 7))) !== 0);
+  }
+
   /** `isMixed` is for a list of several states. */
   boundsOf(range: JobRange, isMixed: boolean, isReversed: boolean): Bounds {
     const { state, minRank, maxRank } = range;
@@ -107,4 +125,9 @@ export class Zone {
     this.ranges.push(range);
     return range;
   }
+}
+
+function bitsOf(tag: string): number[] {
+  const hash = stableHash(tag);
+  return [hash % tagFilterBits, (hash >>> 16) % tagFilterBits];
 }

@@ -9,7 +9,7 @@ export interface ScanOptions {
   /** Measures the time slices. */
   readonly clock?: Clock;
   /** Whether a visit costs about as little as reading the clock, which is then read less often. */
-  readonly isCheap?: boolean;
+  readonly isCheap?: boolean | ((timerIndex: number) => boolean);
   /** Starts from the highest index, where the newest timers tend to be. */
   readonly isDescending?: boolean;
 }
@@ -32,9 +32,11 @@ export async function scanTimers(
   let fromMs = clock.monotonicMs();
 
   for (let timerIndex = first; timerIndex >= 0 && timerIndex < timers.indexCount; timerIndex += step) {
-    const pending = timers.has(timerIndex) ? visit(timerIndex) : undefined;
+    const exists = timers.has(timerIndex);
+    const skipsClock = typeof isCheap === "boolean" ? isCheap : !exists || isCheap(timerIndex);
+    const pending = exists ? visit(timerIndex) : undefined;
     if (pending instanceof Promise) await pending;
-    if ((isCheap && timerIndex % cheapVisitsPerCheck !== 0) || !timeSlice.isOver) continue;
+    if ((skipsClock && timerIndex % cheapVisitsPerCheck !== 0) || !timeSlice.isOver) continue;
 
     scanMs += clock.monotonicMs() - fromMs;
     await timeSlice.next();
@@ -57,7 +59,8 @@ export async function visitTimers(
   for (const timerIndex of timerIndexes) {
     const pending = timerIndex !== undefined && timers.has(timerIndex) ? visit(timerIndex) : undefined;
     if (pending instanceof Promise) await pending;
-    if ((isCheap && timerIndex !== undefined && ++count % cheapVisitsPerCheck !== 0) || !timeSlice.isOver) continue;
+    if ((isCheap === true && timerIndex !== undefined && ++count % cheapVisitsPerCheck !== 0) || !timeSlice.isOver)
+      continue;
 
     await timeSlice.next();
     signal?.throwIfAborted();

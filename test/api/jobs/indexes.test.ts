@@ -33,7 +33,7 @@ const messages = ["Mailbox 17 is full", "Mailbox 18 is full", "Upstream timed ou
 
 type Filter = Pick<
   InputOf<"job.list">,
-  "state" | "task" | "group" | "tenant" | "allTenants" | "timer" | "error" | "text"
+  "state" | "task" | "group" | "tenant" | "allTenants" | "timer" | "error" | "text" | "tags"
 >;
 
 interface Payload {
@@ -173,6 +173,7 @@ class Lab {
       ...(states.length > 0 && { state: states }),
       ...(random.chance(0.3) && { task: random.pick(tasks) }),
       ...(random.chance(0.25) && { group: random.pick([...new Set(knownGroups), "nobody"]) }),
+      ...(random.chance(0.15) && { tags: [`order:${random.int(0, 300)}`] }),
       ...(random.chance(0.1) && { timer: "" }),
       ...(random.chance(0.15) && { error: random.pick(["mailbox", "e"]) }),
       ...(random.chance(0.1) && { text: ["needle"] }),
@@ -196,6 +197,7 @@ class Lab {
         ...(isUniform ? shared : optionsOf()),
         id,
         unique: "unfinished",
+        tags: [`order:${random.int(0, 300)}`],
         payload: this.#payload(),
         ...(group && { group }),
       };
@@ -228,7 +230,7 @@ class Lab {
   }
 }
 
-function isMatch(job: PlainJob, { state, task, group, tenant, timer, error, text }: Filter): boolean {
+function isMatch(job: PlainJob, { state, task, group, tenant, tags, timer, error, text }: Filter): boolean {
   const [errorName, message, , code, details] = job.error ?? [];
   const errorText = job.error === undefined ? "" : `${errorName}: ${message} ${code ?? ""} ${details ?? ""}`;
   return (
@@ -236,6 +238,7 @@ function isMatch(job: PlainJob, { state, task, group, tenant, timer, error, text
     (task === undefined || job.task === task) &&
     (group === undefined || job.group === group) &&
     (tenant === undefined || (job.tenant ?? "") === tenant) &&
+    (tags ?? []).every((tag) => job.tags.includes(tag)) &&
     (timer === undefined || !job.isRecurring) &&
     (error === undefined || errorText.toLowerCase().includes(error)) &&
     (text === undefined || (job.payload as Payload | undefined)?.word !== undefined)

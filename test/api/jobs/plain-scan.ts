@@ -18,6 +18,7 @@ export interface PlainJob {
   readonly tenant: Tenant;
   readonly task: string | undefined;
   readonly group: string | undefined;
+  readonly tags: readonly string[];
   readonly state: JobState;
   readonly isRecurring: boolean;
   readonly error: LoggedError | undefined;
@@ -41,7 +42,7 @@ export async function scanEveryJob({ engine, history }: QueryContext): Promise<P
     const position: Position = [-row.seq, 0, 0, 0];
     jobs.push({
       ...splitScopedId(jobIdOfRow(row)),
-      ...{ task: row.task, group: row.group, state: jobState, isRecurring: !row.isOneShot },
+      ...{ task: row.task, group: row.group, tags: row.tags, state: jobState, isRecurring: !row.isOneShot },
       ...{ error: row.detail?.failures?.at(-1)?.error, payload: decodeValue(row.payload) },
       ...{ position, mixedPosition: position },
     });
@@ -54,6 +55,7 @@ export async function scanEveryJob({ engine, history }: QueryContext): Promise<P
       ...splitScopedId(timerJob?.id ?? timers.ids.read(timerIndex)),
       task: engine.scheduler.router.taskOf(timerIndex),
       group: timers.groups.get(timerIndex),
+      tags: state.tagsOf(timerIndex),
       state: status[0],
       isRecurring: timerJob !== undefined,
       error: timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex),

@@ -10,6 +10,7 @@ import { HistoryTable, readLastSeqs } from "../../../src/postgres/tables/history
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
 import { uploadSnapshot } from "../../../src/postgres/tables/snapshots.ts";
 import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
+import { checkNewerTerms } from "../../history/newer-terms.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { faultyLogTable, freshLogTable } from "../log-tables.ts";
@@ -208,6 +209,11 @@ test("no row goes missing when pruning is interrupted between statements or lose
   const { dropped, missingRows } = await inspectHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
   await table.database.close();
+});
+
+test("a search by group or error skips format 8's other blocks, but no older ones", async () => {
+  const { lab, history, writer } = await createLeader(await freshLogTable(server));
+  await checkNewerTerms(lab, history, writer);
 });
 
 test.run();

@@ -1,0 +1,115 @@
+/** Counts by group, task, and error, and what a page or a count has to read. `indexes.test.ts` checks their answers. */
+
+import assert from "node:assert/strict";
+import { executeOperation, type HandlerName } from "../../../src/api/handlers.ts";
+import { JobMatcher } from "../../../src/api/search/job-filter.ts";
+import type { InputOf, ResponseOf } from "../../../src/contract/operations.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { createTestKron } from "../../../src/testing.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { search } from "../../support/inspect.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("counting jobs");
+
+async function createShop() {
+  const kron = await createTestKron();
+  const fail = ({ payload }: { readonly payload: unknown }) => Promise.reject(new Error(String(payload)));
+  const mail = kron.task("mail", { retry: false }, fail);
+  kron.task("sms", { retry: false }, fail);
+
+  await kron.enqueue("mail", "Mailbox 1 is full", { group: "acme" });
+  await kron.runJobs();
+  await kron.clock.advance("8d");
+  await kron.enqueue("mail", "Mailbox 2 is full", { group: "acme" });
+  await kron.enqueue("mail", "Mailbox 3 is full", { group: "globex" });
+  await kron.enqueue("sms", "No signal", { group: "globex" });
+  await kron.enqueue("sms", "Mailbox 4 is full");
+  await kron.tenant("blue").enqueue("mail", "Mailbox 5 is full", { group: "acme" });
+  await kron.runJobs();
+  return { kron, mail };
+}
+
+test("by group, within a period, largest first", async () => {
+  const { kron } = await createShop();
+  assert.deepEqual(await kron.jobs.count({ state: "dead", since: "7d", by: "group" }), {
+    count: 4,
+    items: [
+      { key: "globex", count: 2 },
+      { key: null, count: 1 },
+      { key: "acme", count: 1 },
+    ],
+    omittedCount: 0,
+  });
+
+  const { items } = await search(kron, "signal");
+  assert.deepEqual(
+    items.map(({ group }) => group),
+    ["globex"],
+  );
+  await kron.shutdown();
+});
+
+test("by error, with the query that lists each one's jobs", async () => {
+  const { kron } = await createShop();
+  const { count, items, omittedCount } = await kron.jobs.count({ state: "dead", by: "error", limit: 1 });
+  const [{ key, query } = {}] = items;
+
+  assert.deepEqual([count, items.length, items[0]?.count, omittedCount], [5, 1, 4, 1]);
+  assert.match(String(key), /^Mailbox \d is full$/);
+  assert.equal((await kron.jobs.list({ state: "dead", query })).items.length, 4);
+  await kron.shutdown();
+});
+
+test("a task's and a tenant's handles only count their own jobs", async () => {
+  const { kron, mail } = await createShop();
+  assert.deepEqual((await mail.jobs.count({ by: "task" })).items, [{ key: "mail", count: 3 }]);
+  assert.deepEqual((await kron.tenant("blue").jobs.count({ by: "group" })).items, [
+    { key: "acme", count: 1, tenant: "blue" },
+  ]);
+  assert.deepEqual(await kron.jobs.count({ ids: [], by: "group" }), { count: 0, items: [], omittedCount: 0 });
+
+  for (const query of [{ by: "payload" }, { by: "group", limit: 0 }, { by: "group", limit: 10_001 }, { limit: 5 }])
+    assert.equal(await codeOf(() => kron.jobs.count(query as never)), "KRON_OPTION_INVALID");
+  await kron.shutdown();
+});
+
+test("a page or a repeated count looks at few jobs, and reads no history, however many there are", async () => {
+  const rig = new EngineRig({ idleTurns: 1, wantsRoutineRuns: false });
+  const { engine, commands, runHistory: history } = rig;
+  const context = { engine, commands, history, events: new EventHub({ has: () => false, emit: () => undefined }) };
+  const call = async <Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> => {
+    const result = executeOperation(context, name, input, null);
+    await rig.settle(result);
+    return result;
+  };
+  const jobsOf = (task: string, length: number) => Array.from({ length }, (_, at) => ({ task, id: `${task}-${at}` }));
+
+  await call("job.enqueue", { jobs: jobsOf("idle", 8_000) });
+  await call("job.enqueue", { jobs: jobsOf("gone", 1_000) });
+  await call("job.change", { action: "cancel", task: "gone" });
+  const references = [...engine.state.evictable.keys()].map((timerIndex) => engine.state.timers.reference(timerIndex));
+  await rig.settle(engine.logWriter.submit([Kind.TIMERS_EVICTED, references]));
+  assert.equal((await call("job.count", {})).count, 9_000);
+
+  let lookedAt = 0;
+  const { match } = JobMatcher.prototype;
+  JobMatcher.prototype.match = function (...args) {
+    lookedAt += 1;
+    return match.apply(this, args);
+  };
+  history.read = () => assert.fail("The history was read");
+  try {
+    assert.equal((await call("job.count", { task: "gone" })).count, 1_000);
+    const { items, cursor } = await call("job.list", { state: ["waiting"], offset: 7_000 });
+    const next = await call("job.list", { state: ["waiting"], cursor });
+    assert.deepEqual([items[0]?.id, next.items[0]?.id], ["idle-7000", "idle-7050"]);
+    assert.ok(lookedAt < 1_500, `${lookedAt} jobs`);
+  } finally {
+    JobMatcher.prototype.match = match;
+  }
+});
+
+test.run();
