@@ -49,7 +49,8 @@ export class LedgerSaver {
     this.#next ??= { cursor, entries: [], saved: deferred() };
     this.#next.cursor = cursor ?? this.#next.cursor;
     this.#next.entries.push(...entries);
-    if (report !== undefined) this.#next.report = { ...report, tries: report.tries ?? this.#next.report?.tries };
+    // A report that only says `keepsResults` has nothing to replace.
+    if (report?.tries !== undefined || this.#next.report === undefined) this.#next.report = report;
 
     const { saved } = this.#next;
     if (this.#sending === undefined) void this.#sendAll();

@@ -4,7 +4,10 @@ import { once } from "node:events";
 import { NonRetriableError, type RunContext } from "../../src/index.ts";
 import { type Mishap, signalName } from "./sequence.ts";
 
-/** One attempt's calls. A step whose function is called returns the attempt's index. */
+/**
+ * One attempt's calls. A step whose function is called returns the attempt's index. A sequence
+ * takes another path in each attempt, so every call is an allowed change. `round-model.ts` covers the ones that aren't.
+ */
 export class Workflow {
   /** What its steps and its `waitFor` returned. */
   readonly results: Record<string, unknown> = {};
@@ -38,11 +41,14 @@ export class Workflow {
   }
 
   async waitFor(): Promise<void> {
+    this.#context.allowChange(signalName);
     this.results[signalName] = (await this.#context.waitFor(signalName, { timeout: this.#waitMs })) ?? "timeout";
   }
 
   sleep(): Promise<void> {
-    return this.#context.sleep(`nap ${this.#context.fencingToken}`, this.#waitMs);
+    const name = `nap ${this.#context.fencingToken}`;
+    this.#context.allowChange(name);
+    return this.#context.sleep(name, this.#waitMs);
   }
 
   /** Acts on a declined step before it throws, which stores that failure. */
@@ -60,6 +66,7 @@ export class Workflow {
     const kind = mishap?.step === name ? mishap.kind : undefined;
     const siblingEnded = sibling?.catch(() => undefined);
 
+    this.#context.allowChange(name);
     return this.#context.step(
       name,
       async ({ idempotencyKey, signal }) => {

@@ -1,4 +1,4 @@
-/** Jobs with steps, waits, restarts, and children, for the campaigns' apps. `workflow-checker.ts` checks what they report. */
+/** Jobs with steps, waits, rounds, holds, restarts, and children, for the campaigns' apps. `workflow-checker.ts` checks what they report. */
 
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
@@ -36,6 +36,8 @@ export class Workflows {
   readonly #seed: number;
   readonly #report: (id: string, event: WorkflowEvent | TreeEvent) => void;
   readonly #trees: Trees;
+  /** Defines the task, which counts as new code, and so wakes its held jobs. */
+  readonly #deploy: () => void;
   /** Only the process that enqueued a job restarts it, so that none is restarted twice. */
   readonly #restartable = new Set<string>();
 
@@ -48,7 +50,8 @@ export class Workflows {
     this.#trees = new Trees(kron, this.#random, this.#report, isPruned);
 
     const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 };
-    kron.task<RestartPoint | null>(task, { retry }, (context) => this.#handle(context));
+    this.#deploy = () => void kron.task<RestartPoint | null>(task, { retry }, (context) => this.#handle(context));
+    this.#deploy();
   }
 
   /** Keeps starting jobs, and signaling those of any process, wherever they've got to. */
@@ -97,6 +100,7 @@ export class Workflows {
 
   async #listUnfinished(): Promise<string[]> {
     const { items } = await this.#tenant.jobs.list({ state: ["scheduled", "waiting", "running", "retrying"] });
+    if (items.some(({ hold }) => hold !== undefined)) this.#deploy();
     return items.map(({ id }) => id);
   }
 
@@ -122,13 +126,13 @@ export class Workflows {
   }
 
   async #handle(context: RunContext<RestartPoint | null>): Promise<void> {
-    const { jobId, payload, fencingToken: token, step, sleep, waitFor } = context;
+    const { jobId, payload, fencingToken: token, cursor: lap = 1, step, sleep, waitFor, isPast, nextRound } = context;
     const attempt = { token, restart: payload ?? undefined };
     const pass = (point: string, value: unknown) =>
       this.#report(jobId, { type: "passed", point, ...attempt, value: `${value}` });
     const work = async (point: string, options: { readonly timeout?: number } = {}): Promise<string> => {
       const result = await step(
-        point,
+        point.startsWith("lap") ? "lap" : point,
         async ({ idempotencyKey: key, signal }) => {
           this.#report(jobId, { type: "ran", point, ...attempt, key });
           const hangs = options.timeout !== undefined && this.#random.chance(0.25);
@@ -144,6 +148,18 @@ export class Workflows {
       pass(point, result);
       return point;
     };
+
+    // This attempt acts like a bad release.
+    if (this.#random.chance(0.1) && isPast("intruder")) {
+      await sleep("intruder", 0);
+      this.#report(jobId, { type: "intruded" });
+    }
+
+    if (Number(lap) <= 2) {
+      await work(`lap-${lap}`);
+      await sleep("breather", 1);
+      return nextRound(Number(lap) + 1);
+    }
 
     await work("reserve");
     const quotes = [work("air"), work("sea")];

@@ -96,7 +96,7 @@ function repeatedCall(run: Run, name: string, [prefix, , outcomes, digest]: Chil
 function createChildren(engine: Engine, line: readonly Run[], input: Input, record: RunInvoked): Promise<Outcome> {
   if (input.jobs.length === 0) return engine.logWriter.submit(record);
   if (line.length > maxDepth)
-    throw optionError("jobs", `Children can't be nested more than ${maxDepth} deep`, "Use a loop with a cursor");
+    throw optionError("jobs", `Children can't be nested more than ${maxDepth} deep`, "Use a loop with nextRound()");
 
   const nowMs = engine.clock.nowMs();
   const { tenant, name: prefix } = splitScopedId(fieldsOf(record).prefix);

@@ -5,16 +5,20 @@ import { fieldsOf, type RunLedgerSaved } from "../model/record.ts";
 import {
   decodeLedger,
   decodeSave,
+  EntryKind,
   encodeLedger,
+  endsRound,
   hasAdvanced,
   hasSteps,
   isOnlyReport,
   isWithinLimits,
+  roundOf,
   type Save,
   timed,
   withSave,
 } from "../model/runs/ledger.ts";
 import { savedKinds } from "../model/runs/parse-ledger.ts";
+import { carriedOver } from "../model/runs/restart.ts";
 import { excusedCountsOf, type Run } from "../model/runs/run.ts";
 import type { ResumePoint } from "../model/runs/run-details.ts";
 import { isValidLoggedLedger, maxFormat6LedgerBytes } from "../older-formats/ledgers.ts";
@@ -26,7 +30,8 @@ import { bytesToEnd } from "./apply-children.ts";
 import { keepTimerPayload } from "./apply-restart.ts";
 import { staleToken } from "./apply-run.ts";
 import { invalidLedger, keepIfReplaced } from "./apply-steps.ts";
-import { applyReport } from "./apply-trace.ts";
+import { applyReport, traceLedger } from "./apply-trace.ts";
+import { endChildren } from "./end-children.ts";
 
 /** Applies `RUN_LEDGER_SAVED`. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
 export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): Accepted | Rejection {
@@ -49,6 +54,8 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
     applyReport(state, atMs, run, save.report);
     return { kind: "accepted" };
   }
+
+  if (endsRound(save)) return endRound(state, atMs, run, save);
 
   const before = decodeLedger(run.metadata?.ledger);
   const after = withSave(before, save, atMs);
@@ -75,6 +82,30 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
   if (hasSteps(copy)) applyReport(state, atMs, run, save.report);
   if (isProgress) run.progressAtMs = atMs;
   if (isProgress && resumedFrom && resumedFrom[0] === hashLedger(ledger)) undoProgress(state, run, resumedFrom);
+
+  keepIfReplaced(state, run);
+  keepTimerPayload(state, run);
+  return { kind: "accepted" };
+}
+
+/** Replaces the run's ledger with that of its next round. Its attempt then snoozes. */
+function endRound(state: State, atMs: number, run: Run, { cursor, entries, report }: Save): Accepted | Rejection {
+  const before = decodeLedger(run.metadata?.ledger).entries;
+  const [entry] = entries;
+  if (entries.length > 1 || entry?.[0] !== EntryKind.ROUND || roundOf(entries) > roundOf(before) + 1)
+    return invalidLedger;
+  // It's a resend.
+  if (roundOf(entries) <= roundOf(before)) return { kind: "accepted" };
+
+  state.changes.touch(run.timerIndex, run);
+  // After a deploy, the handler may never have come back to its call.
+  endChildren(state, atMs, run);
+  applyReport(state, atMs, run, report);
+
+  const ledger = encodeLedger({ cursor, entries: [timed(entry, atMs, undefined), ...carriedOver(before)] });
+  traceLedger(state, atMs, run, ledger, "round");
+  state.runs.update(run, { metadata: { ...run.metadata, ledger, ...excusedCountsOf(run) } });
+  run.progressAtMs = atMs;
 
   keepIfReplaced(state, run);
   keepTimerPayload(state, run);

@@ -14,10 +14,11 @@ import {
   type Ledger,
   type LedgerEntry,
   numbered,
-  type WaitKey,
+  withoutNumber,
 } from "../../core/model/runs/ledger.ts";
 import { cursorHashOf } from "../../core/older-formats/ledgers.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
+import type { WaitClaim } from "./call-matcher.ts";
 import { repeatedNameError } from "./step-errors.ts";
 
 export class OlderSteps {
@@ -72,8 +73,12 @@ export class OlderSteps {
     return id.replaceAll("#", "##").replace("\0", "#");
   }
 
-  onWait(wait: WaitKey): void {
-    if (keyOf(...wait) === this.#unreachedWait) this.#unreachedWait = undefined;
+  /** Throws for a wait that may be an earlier round's. */
+  onWait({ key, isRepeat, stored }: WaitClaim): void {
+    const hasMoved = hashOf(this.#cursor()) !== this.#firstHash;
+    if ((isRepeat && this.#cursor() !== undefined) || (stored && hasMoved))
+      throw repeatedNameError(withoutNumber(key[1]));
+    if (keyOf(...key) === this.#unreachedWait) this.#unreachedWait = undefined;
   }
 
   /**

@@ -4,7 +4,13 @@
  */
 
 import { toLoggedError } from "../../core/model/runs/logged-error.ts";
-import { maxReportedTries, type ReportedTry, toStepError } from "../../core/model/runs/step-report.ts";
+import {
+  type Hold,
+  maxReportedTries,
+  type ReportedTry,
+  type StepReport,
+  toStepError,
+} from "../../core/model/runs/step-report.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 
 const reportDelayMs = 100;
@@ -17,13 +23,13 @@ interface Try {
 
 export class TryReporter {
   readonly #clock: Clock;
-  readonly #send: (tries: readonly ReportedTry[]) => Promise<void>;
+  readonly #send: (report: StepReport) => Promise<void>;
   readonly #tries = new Map<string, Try>();
   #cancelWait: CancelWait | undefined;
   #isSending = false;
   #isClosed = false;
 
-  constructor(clock: Clock, send: (tries: readonly ReportedTry[]) => Promise<void>) {
+  constructor(clock: Clock, send: (report: StepReport) => Promise<void>) {
     this.#clock = clock;
     this.#send = send;
   }
@@ -60,14 +66,14 @@ export class TryReporter {
   }
 
   /** Sends a report now. It never rejects, since a job doesn't depend on its trace. */
-  async report(): Promise<void> {
+  async report(hold?: Hold): Promise<void> {
     const tries: ReportedTry[] = [];
     for (const [name, each] of this.#tries) {
       each.isReported = true;
       if (tries.length < maxReportedTries)
         tries.push({ name, startedAgoMs: this.#elapsedMs(each), failure: each.failure });
     }
-    await this.#send(tries).catch(() => undefined);
+    await this.#send({ keepsResults: false, tries, hold }).catch(() => undefined);
   }
 
   close(): void {

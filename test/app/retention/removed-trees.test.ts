@@ -50,6 +50,20 @@ for (const [how, remove] of Object.entries(removals)) {
       }));
   }
 
+  test(`removing an evicted loop ${how} removes the children of its earlier rounds`, () =>
+    withEviction(true, async () => {
+      await using kron = await startShop();
+      kron.task(
+        "loop",
+        ({ cursor, invoke, nextRound }) => cursor ?? invoke("mail", "mail", email, { group: "smtp" }).then(nextRound),
+      );
+      await (await kron.enqueue("loop", null, { id: "order", group: 4711 })).result();
+      assert.deepEqual(await findTasks(kron), ["mail"]);
+
+      await remove(kron);
+      assert.deepEqual(await findTasks(kron), []);
+    }));
+
   test(`removing a waiting parent ${how} removes its pending descendants, which never run`, async () => {
     let sentCount = 0;
     await using kron = await startShop(() => ++sentCount);

@@ -56,8 +56,13 @@ test("an earlier cursor's step is only setup if the handler comes back to its wa
   assert.throws(() => replayStep().requireNoSkippedStep(), mistake);
 
   const older = replayStep();
-  older.onWait([EntryKind.SLEEP, "rest"]);
+  older.onWait({ key: [EntryKind.SLEEP, "rest"], isRepeat: false, stored: undefined, signal: undefined });
   assert.doesNotThrow(() => older.requireNoSkippedStep());
+});
+
+test("a loop can't repeat a wait's name beside its cursor", () => {
+  const repeat = { key: [EntryKind.SLEEP, "rest"], isRepeat: true, stored: undefined, signal: undefined } as const;
+  assert.throws(() => resume(1, stepAt("open", null)).onWait(repeat), mistake);
 });
 
 test.run();

@@ -209,6 +209,14 @@ test("retries and restarts keep what came before them, once", async () => {
   ]);
 });
 
+test("tries before and after a restart stay apart", async () => {
+  await using job = await start(({ step }) => step("a", () => Promise.reject(new NonRetriableError("No"))));
+  await job.runDue();
+  await job.kron.jobs.retry("job", { from: "a" });
+  await job.runDue();
+  deepEqual(await summarize(job.kron), ["step a failed", "restart a completed", "step a failed"]);
+});
+
 test("a dead job has had no more attempts than it was allowed", async () => {
   await using job = await start(
     async ({ step, attempt }) => {

@@ -26,6 +26,8 @@ export async function startJob(
     kron,
     lines,
     progressCount: () => progressCount,
+    /** Defines the task again, as a new release would. */
+    redeploy: (next: Callback) => void kron.task("flow", options, next),
     runDue: () => run(false),
     finish: () => run(true),
     [Symbol.asyncDispose]: () => kron.shutdown(),

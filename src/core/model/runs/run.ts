@@ -90,6 +90,11 @@ export function isBackingOff({ state, attempt, isSnoozed }: Run): boolean {
   return state === "retrying" && attempt > 0 && !isSnoozed;
 }
 
+/** Whether the run is waiting for its children or for a deploy, rather than for its `retryAtMs`. */
+export function isOpenEnded({ metadata }: Run): boolean {
+  return metadata?.children !== undefined || metadata?.hold !== undefined;
+}
+
 /** Whether a handler may have seen the run's idempotency key. */
 export function hasStarted(run: Run): boolean {
   return run.attempt > 0 || run.metadata?.snoozeCount !== undefined || isReopened(run);

@@ -1,5 +1,5 @@
 /**
- * What an attempt adds to a save for the run's trace. Nothing in it is replayed, so an engine may drop it, and versions
+ * What an attempt adds to a save, for people to read. Nothing in it is replayed, so an engine may drop it, and versions
  * before format 8 ignore it.
  */
 
@@ -12,6 +12,16 @@ export interface StepReport {
   readonly keepsResults: boolean;
   /** The attempt's steps that have no stored outcome. It replaces the previous list, so a resend is harmless. */
   readonly tries?: readonly ReportedTry[] | undefined;
+  /** Set if the attempt is about to snooze because its code can't continue the job. */
+  readonly hold?: Hold | undefined;
+}
+
+/** Why a job is held: its handler has changed before something that the job has finished. */
+export interface Hold {
+  /** The step, wait, or call that's new. */
+  readonly step: string;
+  /** What has changed, and what to write to carry on. */
+  readonly message: string;
 }
 
 /** Its times are relative, because the attempt may be on another machine's clock. */
@@ -36,7 +46,11 @@ const maxMessageChars = 500;
 
 export type PackedError = readonly [name: string, message: string, code: string | null];
 type PackedTry = readonly [name: string, startedAgoMs: number, failure: readonly [number, PackedError] | null];
-type PackedReport = readonly [keepsResults: boolean, tries: readonly PackedTry[] | null];
+type PackedReport = readonly [
+  keepsResults: boolean,
+  tries: readonly PackedTry[] | null,
+  hold: readonly [string, string] | null,
+];
 
 export function toStepError(error: LoggedError): StepError {
   const { name, message, code } = errorFields(error);
@@ -52,29 +66,32 @@ export function unpackError([name, message, code]: PackedError): StepError {
 }
 
 export function isPackedError(value: unknown): boolean {
-  const isShort = (text: unknown): boolean => isText(text) && (text as string).length <= 2 * maxMessageChars;
   return tupleOf(isShort, isShort, nullable(isShort))(value);
 }
 
-export function packReport({ keepsResults, tries }: StepReport): PackedReport {
+export function packReport({ keepsResults, tries, hold }: StepReport): PackedReport {
   const packTry = ({ name, startedAgoMs, failure }: ReportedTry): PackedTry => [
     name,
     startedAgoMs,
     failure ? [failure.durationMs, packError(failure.error)] : null,
   ];
-  return [keepsResults, tries?.map(packTry) ?? null];
+  return [keepsResults, tries?.map(packTry) ?? null, hold ? [hold.step, hold.message] : null];
 }
 
 /** Returns undefined unless `value` is a valid report. Any worker may have sent it. */
 export function parseReport(value: unknown, isName: (name: unknown) => boolean): StepReport | undefined {
   const isTry = tupleOf(isName, isTime, nullable(tupleOf(isTime, isPackedError)));
-  if (!tupleOf(isBoolean, nullable(listOf(isTry)))(value)) return undefined;
+  if (!tupleOf(isBoolean, nullable(listOf(isTry)), nullable(tupleOf(isName, isShort)))(value)) return undefined;
 
-  const [keepsResults, packed] = value as PackedReport;
+  const [keepsResults, packed, hold] = value as PackedReport;
   const tries = packed?.slice(0, maxReportedTries).map(([name, startedAgoMs, failure]) => ({
     name,
     startedAgoMs,
     failure: failure ? { durationMs: failure[0], error: unpackError(failure[1]) } : undefined,
   }));
-  return { keepsResults, tries };
+  return { keepsResults, tries, hold: hold ? { step: hold[0], message: hold[1] } : undefined };
+}
+
+function isShort(text: unknown): boolean {
+  return isText(text) && (text as string).length <= 4 * maxMessageChars;
 }
