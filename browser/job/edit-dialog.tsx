@@ -20,15 +20,18 @@ export function EditDialog(
   const { restart, fields } = useRestart(isJob ? details : undefined, "edit");
   const [text, setText] = useState(details.payload === undefined ? "" : formatIndentedJson(details.payload));
   const [group, setGroup] = useState(job.group ?? "");
+  const [cost, setCost] = useState(String(job.cost ?? ""));
+  // Either may have come from the old payload, so the engine wants them along with the new one.
   const hasGroup = isJob && job.group !== undefined;
+  const hasCost = isJob && job.cost !== undefined;
   // Resubmitting the same payload after a lost response must not start a second run.
-  const requestId = useMemo(newRequestId, [text, group, JSON.stringify(restart)]);
+  const requestId = useMemo(newRequestId, [text, group, cost, JSON.stringify(restart)]);
 
   const submit = async (): Promise<void> => {
     const payload: unknown = text.trim() === "" ? undefined : JSON.parse(text);
     if (!isJob) return onRun((await callApi("timer.trigger", { id: timerId, payload, requestId })).jobId);
 
-    const options = hasGroup ? { payload, group } : { payload };
+    const options = { payload, ...(hasGroup && { group }), ...(hasCost && { cost: Number(cost) }) };
     await callApi("job.update", { id, options, ...restart, andRetry: true, version, requestId });
     onRun(id);
   };
@@ -57,6 +60,12 @@ export function EditDialog(
         <label class="field">
           <span>Group</span>
           <input required spellcheck={false} {...bindText(group, setGroup)} />
+        </label>
+      )}
+      {hasCost && (
+        <label class="field">
+          <span>Cost</span>
+          <input type="number" required min={0} step="any" {...bindText(cost, setCost)} />
         </label>
       )}
       {fields}

@@ -44,8 +44,6 @@ import { ResultMessage } from "../queues/job-actions.tsx";
 import { currentRoute, href, jobHref, queueHref, type Route, redirect, replaceQuery, timerHref } from "../route.ts";
 import { WaitingTime } from "../small-charts.tsx";
 
-export { stateIcons };
-
 /** The `kron job` command to suggest for each state. */
 const commands: Partial<Readonly<Record<JobState, string>>> = {
   running: "cancel",

@@ -23,11 +23,11 @@ import {
   Title,
 } from "../components.tsx";
 import { ApiError, callApi } from "../connection.ts";
+import { stateIcons } from "../job/state-icons.ts";
 import { usePageState } from "../live.ts";
 import { hrefWithQuery, type Route, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 import { outcomeLabels, type TimeFormatter } from "../text.ts";
 import { describePassedOver } from "../timer-history.tsx";
-import { stateIcons } from "./job.tsx";
 
 const pageSize = 50;
 /**

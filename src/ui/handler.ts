@@ -338,7 +338,7 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
   if ("tenant" in properties) input.tenant = tenant ?? (coversAllTenants(name, input) ? undefined : noTenant);
 
   // Other options could point a job at another task.
-  if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload", "group"]));
+  if (name === "job.update") validateOptions(input.options, "the options", "", new Set(["payload", "group", "cost"]));
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";

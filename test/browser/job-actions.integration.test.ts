@@ -55,7 +55,11 @@ async function openShop(mode: Mode = "embedded", tenant?: string) {
       await rig.open(url + path);
       return rig;
     },
-    async addDead(task: string, ids: readonly string[], options: { payload?: unknown; group?: string } = {}) {
+    async addDead(
+      task: string,
+      ids: readonly string[],
+      options: { payload?: unknown; group?: string; cost?: number } = {},
+    ) {
       await api.enqueueMany(ids.map((id) => ({ task, id, ...options })));
       for (const id of ids) is((await api.jobs.finished(id)).state, "dead");
     },
@@ -144,8 +148,8 @@ test("a retry and a signal say why they're refused", async () => {
 
 test("Edit starts from the current payload, even while an earlier run is shown, and keeps a null", async () => {
   await using shop = await openShop();
-  await shop.addDead("broken", ["a"], { payload: "first" });
-  await shop.jobs.update("a", { payload: null });
+  await shop.addDead("broken", ["a"], { payload: "first", cost: 5 });
+  await shop.jobs.update("a", { payload: null, cost: 5 });
   await shop.jobs.retry("a");
   await shop.jobs.finished("a");
 
