@@ -26,9 +26,15 @@ export function formatNames(timerGroups: readonly GroupKey[], count = timerGroup
   return formatList(count > names.length ? [...names, `${count - names.length} more`] : names);
 }
 
-/** Formats a process's state: `ready`, or `unresponsive for 23 min`. */
-export function formatProcessState({ state, unresponsiveSinceMs }: ProcessRow, times: TimeFormatter): string {
+/** Formats a process's state: `ready`, `unresponsive for 23 min`, or `lost 5 min ago`. */
+export function formatProcessState({ state, unresponsiveSinceMs, lostAtMs }: ProcessRow, times: TimeFormatter): string {
+  if (lostAtMs !== undefined) return `${state} ${formatRoughDuration(times.nowMs - lostAtMs)} ago`;
   return unresponsiveSinceMs === undefined
     ? state
     : `${state} for ${formatRoughDuration(times.nowMs - unresponsiveSinceMs)}`;
+}
+
+/** Whether a process has died or hung. */
+export function isDown({ state }: ProcessRow): boolean {
+  return state === "lost" || state === "unresponsive" || state === "failed";
 }

@@ -12,6 +12,8 @@ export function describeEvent(event: ActivityEvent): string {
       return `${shortId(event.process ?? "Kron")} started`;
     case "unresponsive":
       return `${shortId(event.process ?? "A process")} stopped responding`;
+    case "lost":
+      return `${shortId(event.process ?? "A process")} was lost`;
     case "pause":
       if (event.queue === undefined) return "Everything paused";
       return event.by ? `${shortId(event.by)} paused ${shortId(event.queue)}` : `${shortId(event.queue)} paused`;

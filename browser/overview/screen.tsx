@@ -72,7 +72,11 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
           <HealthSection queues={knownQueues} />
           <ActivityChart />
           {!(overview instanceof ApiError) && <Next24Hours overview={overview} />}
-          <Last24Hours queues={knownQueues} starts={processes instanceof ApiError ? [] : processes.starts} />
+          <Last24Hours
+            queues={knownQueues}
+            starts={processes instanceof ApiError ? [] : processes.starts}
+            losses={processes instanceof ApiError ? [] : processes.losses}
+          />
         </div>
         <div>
           <QueuesSection queues={queues} />
@@ -122,15 +126,17 @@ function Next24Hours({ overview }: { readonly overview: Overview }): VNode | nul
   );
 }
 
-/** Recoveries, restarts, and the queue pauses and limit overrides that are still in effect. */
+/** Recoveries, restarts, lost processes, and the queue pauses and limit overrides that are still in effect. */
 function Last24Hours({
   queues,
   starts,
-}: { readonly queues: readonly QueueView[] } & Pick<ProcessList, "starts">): VNode | null {
+  losses,
+}: { readonly queues: readonly QueueView[] } & Pick<ProcessList, "starts" | "losses">): VNode | null {
   const { times } = usePageState();
   const { resolved = [] } = useHealth().health ?? {};
 
   const events: ActivityEvent[] = starts.map(({ atMs, name }) => ({ kind: "restart", atMs, process: name }));
+  for (const { atMs, name } of losses) events.push({ kind: "lost", atMs, process: name });
   for (const { name: queue, pause, override } of queues) {
     if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs, queue, by: pause.by });
     if (override !== undefined) events.push({ kind: "limits", atMs: override.atMs, queue, by: override.by });

@@ -8,7 +8,7 @@ import { formatCount, pluralize } from "../../src/text/format.ts";
 import { capitalize } from "../../src/text/prose.ts";
 import { formatRate } from "../activity/shapes.ts";
 import { ActivitySparkline } from "../activity/sparkline.tsx";
-import { formatProcessState } from "../causes.ts";
+import { formatProcessState, isDown } from "../causes.ts";
 import { Icon, Link, LoadError, Section, StableList, Time } from "../components.tsx";
 import { ApiError, callApi } from "../connection.ts";
 import { statusIcon, useFreshHealth } from "../health.tsx";
@@ -108,9 +108,7 @@ export function ProcessesSection({ list }: { readonly list: ProcessList | ApiErr
         {list.processes.slice(0, maxRows).map((process) => (
           <li key={`${process.kind} ${process.name} ${process.pid}`}>
             <span class="truncate">{process.name}</span>
-            <span class={process.state === "unresponsive" ? "end warn" : "end soft"}>
-              {describeProcess(process, times)}
-            </span>
+            <span class={isDown(process) ? "end warn" : "end soft"}>{describeProcess(process, times)}</span>
           </li>
         ))}
       </ul>

@@ -2,10 +2,11 @@
 
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/contract/results/dashboard-views.ts";
+import { summarizeProcesses } from "../../src/contract/text/process-text.ts";
 import { type ClusterView, type NodeView, nodeLabel } from "../../src/core/views/cluster-view.ts";
 import { formatClockSkew, formatCount, pluralize } from "../../src/text/format.ts";
-import { capitalize, sentences } from "../../src/text/prose.ts";
-import { formatProcessState } from "../causes.ts";
+import { bidiIsolate, capitalize, formatList, sentences } from "../../src/text/prose.ts";
+import { formatProcessState, isDown } from "../causes.ts";
 import { Icon, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
@@ -17,20 +18,24 @@ export async function processesScreen(): Promise<ScreenView> {
   return { title: "Processes", content: <Processes list={await callApi("process.list", {})} /> };
 }
 
+const maxNames = 5;
+const maxChanges = 20;
 const kindLabels = { runtime: "scheduler", application: "app", host: "module host", worker: "worker" } as const;
 
 function Processes({ list }: { readonly list: ProcessList }): VNode {
-  const { processes, processCount, unresponsiveCount, cluster, starts } = list;
-  const { times, session } = usePageState();
+  const { processes, processCount, unservedQueues, cluster } = list;
+  const { times, session, isStale } = usePageState();
+  // Without a leader, a node only knows about itself.
+  const isUnknown = isStale || cluster?.leaderId === null;
   // App processes serve every tenant, so they're hidden from a tenant's view.
   const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
   const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
 
   const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
-  const healthyText = processCount === 1 ? "healthy" : "all healthy";
-  const health = unresponsiveCount > 0 ? `${formatCount(unresponsiveCount)} unresponsive` : healthyText;
+  const summary = processCount === 0 ? emptyText : `${summarizeProcesses(list)}.`;
   const description = sentences(
-    processCount === 0 ? emptyText : `${pluralize(processCount, "process", "processes")}, ${health}.`,
+    isUnknown ? "Status unknown." : summary,
+    !isUnknown && unservedQueues.length > 0 && describeUnserved(unservedQueues),
     cluster !== undefined && describeCluster(cluster),
     unhealthyCount > 0 && `${pluralize(unhealthyCount, "node isn't", "nodes aren't")} ready.`,
     processCount > processes.length && `Showing the first ${processes.length}.`,
@@ -58,7 +63,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
                   <tr key={keyOf(process)}>
                     <td>
                       <div class="named">
-                        <Icon name={process.state === "unresponsive" ? "waiting" : "none"} />
+                        <Icon name={isDown(process) ? "waiting" : "none"} />
                         <b class="truncate" title={process.name}>
                           {process.name}
                         </b>
@@ -66,12 +71,13 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
                     </td>
                     <td class="medium soft">
                       {kindLabels[process.kind]}
+                      {process.processName !== undefined && <span class="faint">, {process.processName}</span>}
                       {process.pid !== undefined && !process.name.includes(String(process.pid)) && (
                         <span class="faint">, PID {process.pid}</span>
                       )}
                     </td>
-                    <td class={process.state === "unresponsive" ? "warn" : "soft"}>
-                      {formatProcessState(process, times)}
+                    <td class={isDown(process) ? "warn" : "soft"}>
+                      {isUnknown && !isDown(process) ? "unknown" : formatProcessState(process, times)}
                     </td>
                     <td class="medium soft truncate" title={process.tasks.join(", ")}>
                       {process.tasks.join(", ")}
@@ -88,23 +94,41 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
         }
       </StableList>
       {cluster !== undefined && <Nodes cluster={cluster} />}
-      {starts.length > 0 && (
-        <Section name="Recent starts">
-          <ol class="lines">
-            {starts.slice(0, 10).map((start) => (
-              <li key={`${start.atMs} ${start.name}`}>
-                <Icon name="started" />
-                <span class="rest">
-                  {start.kind === "runtime" || start.name ? describeStart(start) : capitalize(describeStart(start))}{" "}
-                  {times.at(start.atMs)}
-                </span>
-                <span class="end faint">{times.relative(start.atMs)}</span>
-              </li>
-            ))}
-          </ol>
-        </Section>
-      )}
+      <RecentChanges list={list} />
     </>
+  );
+}
+
+function describeUnserved(queues: readonly string[]): string {
+  const names = queues.length > maxNames ? [...queues.slice(0, maxNames), `${queues.length - maxNames} more`] : queues;
+  return `No process runs ${queues.length === 1 ? "queue" : "queues"} ${formatList(names)}.`;
+}
+
+function RecentChanges({ list: { starts, losses } }: { readonly list: ProcessList }): VNode | null {
+  const { times } = usePageState();
+  const lines = [
+    ...starts.map((start) => {
+      const text = start.kind === "runtime" || start.name ? describeStart(start) : capitalize(describeStart(start));
+      return { atMs: start.atMs, icon: "started", text } as const;
+    }),
+    ...losses.map(({ atMs, name }) => ({ atMs, icon: "waiting", text: `${bidiIsolate(name)} was lost` }) as const),
+  ].sort((a, b) => b.atMs - a.atMs);
+  if (lines.length === 0) return null;
+
+  return (
+    <Section name="Recent starts and losses">
+      <ol class="lines">
+        {lines.slice(0, maxChanges).map(({ atMs, icon, text }) => (
+          <li key={`${atMs} ${text}`}>
+            <Icon name={icon} />
+            <span class="rest">
+              {text} {times.at(atMs)}
+            </span>
+            <span class="end faint">{times.relative(atMs)}</span>
+          </li>
+        ))}
+      </ol>
+    </Section>
   );
 }
 
@@ -158,6 +182,7 @@ function nodeState({ isUp, health }: NodeView): string {
   return health === "ok" || health === null ? "ready" : health;
 }
 
-function keyOf({ kind, name, pid }: ProcessRow): string {
-  return `${kind} ${name} ${pid}`;
+/** In containers, several processes can have the same name and PID. */
+function keyOf({ kind, name, pid, startedAtMs, lostAtMs }: ProcessRow): string {
+  return `${kind} ${name} ${pid} ${startedAtMs ?? lostAtMs}`;
 }

@@ -13,6 +13,7 @@ import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { Disk, Logger } from "../ports.ts";
 import type { OutputSink } from "../runners/callback-context.ts";
 import { lazily } from "../system/process/package-files.ts";
+import { processName } from "../system/process/process-name.ts";
 import { systemClock, toDate } from "../system/system.ts";
 import type { EngineHost } from "./engine-host.ts";
 
@@ -74,8 +75,14 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
       options.shutdown(timeoutMs);
       return drained;
     },
-    apps: options.apps ?? (() => appService?.apps() ?? []),
-    taskProcesses: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskProcesses() ?? [])],
+    apps: () => {
+      engine.apps.checkIdleApps();
+      return options.apps?.() ?? appService?.apps() ?? [];
+    },
+    taskProcesses: () => [
+      { pid: process.pid, process: processName(), tasks: host.tasks },
+      ...(appService?.apps() ?? []).filter(({ state }) => state === "ready"),
+    ],
     hosts: () => host.hosts?.views() ?? [],
     cluster: () => host.cluster,
     retention: () => host.retention,

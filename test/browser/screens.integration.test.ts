@@ -110,8 +110,10 @@ test("shows unresponsive workers and cluster nodes", async () => {
       },
     ],
     processCount: 1,
-    unresponsiveCount: 1,
+    countsByState: { unresponsive: 1 },
     starts: [],
+    losses: [],
+    unservedQueues: [],
     cluster: {
       nodeId: 1,
       leaderId: 1,
@@ -128,7 +130,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
   await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
   await open("processes");
   for (const text of [
-    "1 process, 1 unresponsive. 2-node cluster led by node east. 1 node isn't ready.",
+    "1 process: 1 unresponsive. 2-node cluster led by node east. 1 node isn't ready.",
     "unresponsive for 23 min",
     "-40ms",
     "1,000,000",

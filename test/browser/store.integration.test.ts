@@ -70,7 +70,7 @@ test("the dashboard works for existing and new tenants, and survives a failover"
     await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
     await expectTextOnAllPages("timers?tenant=globex", "welcome");
     await killApplication(leader);
-    await expectTextOnAllPages("processes", "1 process, healthy.");
+    await expectTextOnAllPages("processes", "2 processes: 1 ready, 1 lost.");
     await expectTextOnAllPages("processes?tenant=acme", "This tenant has no workers.");
     await expectTextOnAllPages("overview?tenant=acme", "1 issue needs attention.");
     await expectTextOnAllPages("overview?tenant=", "2 issues need attention.");

@@ -3,8 +3,10 @@
  * `kron reload` and `restart`.
  */
 
+import { isDeepStrictEqual } from "node:util";
 import { findLockHolder } from "../../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../../src/contract/results/results.ts";
+import { formatProcessOnHost, nameOfLost, stateOfProcess } from "../../../src/contract/text/process-text.ts";
 import { parseDrain } from "../../../src/core/options/option-parser.ts";
 import { formatUntrustedClockWarning, untrustedClockHint } from "../../../src/core/state/clock-history.ts";
 import { formatPause } from "../../../src/core/state/queues/pauses.ts";
@@ -22,6 +24,8 @@ import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { type Cell, type Column, type LabeledValue, printLabeled, type Table } from "../../format/table.ts";
 import { displayZone, formatFullTime } from "../../format/times.ts";
+
+const maxLostLines = 10;
 
 /** Prints the runtime's status. Exits with 4 if it isn't running. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
@@ -58,6 +62,9 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
             ]
           : []),
         ...namedProcesses(status).map(([name, view]) => [name, formatProcess(view)] as const),
+        ...(status.lost ?? [])
+          .slice(0, maxLostLines)
+          .map((loss) => ["lost", `${printable(nameOfLost(loss))}, ${time(loss.atMs)}`] as const),
       ];
       const labeled = lines.map(([label, text]) => [`${label}:`, text] as const);
       printLabeled(context.output, labeled, 13);
@@ -89,12 +96,14 @@ function namedProcesses({ apps, hosts }: RuntimeStatus): (readonly [name: string
 }
 
 /** For example, `ready, process 4711, 2 callbacks, 1 running attempt, restarted once`. */
-export function formatProcess({ state, pid, callbacks, running, restarts = 0 }: ProcessView): string {
-  const parts = [printable(state)];
+export function formatProcess(view: ProcessView): string {
+  const { pid, process, callbacks, running, restarts = 0 } = view;
+  const parts = [printable(stateOfProcess(view))];
   if (pid !== null) parts.push(`process ${pid}`);
   if (callbacks !== undefined) parts.push(pluralize(callbacks, "callback"));
   if (running !== undefined) parts.push(pluralize(running, "running attempt"));
   if (restarts > 0) parts.push(`restarted ${restarts === 1 ? "once" : `${restarts} times`}`);
+  if (process) parts.push(printable(formatProcessOnHost(process)));
   return parts.join(", ");
 }
 
@@ -106,39 +115,54 @@ const columns: readonly Column[] = [
   { heading: "MEMORY", align: "right", priority: 1 },
   { heading: "RUNS", align: "right", priority: 3 },
   { heading: "RESTARTS", align: "right", priority: 4 },
+  { heading: "PROCESS", minWidth: 16 },
 ];
 
 type ProcessRow = Awaited<ReturnType<typeof readProcess>>;
 
-/** Lists the runtime's process, then its app and host processes. */
+/** Lists the runtime's process, then its app and host processes, then those that are missing. */
 export async function listProcesses(context: CommandContext, connection: RuntimeConnection): Promise<ProcessRow[]> {
   const status = await clusterWideStatus(connection);
   // With a store or a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
   const isLocal = context.store === undefined && status.cluster === null;
   const runtimeProcess = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
-  return Promise.all(
-    [runtimeProcess, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),
-  );
+
+  // The scheduler's process may also be attached as an app.
+  const ownApp = status.apps.find(({ process }) => isDeepStrictEqual(process, status.process));
+  const others = namedProcesses(status).filter(([, view]) => view !== ownApp);
+  const missing = (status.lost ?? [])
+    .filter(({ isMissing }) => isMissing)
+    .map(({ kind, workerId, process }) => {
+      const name = workerId ?? (kind === "runtime" ? kind : "app");
+      return [name, { pid: process?.pid ?? null, state: "lost", process }] as const;
+    });
+
+  return Promise.all([
+    ...[runtimeProcess, ...others].map(([name, view]) => readProcess(name, view, isLocal)),
+    ...missing.map(([name, view]) => readProcess(name, view, false)),
+  ]);
 }
 
 /** Builds a table with one row per process. Uptimes are measured up to `nowMs`. */
 export function processesTable(processes: readonly ProcessRow[], nowMs: number): Table {
-  const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts }): Cell[] => [
-    name,
+  const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts, process }): Cell[] => [
+    printable(name),
     pid === null ? "-" : String(pid),
-    state,
+    state === "lost" || state === "unresponsive" ? [state, "bad"] : state,
     startedAtMs === null ? "-" : formatShortDuration(nowMs - startedAtMs),
     rssBytes === null ? "-" : formatBytes(rssBytes),
     String(running),
     String(restarts),
+    process === null ? "-" : printable(formatProcessOnHost(process)),
   ]);
   return { columns, rows };
 }
 
 async function readProcess(name: string, view: ProcessView, isLocal: boolean) {
-  const { pid, state, running = 0, restarts = 0 } = view;
+  const { pid, running = 0, restarts = 0, process = null } = view;
   const rssBytes = (isLocal && pid !== null ? await residentBytes(pid) : view.rssBytes) ?? null;
-  return { name, pid, state, startedAtMs: view.startedAtMs ?? view.attachedAtMs ?? null, rssBytes, running, restarts };
+  const startedAtMs = view.startedAtMs ?? view.attachedAtMs ?? null;
+  return { name, pid, state: stateOfProcess(view), startedAtMs, rssBytes, running, restarts, process };
 }
 
 /** Added to the drain timeout, to allow for grace periods, the final checkpoint and closing files. */

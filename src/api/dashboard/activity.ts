@@ -35,7 +35,7 @@ import {
   floorToMultiple,
   IncrementalAggregate,
 } from "../shared/aggregates.ts";
-import { type DashboardContext, downtimes, processesOf, startsOf } from "../shared/processes.ts";
+import { type DashboardContext, downtimes, lossesOf, processesOf, startsOf } from "../shared/processes.ts";
 import { isAlive } from "../shared/scan-timers.ts";
 import { type BucketWindow, Ledger, sumLedgers, type Tally } from "./activity-ledger.ts";
 import { scanAllTimers } from "./groups.ts";
@@ -293,9 +293,11 @@ function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string
     process: name,
   }));
 
-  for (const { name, tasks, unresponsiveSinceMs: atMs } of processesOf(context, tenant)) {
+  for (const { name, atMs } of lossesOf(context, tenant)) events.push({ kind: "lost", atMs, process: name });
+  for (const { name, state, tasks, unresponsiveSinceMs: atMs } of processesOf(context, tenant)) {
     const isRelevant = queue === undefined || tasks.some((task) => queues.of(task, tenant).name === queue);
-    if (atMs !== undefined && isRelevant) events.push({ kind: "unresponsive", atMs, process: name });
+    if (atMs !== undefined && state !== "lost" && isRelevant)
+      events.push({ kind: "unresponsive", atMs, process: name });
   }
 
   const pause = state.pauses.of(tenant);

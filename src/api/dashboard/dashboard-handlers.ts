@@ -10,7 +10,7 @@ import { getJobDetails } from "../jobs/explain-job.ts";
 import { getJobTable } from "../jobs/list-jobs.ts";
 import { cachedScan, Deadline } from "../shared/aggregates.ts";
 import type { Handlers } from "../shared/handler-table.ts";
-import { type DashboardContext, isLive, listProcesses } from "../shared/processes.ts";
+import { type DashboardContext, isLive } from "../shared/processes.ts";
 import { activity } from "./activity.ts";
 import { explainRun } from "./explain-run.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
@@ -18,6 +18,7 @@ import { allTenants, type Scope, scanAllTimers, TimerGrouping } from "./groups.t
 import { getJobStates } from "./job-states.ts";
 import { matchGroups } from "./match-groups.ts";
 import { overview } from "./overview.ts";
+import { getProcessList } from "./process-list.ts";
 import { getQueueDetails } from "./queue-details.ts";
 import { timeline } from "./timeline.ts";
 import { timerTable } from "./timer-table.ts";
@@ -38,7 +39,7 @@ export const dashboardHandlers = withoutUndefinedProperties({
   "job.explain": getJobDetails,
   "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
   "group.match": matchGroups,
-  "process.list": (context, input) => listProcesses(context, decodeTenant(input.tenant)),
+  "process.list": getProcessList,
   "job.states": getJobStates,
   "tenant.list": listTenants,
   async pulse(context, input) {

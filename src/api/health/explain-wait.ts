@@ -6,6 +6,7 @@ import type { Lane } from "../../engine/scheduling/lanes.ts";
 import { increment } from "../../primitives/maps.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import { formatList } from "../../text/prose.ts";
+import { isSilent } from "../shared/processes.ts";
 import type { listTaskProcesses } from "./runtime-facts.ts";
 
 export type Cause = Pick<IssueExplanation, "cause" | "reason">;
@@ -41,7 +42,7 @@ function explainMissingHandler(
 
   // An unresponsive app stays registered until its lease expires.
   const holders = processes.filter((each) => (each.tenant ?? tenant) === tenant && each.tasks.includes(task));
-  const areAllSilent = holders.length > 0 && holders.every(({ state }) => state === "unresponsive");
+  const areAllSilent = holders.length > 0 && holders.every(isSilent);
   if (router.hasProcessFor(task, tenant) && !areAllSilent) return undefined;
 
   // A tenant mustn't learn the names of other tenants' processes or tasks.

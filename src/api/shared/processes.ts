@@ -1,13 +1,16 @@
-/** Implements `process.list`: which processes execute runs, which are unresponsive, and when they started. */
+/** Which processes execute runs, which are unresponsive or lost, and when they started. */
 
 import { basename } from "node:path";
 import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "../../contract/results/dashboard-views.ts";
-import type { ProcessView } from "../../contract/results/results.ts";
+import type { LostProcess, ProcessView } from "../../contract/results/results.ts";
+import { stateOfProcess } from "../../contract/text/process-text.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import { dayMs } from "../../core/time/units.ts";
+import { increment } from "../../primitives/maps.ts";
 import { processName } from "../../system/process/process-name.ts";
+import { findLosses } from "./lost-processes.ts";
 import type { QueryContext } from "./query-context.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
@@ -21,19 +24,36 @@ export type DashboardContext = QueryContext &
   >;
 
 const maxListed = 200;
+const maxEvents = 20;
 /** Shorter downtime counts as an ordinary restart. */
 const minDowntimeMs = 10_000;
 
 /** Lists the processes that a tenant can see. */
-export async function listProcesses(context: DashboardContext, tenant: Tenant): Promise<ProcessList> {
+export async function listProcesses(
+  context: DashboardContext,
+  tenant: Tenant,
+): Promise<Omit<ProcessList, "unservedQueues">> {
   const all = processesOf(context, tenant);
+  const counts = new Map<string, number>();
+  for (const { state } of all.toReversed()) increment(counts, state);
+
   return {
     processes: all.slice(0, maxListed),
     processCount: all.length,
-    unresponsiveCount: all.filter(({ state }) => state === "unresponsive").length,
+    countsByState: Object.fromEntries(counts),
     cluster: (tenant === null && (await context.cluster?.()?.leaderView())) || undefined,
-    starts: startsOf(context.engine.state, tenant).slice(0, 20),
+    starts: startsOf(context.engine.state, tenant).slice(0, maxEvents),
+    losses: lossesOf(context, tenant).slice(0, maxEvents),
   };
+}
+
+/** Returns the losses of the last 24 hours, newest first. */
+export function lossesOf(context: DashboardContext, tenant: Tenant): ProcessList["losses"] {
+  return findLosses(context, tenant).map((loss) => ({ name: nameOfLoss(loss), atMs: loss.atMs }));
+}
+
+function nameOfLoss({ workerId, process }: LostProcess): string {
+  return workerId ?? formatProcessName(process) ?? "application";
 }
 
 /** Whether the query is being served by a live runtime rather than from offline data. */
@@ -42,12 +62,27 @@ export function isLive({ phase }: DashboardContext): boolean {
 }
 
 /**
- * Returns all processes, unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers.
+ * Returns all processes, lost and unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers.
  */
 export function processesOf(context: DashboardContext, tenant: Tenant): ProcessRow[] {
   if (!isLive(context)) return [];
-  const all = [...(tenant === null ? localProcesses(context) : []), ...workersOf(context, tenant)];
-  return all.sort((a, b) => Number(b.state === "unresponsive") - Number(a.state === "unresponsive"));
+
+  const missing = findLosses(context, tenant).filter(({ isMissing }) => isMissing);
+  const all = [
+    ...missing.filter(({ kind }) => kind !== "worker").map(lostRowOf),
+    ...(tenant === null ? localProcesses(context) : []),
+    ...workersOf(context, tenant, new Set(missing.map(({ workerId }) => workerId))),
+  ];
+  return all.sort((a, b) => Number(isSilent(b)) - Number(isSilent(a)));
+}
+
+export function isSilent({ state }: ProcessRow): boolean {
+  return state === "lost" || state === "unresponsive";
+}
+
+function lostRowOf(loss: LostProcess): ProcessRow {
+  const { kind, process, atMs } = loss;
+  return { kind, name: nameOfLoss(loss), state: "lost", pid: process?.pid, tasks: [], runningCount: 0, lostAtMs: atMs };
 }
 
 function localProcesses(context: DashboardContext): ProcessRow[] {
@@ -55,7 +90,7 @@ function localProcesses(context: DashboardContext): ProcessRow[] {
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
     name: formatProcessName(view.process) ?? fallbackName(kind, view),
-    state: view.unresponsiveSinceMs === undefined ? view.state : "unresponsive",
+    state: stateOfProcess(view),
     pid: view.pid ?? undefined,
     tasks: view.tasks ?? [],
     runningCount: view.running ?? 0,
@@ -63,9 +98,10 @@ function localProcesses(context: DashboardContext): ProcessRow[] {
     unresponsiveSinceMs: view.unresponsiveSinceMs,
   });
 
-  // With a store or cluster, the scheduler has its own thread, and the rest of its process attaches as an app.
+  // With a store or cluster, or after a takeover, the scheduler's own process attaches as an app.
   const attached = apps?.() ?? [];
-  const ownApp = hasStore || cluster?.() ? attached.find(isThisProcess) : undefined;
+  const hasOwnApp = hasStore || cluster?.() || engine.apps.registry.connected.some(({ isOwn }) => isOwn);
+  const ownApp = hasOwnApp ? attached.find(isThisProcess) : undefined;
 
   const state = phase?.() ?? "running";
   const self = {
@@ -106,25 +142,28 @@ function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessV
 }
 
 /**
- * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if
- * one of its tasks has no live worker.
+ * A lost worker is listed while it's in `missingIds`, and for a day if one of its tasks has no live worker. One that has
+ * shut down has no tasks.
  */
-function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
+function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: ReadonlySet<unknown>): ProcessRow[] {
   const { workers } = engine.state;
   const all = [...workers.values()].filter(({ number }) => !workers.isApp(number));
   const served = new Set(
     all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
   );
 
-  return all.flatMap(({ id, number, isLost, tasks, runningCount, registeredAtMs, seenAtMs }): ProcessRow[] => {
+  return all.flatMap(({ id, isLost, tasks, runningCount, registeredAtMs, seenAtMs, process }): ProcessRow[] => {
     const { name, tenant: workerTenant } = splitScopedId(id);
-    const row = { kind: "worker", name, tasks, runningCount, startedAtMs: registeredAtMs } as const;
-    if (workerTenant !== tenant) return [];
+    if (workerTenant !== tenant || tasks.length + runningCount === 0) return [];
+
+    const processName = parseProcess(process ?? "")?.name;
+    const row = { kind: "worker", name, processName, tasks, runningCount, startedAtMs: registeredAtMs } as const;
     if (!isLost) return [{ ...row, state: "ready" }];
 
-    const unresponsiveSinceMs = engine.workerRegistry.monitor.lastSeenAtMs(number) ?? seenAtMs;
-    const isNeeded = unresponsiveSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
-    return isNeeded ? [{ ...row, state: "unresponsive", unresponsiveSinceMs }] : [];
+    const lost = { ...row, state: "lost", lostAtMs: seenAtMs };
+    const isNeeded = seenAtMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
+    if (isNeeded) return [{ ...lost, unresponsiveSinceMs: seenAtMs }];
+    return missingIds.has(name) ? [lost] : [];
   });
 }
 

@@ -9,6 +9,7 @@ import type {
   RuntimeView,
 } from "../../contract/results/results.ts";
 import type { HistorySource } from "../../core/model/runs/history.ts";
+import type { ProcessName } from "../../core/model/runs/run-details.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -18,8 +19,12 @@ import type { Clock, Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../../snapshot/backends/snapshot-files.ts";
 import type { Checkpointer } from "../../snapshot/checkpointer.ts";
+import { processName } from "../../system/process/process-name.ts";
 import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { packageVersion } from "../../system/version.ts";
+import { findLosses } from "./lost-processes.ts";
+
+const maxListedLosses = 100;
 
 /** A runtime's lifecycle state, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
@@ -84,6 +89,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     dataDir,
     uuid,
     pid: process.pid,
+    process: processName(),
     version: packageVersion(),
     startedAtMs,
     ...engineStats(engine),
@@ -91,6 +97,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     rssBytes: readRssBytes(),
     apps: runtime.apps(),
     hosts: runtime.hosts(),
+    lost: findLosses(runtime, null).slice(0, maxListedLosses),
     pauses: engine.state.pauses.all,
     cluster: runtime.cluster?.()?.view() ?? null,
     retention: runtime.retention?.(),
@@ -128,5 +135,6 @@ export function clusterOf(runtime: { readonly cluster?: () => ClusterControl | u
 export interface TaskProcess {
   /** Null if unknown. */
   readonly pid: number | null;
+  readonly process?: ProcessName | null;
   readonly tasks: readonly string[];
 }

@@ -52,7 +52,7 @@ export interface ActivitySeries {
  * they last.
  */
 export type ActivityEvent = { readonly atMs: number } & (
-  | { readonly kind: "restart" | "unresponsive"; readonly process?: string | undefined }
+  | { readonly kind: "restart" | "unresponsive" | "lost"; readonly process?: string | undefined }
   | { readonly kind: "pause" | "limits"; readonly queue?: string | undefined; readonly by?: string | undefined }
   | { readonly kind: "burst"; readonly count: number }
 );

@@ -124,25 +124,33 @@ export interface ProcessRow {
    */
   readonly kind: "runtime" | "application" | "host" | "worker";
   readonly name: string;
-  /** Such as `ready`, `unresponsive`, `starting` or `draining`. */
+  /** Such as `ready`, `unresponsive`, `lost`, `starting` or `draining`. */
   readonly state: string;
   readonly pid?: number | undefined;
   readonly tasks: readonly string[];
   readonly runningCount: number;
   readonly startedAtMs?: number | undefined;
+  /** Set if it's unresponsive, or is a lost worker with a task that no other has. */
   readonly unresponsiveSinceMs?: number | undefined;
+  readonly lostAtMs?: number | undefined;
+  /** A worker's `name` is its ID, so this is the name of its process. */
+  readonly processName?: string | undefined;
 }
 
 /** The `process.list` response. A tenant sees only its own workers. */
 export interface ProcessList {
-  /** Up to 200, unresponsive ones first. */
+  /** Up to 200, lost and unresponsive ones first. */
   readonly processes: readonly ProcessRow[];
   readonly processCount: number;
   /** Includes processes that aren't listed. */
-  readonly unresponsiveCount: number;
+  readonly countsByState: Readonly<Record<string, number>>;
   readonly cluster?: ClusterView | undefined;
   /** The latest starts, newest first. */
   readonly starts: readonly ProcessStart[];
+  /** The latest losses in the last 24 hours, newest first. */
+  readonly losses: readonly { readonly name: string; readonly atMs: number }[];
+  /** The queues that have jobs, or that a live process has tasks for, but that no process runs. */
+  readonly unservedQueues: readonly string[];
 }
 
 export interface Overview extends AggregatedResponse {

@@ -94,6 +94,8 @@ export interface TaskView {
   readonly task: string;
   /** The PIDs of the apps that define the task. Null means that the PID is unknown. */
   readonly pids: readonly (number | null)[];
+  /** Their names, in the same order. Absent if Kron is an older version. */
+  readonly processes?: readonly (ProcessName | null)[];
   /** The IDs of the workers that handle the task. */
   readonly workers: readonly string[];
   /** Its jobs in each state, in every tenant. */
@@ -188,6 +190,18 @@ export interface ProcessView {
   readonly output?: readonly string[];
 }
 
+/** A process that died or hung, rather than shutting down. */
+export interface LostProcess {
+  readonly kind: "runtime" | "application" | "worker";
+  /** Null for a worker that didn't say. */
+  readonly process: ProcessName | null;
+  readonly workerId?: string;
+  /** When it was last heard from or, if that's unknown, when Kron noticed. */
+  readonly atMs: number;
+  /** True for an hour, unless it comes back, or a new process of the same name starts. */
+  readonly isMissing: boolean;
+}
+
 /** The retention limits that a scheduler enforces. */
 export interface RetentionView {
   readonly history: { readonly ageMs: number; readonly bytes: number };
@@ -207,6 +221,9 @@ export interface RuntimeStatus extends RuntimeView {
   readonly rssBytes: number;
   readonly apps: readonly ProcessView[];
   readonly hosts: readonly ProcessView[];
+  /** This process's name, and up to 100 losses from the last 24 hours, newest first. An older version has neither. */
+  readonly process?: ProcessName;
+  readonly lost?: readonly LostProcess[];
   readonly pauses: readonly Pause[];
   /** Null outside a cluster. */
   readonly cluster: ClusterView | null;

@@ -1,5 +1,5 @@
 /**
- * Recent starts of runtimes and attached applications, which the dashboard shows next to failures. `apply` never bases
+ * Recent starts of runtimes and attached applications, and losses of the latter, which the dashboard shows next to failures. `apply` never bases
  * a decision on them, so the state digest leaves them out.
  */
 
@@ -16,12 +16,22 @@ export type Restart = readonly [
   process: string,
 ];
 
+/** An application that died or hung. `isBack` means that it has since attached again. */
+export interface AppLoss {
+  readonly id: string;
+  readonly process: string;
+  readonly atMs: number;
+  readonly isBack: boolean;
+}
+
 const maxRestarts = 100;
 
 /** Only `apply` modifies this. */
 export class Restarts {
   /** In log order. The array is replaced rather than mutated, so a checkpoint can hold on to it. */
   all: readonly Restart[] = [];
+  /** Likewise. */
+  losses: readonly AppLoss[] = [];
   /**
    * When the last runtime shut down cleanly; 0 while one is running and after a crash. The CLI may have written entries
    * since.
@@ -48,6 +58,19 @@ export class Restarts {
   /** Reattaching doesn't count as a restart. */
   recordApplication(id: string, process: string, atMs: number): void {
     if (!this.all.some(([, knownId]) => knownId === id)) this.#add(["application", id, atMs, 0, process]);
+  }
+
+  recordLoss(id: string, process: string, atMs: number): void {
+    if (this.#isLost(id)) return;
+    this.losses = [...this.losses.slice(1 - maxRestarts), { id, process, atMs, isBack: false }];
+  }
+
+  recordReturn(id: string): void {
+    if (this.#isLost(id)) this.losses = this.losses.map((loss) => (loss.id === id ? { ...loss, isBack: true } : loss));
+  }
+
+  #isLost(id: string): boolean {
+    return this.losses.some((loss) => loss.id === id && !loss.isBack);
   }
 
   #add(restart: Restart): void {

@@ -109,7 +109,7 @@ export class AppLiveness {
     if (app.session === undefined && this.#markLostIfExited(app, condition)) return;
 
     if (app.state === "ready" && app.worker === 0) void registry.register(app);
-    else if (app.runCount + app.startingCount + app.missedChecks === 0 && condition !== "unknown") {
+    else if (app.runCount + app.startingCount + app.missedChecks === 0 && condition !== "unknown" && !app.isQueried) {
       // We don't wake an idle process on this machine, because we'll know if it exits.
       app.isWatched = false;
       return;
@@ -117,6 +117,7 @@ export class AppLiveness {
 
     if (app.missedChecks > 0 && probe.takeHeartbeat(app.id)) app.heartbeatAtCheck = app.missedChecks;
     app.missedChecks += 1;
+    app.isQueried = false;
 
     // An app that's suspended or partitioned, rather than blocked, gets its whole lease to deliver its results.
     const isExpired = app.missedChecks - (app.heartbeatAtCheck ?? 0) > leaseChecks;
@@ -138,6 +139,7 @@ export class AppLiveness {
     // The spool may hold results, so keep trying to read it until the lease expires.
     if (hasLeft === undefined) return false;
 
+    app.hasLeft ||= hasLeft;
     if (hasLeft) leases.releaseAll(app);
     if (hasLeft || condition === "gone" || app.runCount === 0) markLost(app, "exited before the attempt finished");
     return !registry.has(app);

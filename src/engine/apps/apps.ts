@@ -22,6 +22,7 @@ import { attemptAgeMs } from "../execution/lease-table.ts";
 import { type App, unresponsiveAfterChecks } from "./app.ts";
 import { AppLeases, type AppLeasesDeps } from "./app-leases.ts";
 import { AppLiveness, type ProcessProbe } from "./app-liveness.ts";
+import { AppLosses } from "./app-losses.ts";
 import { FromApp, type Message, parseIntegerField, ToApp } from "./app-protocol.ts";
 import { AppRegistry, type AppRegistryDeps } from "./app-registry.ts";
 import { type AppLink, AppSession } from "./app-session.ts";
@@ -36,6 +37,7 @@ export class Apps {
   readonly #deps: AppsDeps;
   /** Set while the engine leads. */
   #liveness: AppLiveness | undefined;
+  #losses: AppLosses | undefined;
   /** The monotonic time until which the previous leader's apps may still be reconnecting. */
   #reconnectByMs = Number.NEGATIVE_INFINITY;
   #idleWaiters: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
@@ -55,6 +57,7 @@ export class Apps {
     // Apps that connected earlier have to reconnect and report their attempts again.
     this.close();
     this.#liveness = new AppLiveness({ probe, registry, leases, markLost: (...args) => this.markLost(...args) });
+    this.#losses = new AppLosses(this.#deps);
 
     for (const run of state.runs.values()) {
       if (run.state !== "running") continue;
@@ -76,6 +79,8 @@ export class Apps {
   close(): void {
     this.#liveness?.close();
     this.#liveness = undefined;
+    this.#losses?.close();
+    this.#losses = undefined;
 
     for (const app of [...this.registry.all()]) {
       this.#disconnect(app)?.close(undefined, false);
@@ -101,6 +106,7 @@ export class Apps {
     if (this.#liveness !== undefined) {
       this.leases.onConnected(app, session, tokens);
       this.#liveness.watch(app);
+      this.#losses?.onConnected(app);
     }
 
     connection.link.onMessages((messages) => {
@@ -136,6 +142,7 @@ export class Apps {
 
   /** Stops sending runs to the app, and resolves once its current runs have finished. */
   drain(app: App): Promise<void> {
+    app.hasDrained = true;
     if (app.state !== "absent") this.registry.setState(app, "draining");
     return this.whenIdle((other) => other === app);
   }
@@ -153,6 +160,7 @@ export class Apps {
 
     this.#disconnect(app)?.close(error, isStuck);
     this.#liveness?.recordSpooledResults(app);
+    this.#losses?.onGone(app);
     this.leases.revokeAll(app, error, { isStuck });
     this.registry.remove(app);
 
@@ -194,6 +202,7 @@ export class Apps {
         // The app closes the connection itself, once its outstanding calls have returned.
         this.#disconnect(app);
         this.leases.releaseAll(app);
+        app.hasLeft = true;
         this.markLost(app, "left");
         break;
       default:
@@ -219,6 +228,14 @@ export class Apps {
     if (app.worker === 0) return false;
     if (!app.isWatched) this.#liveness?.watch(app);
     return app.missedChecks < unresponsiveAfterChecks;
+  }
+
+  /** Pings even the idle apps, which could otherwise hang unnoticed. Call it when someone asks how they are. */
+  checkIdleApps(): void {
+    for (const app of this.registry.ready) {
+      app.isQueried = true;
+      this.#liveness?.watch(app);
+    }
   }
 
   /** Call after taking over from a leader that had apps. Those that haven't run a job aren't in the log. */

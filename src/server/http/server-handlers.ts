@@ -2,6 +2,7 @@
 
 import { Readable } from "node:stream";
 import type { ServerApi } from "../../api/engine-api.ts";
+import { Buckets } from "../../api/telemetry/buckets.ts";
 import {
   counter,
   formatMetrics,
@@ -12,7 +13,7 @@ import {
   readyMetric,
   roleMetrics,
 } from "../../api/telemetry/metrics.ts";
-import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
+import type { ApiStatus } from "../../api/telemetry/server-stats.ts";
 import type {
   ApiEvent,
   ApiEventType,

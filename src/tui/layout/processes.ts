@@ -1,6 +1,12 @@
 /** Renders the Processes view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
-import type { ProcessView, RuntimeStats, TaskView } from "../../contract/results/results.ts";
+import type { LostProcess, ProcessView, RuntimeStats, TaskView } from "../../contract/results/results.ts";
+import {
+  formatProcessOnHost,
+  formatTaskProcesses,
+  nameOfLost,
+  stateOfProcess,
+} from "../../contract/text/process-text.ts";
 import { type NodeView, nodeLabel } from "../../core/views/cluster-view.ts";
 import { formatBytes, formatClockSkew, formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
@@ -9,6 +15,7 @@ import type { Model } from "../model/model.ts";
 import { cell, clockTime, heading, type Row, row, type Span, shortDuration, wrapRows } from "./row.ts";
 
 const minOutputRows = 2;
+const maxLostRows = 3;
 
 /** Renders the Processes view. */
 export function processesRows(model: Model, columns: number, height: number): Row[] {
@@ -20,12 +27,18 @@ export function processesRows(model: Model, columns: number, height: number): Ro
   const { status } = stats;
   const selected = selectedInstance(model);
   const apps = processTable("Apps", status.apps, columns, nowMs, "None attached");
+  const about = [
+    status.process ? formatProcessOnHost(status.process) : [],
+    status.mode,
+    `Kron ${status.version}`,
+  ].flat();
   const above = [
-    heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
+    heading("Scheduler", columns, about.join(", ")),
     ...schedulerRows(model, stats),
     row(),
     ...(selected === undefined ? apps : withCursor(apps, status.apps.indexOf(selected), Math.ceil(height / 5))),
     row(),
+    ...lostRows(status.lost ?? [], columns, nowMs),
   ];
   const below = [
     ...taskRows(model.tasks, columns),
@@ -36,6 +49,23 @@ export function processesRows(model: Model, columns: number, height: number): Ro
   // The reason for a crash matters more than the tables below it.
   const room = height - above.length - 1 - (hasCrashed(selected) ? 0 : below.length);
   return [...above, ...outputRows(selected, columns, Math.max(minOutputRows, room)), ...below];
+}
+
+/** The processes that are still missing come first. */
+function lostRows(lost: readonly LostProcess[], columns: number, nowMs: number): Row[] {
+  if (lost.length === 0) return [];
+
+  const lines = lost
+    .toSorted((a, b) => Number(b.isMissing) - Number(a.isMissing))
+    .slice(0, maxLostRows)
+    .map((loss) => {
+      const pid = loss.process === null ? "" : `, pid ${loss.process.pid},`;
+      return row([
+        `  ${nameOfLost(loss)}${pid} ${shortDuration(nowMs - loss.atMs)} ago`,
+        loss.isMissing ? "bad" : "dim",
+      ]);
+    });
+  return [heading("Lost in the last 24 hours", columns, formatCount(lost.length)), ...lines, row()];
 }
 
 /** Marks a process table's row, and scrolls it into a window of `count` rows. */
@@ -107,29 +137,36 @@ function taskRows(tasks: readonly TaskView[], columns: number): Row[] {
   return [
     heading("Tasks", columns, formatCount(tasks.length)),
     row([`  ${cell("TASK", nameWidth)} ${headers} DELAYED BY     PROCESSES`, "dim"]),
-    ...tasks.map(({ task, pids, workers, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
-      row(
+    ...tasks.map((view) => {
+      const { task, waitingCount, runningCount, retryingCount, deadCount, delayedBy } = view;
+      return row(
         `  ${cell(task, nameWidth)} ${cell(formatCount(waitingCount), 8)} ${cell(formatCount(runningCount), 8)} `,
         [`${cell(formatCount(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
         [`${cell(formatCount(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
         [`${cell(delayedBy ?? "-", 14)} `, delayedBy === null ? "plain" : "warn"],
-        [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers].join(", ") || ["none", "bad"],
-      ),
-    ),
+        formatTaskProcesses(view) || ["none", "bad"],
+      );
+    }),
     row(),
   ];
 }
 
 type ProcessColumn = readonly [
   heading: string,
-  width: number,
+  minWidth: number,
   value: (process: ProcessView, at: number, nowMs: number) => string | number | null | undefined,
 ];
 
 const processColumns: readonly ProcessColumn[] = [
-  ["NAME", 10, ({ instance, key }, at) => (typeof instance === "number" ? `app-${instance}` : (key ?? at + 1))],
+  [
+    "NAME",
+    10,
+    ({ instance, key, process }, at) =>
+      typeof instance === "number" ? `app-${instance}` : (key ?? process?.name ?? at + 1),
+  ],
+  ["HOST", 4, ({ instance, process }) => (typeof instance === "number" ? undefined : process?.host)],
   ["PID", 8, ({ pid }) => pid],
-  ["STATE", 9, ({ state }) => state],
+  ["STATE", 9, stateOfProcess],
   ["RESTARTS", 8, ({ restarts }) => restarts],
   ["EXIT", 7, ({ lastExit }) => lastExit && (lastExit.signal ?? lastExit.code ?? "error")],
   ["CALLBACKS", 9, ({ callbacks }) => callbacks],
@@ -148,9 +185,11 @@ function processTable(
 ): Row[] {
   if (list.length === 0) return [heading(title, columns), row([`  ${emptyMessage}`, "dim"])];
 
-  const filled = processColumns.filter(([, , value]) =>
-    list.some((process, at) => (value(process, at, nowMs) ?? null) !== null),
-  );
+  const filled = processColumns.flatMap(([head, minWidth, value]): ProcessColumn[] => {
+    const texts = list.flatMap((process, at) => value(process, at, nowMs) ?? []).map(String);
+    const width = Math.max(minWidth, ...texts.map(({ length }) => Math.min(length, Math.floor(columns / 4))));
+    return texts.length === 0 ? [] : [[head, width, value]];
+  });
   const used = filled.filter(
     (_, at) => filled.slice(0, at + 1).reduce((sum, [, width]) => sum + width + 1, 2) <= columns,
   );

@@ -126,7 +126,7 @@ test.slow("an error that happens every day still counts as a failure", async () 
   assert.equal([rows[0]?.needsAttention, sums(all)], [true, { dead: 1 }]);
 });
 
-test("lists an unresponsive worker until another worker handles its task", async () => {
+test("lists a lost worker until another worker handles its task, and for at least an hour", async () => {
   const shop = new Shop();
   const work = new EngineWorkApi(shop.rig.engine, 30_000);
   const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
@@ -135,6 +135,8 @@ test("lists an unresponsive worker until another worker handles its task", async
   await shop.rig.clock.advance("5m");
   const [first] = (await shop.query("process.list")).processes;
   assert.equal([first?.name, first?.unresponsiveSinceMs], ["worker-2", startMs]);
+  await shop.rig.clock.advance("1h");
+  assert.is((await shop.query("process.list")).processes[0]?.state, "lost");
   await register("worker-3");
   const { processes, starts } = await shop.query("process.list");
   assert.equal(
@@ -153,8 +155,8 @@ test("counts unresponsive processes beyond the ones that are listed", async () =
   await shop.rig.settle(register("last"));
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
-  const { processes, processCount, unresponsiveCount } = await shop.query("process.list");
-  assert.equal([processes.length, processCount, unresponsiveCount], [200, 202, 201]);
+  const { processes, processCount, countsByState } = await shop.query("process.list");
+  assert.equal([processes.length, processCount, countsByState], [200, 202, { ready: 1, lost: 201 }]);
   work.close();
 });
 

@@ -87,6 +87,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.HISTORY_IMPORTED, 0, [importedRowOf()]],
   [Kind.STATE_IMPORTED, 900, 5, [0, 2 ** 35]],
   [Kind.TIMER_STATE_IMPORTED, -1, encodeTrusted({ numbers: { rank: 7 } })],
+  [Kind.PROCESS_LOST, "\u241fapp", "mail@web-1:7", 5],
   [Kind.TASK_PAUSED, "transcode", "media", 0, "", ""],
   [Kind.TASK_RESUMED, "transcode", "media", 0],
   [Kind.TASKS_DECLARED, "acme", ["sync"], ["ask"]],

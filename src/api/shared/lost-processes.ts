@@ -1,0 +1,99 @@
+/** Finds the processes that have died or hung: attached apps, a directory's scheduler, and remote workers. */
+
+import type { LostProcess } from "../../contract/results/results.ts";
+import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { parseProcess } from "../../core/model/runs/run-details.ts";
+import type { State } from "../../core/state/state.ts";
+import type { RegisteredWorker } from "../../core/state/worker-table.ts";
+import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { getOrCreate } from "../../primitives/maps.ts";
+
+export interface LossContext {
+  readonly engine: Engine;
+  readonly cluster?: (() => unknown) | undefined;
+  readonly hasStore?: boolean | undefined;
+}
+
+/** A process's start or loss. `process` is in the format of `formatProcess`, or empty. */
+interface Moment {
+  readonly process: string;
+  readonly atMs: number;
+}
+
+interface Loss extends Moment {
+  readonly kind: LostProcess["kind"];
+  readonly workerId?: string;
+  readonly isBack?: boolean;
+}
+
+/** How long a lost process that nothing has replaced is listed with the live ones. */
+const missingMs = hourMs;
+
+/** Returns the losses of the last 24 hours, newest first. A tenant sees only its own workers. */
+export function findLosses(context: LossContext, tenant: Tenant): LostProcess[] {
+  const { state, clock } = context.engine;
+  const nowMs = clock.nowMs();
+  const workers = [...state.workers.values()].filter(
+    ({ id, number }) => !state.workers.isApp(number) && tenantOf(id) === tenant,
+  );
+
+  const losses = [...(tenant === null ? localLosses(context) : []), ...workers.flatMap(workerLoss)]
+    .filter(({ atMs }) => atMs > nowMs - dayMs)
+    .sort((a, b) => a.atMs - b.atMs);
+  if (losses.length === 0) return [];
+
+  // A worker may last have been seen when it registered, and mustn't replace itself.
+  const starts = workers.map(({ process = "", registeredAtMs }) => ({ process, atMs: registeredAtMs - 1 }));
+  if (tenant === null) starts.push(...state.restarts.all.map(([, , atMs, , process]) => ({ process, atMs })));
+  const unreplaced = findUnreplaced(losses, starts);
+
+  return losses.toReversed().map((loss) => {
+    const { kind, workerId, atMs } = loss;
+    const isMissing = unreplaced.has(loss) && atMs > nowMs - missingMs;
+    return { kind, process: parseProcess(loss.process) ?? null, ...(workerId && { workerId }), atMs, isMissing };
+  });
+}
+
+function localLosses({ engine: { state }, cluster, hasStore }: LossContext): Loss[] {
+  const apps = state.restarts.losses.map((loss): Loss => ({ ...loss, kind: "application" }));
+  // Elsewhere, a leader can be replaced while it's alive, and its app is accounted for like any other.
+  if (hasStore === true || cluster?.() !== undefined) return apps;
+
+  const isApp = ({ process, atMs }: Loss): boolean =>
+    apps.some((app) => app.process === process && Math.abs(app.atMs - atMs) < minuteMs);
+  return [...apps, ...crashedRuntimes(state).filter((loss) => !isApp(loss))];
+}
+
+/** A crash is only noticed by the next start. */
+function crashedRuntimes({ restarts }: State): Loss[] {
+  const runtimes = restarts.all.filter(([kind]) => kind !== "application");
+  return runtimes.flatMap(([kind, , atMs], at): Loss[] => {
+    const [, , , , process = ""] = runtimes[at - 1] ?? [];
+    return kind === "after-crash" && process !== "" ? [{ kind: "runtime", process, atMs }] : [];
+  });
+}
+
+/** A worker that shuts down gives up its tasks first. */
+function workerLoss({ id, isLost, tasks, process = "", seenAtMs: atMs }: RegisteredWorker): Loss[] {
+  return isLost && tasks.length > 0 ? [{ kind: "worker", workerId: splitScopedId(id).name, process, atMs }] : [];
+}
+
+/** Each new process replaces the latest lost one of its name. One that takes over as the scheduler isn't new. */
+function findUnreplaced(losses: readonly Loss[], starts: readonly Moment[]): Set<Loss> {
+  const alive = new Set<string>();
+  const byName = new Map<string | undefined, Loss[]>();
+
+  // The sort is stable, so a crash comes before the start that noticed it.
+  for (const moment of [...losses, ...starts].sort((a, b) => a.atMs - b.atMs) as (Loss | Moment)[]) {
+    const name = parseProcess(moment.process)?.name;
+    if (!("kind" in moment)) {
+      if (name !== undefined && !alive.has(moment.process)) byName.get(name)?.pop();
+      alive.add(moment.process);
+    } else if (moment.isBack !== true) {
+      alive.delete(moment.process);
+      getOrCreate(byName, name, () => []).push(moment);
+    }
+  }
+  return new Set([...byName.values()].flat());
+}

@@ -1,0 +1,26 @@
+/**
+ * An app, or a `Worker` if it's given a server's URL, for tests that kill or suspend it. Its one argument is its
+ * options as JSON. It prints "ready", and shuts down gracefully on SIGTERM.
+ */
+
+import { Worker } from "../../src/client.ts";
+import { Kron, type KronOptions } from "./shipped.ts";
+
+const { url, token, attach, ...options } = JSON.parse(process.argv[2] as string) as KronOptions & {
+  url?: string;
+  token?: string;
+  attach?: boolean;
+};
+
+if (url === undefined) {
+  const kron = new Kron({ ...options, logger: false });
+  for (const task of ["mail", "video"]) kron.task(task, () => undefined);
+  await kron.start({ attach, signals: true });
+} else {
+  const worker = new Worker(url, { token, lease: "2s", logger: false });
+  for (const task of ["mail", "video"]) worker.task(task, () => undefined);
+  await worker.runOnce({ wait: 0 });
+  void worker.run();
+  process.once("SIGTERM", () => void worker.shutdown());
+}
+console.log("ready");
