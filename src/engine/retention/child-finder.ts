@@ -5,8 +5,7 @@
  */
 
 import { lookupId, splitScopedId, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
-import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
-import { mayHaveInvoked } from "../../core/model/runs/trace.ts";
+import { type FinishedRun, type HistorySource, mayHaveMadeCalls, newestRun } from "../../core/model/runs/history.ts";
 import type { State } from "../../core/state/state.ts";
 import { asBuffer } from "../../core/values/built-ins.ts";
 import { hashOfId, RowIndex } from "./row-index.ts";
@@ -80,8 +79,7 @@ export class ChildFinder {
     if (!isOnlyRow) return true;
 
     const row = await this.#readRow(evicted?.lastRow ?? timers.lastRow.get(timerIndex as number));
-    const { calls, ledger, keyRun, trace } = row?.detail ?? {};
-    return row === undefined || (calls ?? ledger ?? keyRun) !== undefined || mayHaveInvoked(trace);
+    return row === undefined || (row.madeNoCalls !== true && mayHaveMadeCalls(row.detail));
   }
 
   /** A request may have reused its ID. */
