@@ -59,8 +59,8 @@ export async function measureRoute({ wide, serial }: Route, count: number): Prom
     for (let number = 0; number < tripCount; number++)
       if ((await runOne(order(number))) !== number) throw new Error(`Job ${number} has another's result`);
   };
-  await runInTurn(200);
-  const trips = await measureCost(300, runInTurn);
+  await runInTurn(800);
+  const trips = await measureCost(500, runInTurn);
 
   return {
     enqueue: usual.enqueue.rate,

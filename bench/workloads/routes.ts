@@ -5,7 +5,7 @@ import { measureSupervised, openAppRoute, openClusterRoute, openServerRoute } fr
 import { computeMs, measureRoute, type Route, routeColumns } from "../routes/route.ts";
 import type { Context, Workload } from "../workload.ts";
 
-const jobCount = 8_000;
+const jobCount = 12_000;
 
 const routes: Readonly<Record<string, (context: Context) => Promise<Route>>> = {
   bullmq: (context) => openBullMqRoute(context),
