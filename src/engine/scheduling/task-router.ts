@@ -60,6 +60,11 @@ export interface Executor {
   readonly settle?: Settle;
 }
 
+/** An HTTP worker's poll that has just been given a job. */
+export interface TakenPoll extends Executor {
+  readonly requestId: string | undefined;
+}
+
 export interface TaskRouterDeps {
   readonly state: State;
   readonly runner: Runner;
@@ -213,11 +218,18 @@ const noop = (): void => undefined;
 
 /**
  * Relays engine changes to the worker API, and outlives any one scheduler. Each signal has a single listener, which
- * must not change anything synchronously, because the engine may be mid-update.
+ * must not change the engine synchronously, because the engine may be mid-update.
  */
 export class WorkerSignals {
   /** The task has due jobs that neither this process nor an app has taken. */
   onJobsWaiting: (task: string) => void = noop;
+
+  /**
+   * Ends the wait of the longest-waiting poll that serves an address and passes `canStart`, and returns it. The caller
+   * must propose one start with its `settle`.
+   */
+  takePoll: (address: LaneAddress, canStart: (executor: Executor) => boolean) => TakenPoll | undefined = () =>
+    undefined;
 
   /** Whether this runtime accepts workers. */
   get acceptsWorkers(): boolean {

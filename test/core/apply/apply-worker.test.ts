@@ -259,6 +259,24 @@ test("a request ID is stored only if the request changed a run, and is scoped to
   assert.is(lab.state.requests.get("s"), undefined);
 });
 
+test("CLAIM_RECORDED adds the attempt before it to a request, and is rejected if none started", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const [run] = lab.entry([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0]).outcomes;
+  assert.ok(run?.kind === "run");
+
+  const attempts: number[] = [];
+  for (let claims = 0; claims < 2; claims++) {
+    lab.entry([Kind.RUN_CLAIMED, run.id, 1, worker], [Kind.CLAIM_RECORDED, "r"]);
+    attempts.push(run.id, run.token);
+    assert.equal(lab.state.requests.get("r")?.runs, attempts);
+    lab.entry([Kind.RUN_RELEASED, run.id, run.token]);
+  }
+
+  assert.is(lab.entry([Kind.CLAIM_RECORDED, "s"]).outcomes[0]?.kind, "rejected");
+  assert.is(lab.entry([Kind.TIMER_PAUSED, timer], [Kind.CLAIM_RECORDED, "s"]).outcomes[1]?.kind, "rejected");
+  assert.is(lab.state.requests.size, 1);
+});
+
 test("apply() reports each record to its observer in order, including request markers", () => {
   const { lab, timer } = labWithWorker();
   const observed: string[] = [];

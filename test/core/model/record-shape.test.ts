@@ -79,6 +79,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.WORKER_HEARTBEAT, 1],
   [Kind.WORKER_LOST, 1],
   [Kind.REQUEST_RECORDED, "r", 2],
+  [Kind.CLAIM_RECORDED, "r"],
   [Kind.CALL_RECORDED, "client", 2, 1, 1, 1, "null"],
   [Kind.TOKEN_CREATED, ["ci", "a".repeat(64), "reader", null, null, 5], 0],
   [Kind.TOKEN_REVOKED, "ci"],
