@@ -38,6 +38,7 @@ await kron.schedule("customers", { every: "5s" }, async ({ scheduledAt }) => {
 // One a day, so that there's a new one to approve when you come back.
 const refundedOrder = 10_000 + new Date().getDate();
 const refundId = `refund:${refundedOrder}`;
+const ticketId = `ticket:${refundedOrder}`;
 const payoutsId = `payouts:${new Date().toISOString().slice(0, 10)}`;
 
 // Anyone on this machine can operate the demo. In a real app, `authorize` checks who's logged in.
@@ -58,6 +59,7 @@ console.log(`
 
   Try this: find out why some invoices are dead
             open ${refundId} in the refund queue, and send it its approval
+            open ${ticketId} in the support-agent queue, and read what the model said in each turn
             open ${payoutsId} in the pay-sellers queue, watch its children, and retry it when it dies
             open a blocked job in the catalog queue, and see its pipeline
             watch a retry in webhooks hold up one seller's orders
@@ -69,6 +71,7 @@ console.log(`
 await kron.start({ signals: true }); // Ctrl-C lets running jobs finish.
 await kron.enqueueMany([
   { task: "refund", id: refundId, payload: { number: refundedOrder } },
+  { task: "support-agent", id: ticketId, payload: { question: "Where is my kettle? It's been two weeks." } },
   { task: "pay-sellers", id: payoutsId },
 ]);
 

@@ -3,6 +3,7 @@
  */
 
 import { batch, type Kron, NonRetriableError, type RunContext } from "kron-scheduler";
+import { defineAgent } from "./agent.ts";
 
 /** Stands in for real work that takes `ms` milliseconds. */
 export type Work = (ms: number, signal: AbortSignal) => Promise<unknown>;
@@ -116,6 +117,8 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
     await step("tell-finance", () => work(500, signal));
     return `paid ${payouts.length} sellers`;
   });
+
+  defineAgent(kron, work);
 
   await kron.schedule("price-sync", { cron: "*/20 * * * *" }, ({ signal }) => work(4_000, signal));
   await kron.schedule("search-index", { cron: "10 */2 * * *", timezone }, ({ signal }) => work(900_000, signal));

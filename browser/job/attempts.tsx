@@ -16,12 +16,14 @@ export function AttemptList(props: {
   readonly job: JobRow;
   readonly view: HistoryEntry | RunView;
   readonly attempts: readonly Attempt[];
+  /** An attempt then spans waits and replays, so only the waterfall can time it. */
+  readonly hasSteps: boolean;
 }): VNode {
-  const { job, view, attempts } = props;
+  const { job, view, attempts, hasSteps } = props;
   const { times } = usePageState();
   return (
     <Section name="Attempts" note={`${"outcome" in view ? view.attempts : job.attempt} of ${job.maxAttempts} used`}>
-      {attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
+      {attempts.length > 1 && !hasSteps && <Attempts attempts={attempts} isDead={isDead(view)} />}
       <ul class="lines">
         {attempts.toReversed().map(({ attempt, outcome, fromMs, toMs }, index) => {
           const failure = view.failures.find((each) => each.attempt === attempt);
@@ -40,12 +42,16 @@ export function AttemptList(props: {
                 {failure?.error.step !== undefined && ` in step "${bidiIsolate(failure.error.step)}"`}
                 {where && ` on ${where}`}
               </span>
-              <span class="soft nowrap medium">
-                <Time atMs={fromMs}>{times.when(fromMs, { hasSeconds: true })}</Time>
-              </span>
-              <span class="end faint duration">
-                {(outcome === "RUNNING" ? formatRoughDuration : formatDurationLabel)(toMs - fromMs)}
-              </span>
+              {!hasSteps && (
+                <>
+                  <span class="soft nowrap medium">
+                    <Time atMs={fromMs}>{times.when(fromMs, { hasSeconds: true })}</Time>
+                  </span>
+                  <span class="end faint duration">
+                    {(outcome === "RUNNING" ? formatRoughDuration : formatDurationLabel)(toMs - fromMs)}
+                  </span>
+                </>
+              )}
             </li>
           );
         })}

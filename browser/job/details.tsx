@@ -13,9 +13,10 @@ import { jobHref, queueHref, searchTerm, timerHref } from "../route.ts";
 export function Details(props: {
   readonly details: JobDetails;
   readonly view: HistoryEntry | RunView | undefined;
+  readonly hasSteps: boolean;
 }): VNode {
   const { job, tags, snoozeCount } = props.details;
-  const { view } = props;
+  const { view, hasSteps } = props;
   const { times } = usePageState();
   const { timerId, parentId, queue, state, task, group, priority, cost, createdAtMs } = job;
   const filterLink = (name: string, value: string | undefined): VNode | string | undefined =>
@@ -40,10 +41,7 @@ export function Details(props: {
           ],
           ["Waited for", view?.waitedFor && waitReasons[view.waitedFor]],
           ["Retry policy", job.maxAttempts === 1 ? "No retries" : `Up to ${job.maxAttempts} attempts`],
-          [
-            (view?.timeline ?? job.waitingFor) ? "Waited" : "Snoozed",
-            snoozeCount > 0 && pluralize(snoozeCount, "time"),
-          ],
+          ["Snoozed", !hasSteps && snoozeCount > 0 && pluralize(snoozeCount, "time")],
           ["Progress", formatProgress(job.progress)],
           ["Tags", tags.join(", ")],
         ]}

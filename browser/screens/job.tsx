@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import type { JobSteps } from "../../src/contract/results/job-steps.ts";
 import type { JobDetails, JobRow, JobState } from "../../src/contract/results/job-views.ts";
 import {
+  describeHold,
   describeNoAttempts,
   estimateWaitMs,
   explainJob,
@@ -17,7 +18,7 @@ import {
   followUpNote,
   isWaitingForChildren,
 } from "../../src/contract/text/step-text.ts";
-import { shortId } from "../../src/text/prose.ts";
+import { bidiIsolate, shortId, withoutBidiControls } from "../../src/text/prose.ts";
 import {
   Breadcrumbs,
   Icon,
@@ -158,6 +159,12 @@ function Job({ details, record }: { readonly details: JobDetails; readonly recor
               <a href={jobHref(id)}>Show the latest</a>
             </p>
           )}
+          {job.hold !== undefined && (
+            <p class="box" role="status">
+              <b class="warn block">Held at "{bidiIsolate(job.hold.step)}"</b>
+              {withoutBidiControls(describeHold(job.hold))}
+            </p>
+          )}
           {waitMs !== undefined && <WaitingTime sinceMs={job.atMs} untilMs={times.nowMs + waitMs} />}
           {hasConditions && <Conditions details={details} />}
           {rootId !== undefined && (
@@ -171,7 +178,9 @@ function Job({ details, record }: { readonly details: JobDetails; readonly recor
           {details.pipeline !== undefined && <Pipeline details={details} />}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
           {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
-          {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
+          {view !== undefined && attempts.length > 0 && (
+            <AttemptList job={job} view={view} attempts={attempts} hasSteps={record.steps.length > 0} />
+          )}
           {hasSucceeded && errors && <Section name="Earlier errors">{errors}</Section>}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
           {!hasConditions &&
@@ -180,7 +189,7 @@ function Job({ details, record }: { readonly details: JobDetails; readonly recor
             details.pipeline === undefined && <p class="soft">{describeNoAttempts(details, times)}</p>}
         </div>
         <div>
-          <Details details={details} view={view} />
+          <Details details={details} view={view} hasSteps={record.steps.length > 0} />
           {idempotencyKey !== undefined && (
             <Section name="Idempotency key">
               <p class="soft">
@@ -203,6 +212,6 @@ function suggestCommand(job: JobRow, rootId: string | undefined): string[] {
   const { id, state } = job;
   const signal = awaitedSignalOf(job);
   if (signal !== undefined) return ["kron", "job", "signal", id, signal];
-  if (isWaitingForChildren(job)) return ["kron", "job", "status", id];
+  if (isWaitingForChildren(job) || job.hold !== undefined) return ["kron", "job", "status", id];
   return ["kron", "job", commands[state] ?? "status", rootId ?? id, ...(state === "running" ? ["--abort"] : [])];
 }

@@ -1,6 +1,6 @@
 /** Checks the pages of jobs with steps in Chromium. */
 
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { equal, is, match } from "uvu/assert";
@@ -196,6 +196,71 @@ test("a bulk retry skips a job that would only replay a failure, and links to th
   await rig.confirm("Retry job");
   await shop.kron.jobs.finished("refunded");
   equal(calls, ["charge", "ship", "refund"]);
+  equal(rig.errors, []);
+});
+
+test("a held job says why and what to do, until its code does that", async () => {
+  await using shop = await openShop();
+  const { kron, rig } = shop;
+  let release = 1;
+  kron.task("plan", async ({ step, sleep, isPast }) => {
+    if (release === 2 || (release === 3 && !isPast("reserve"))) await step("reserve", () => undefined);
+    await sleep("nap", "1h");
+  });
+  await kron.enqueue("plan", null, { id: "a" });
+  await untilWaiting(kron.jobs, "a");
+  release = 2;
+  await kron.jobs.promote("a");
+
+  await shop.open("job/a");
+  await rig.waitForText('Held at "reserve"');
+  await rig.waitForText(String((await kron.jobs.get("a"))?.hold?.message));
+  await shop.open("queue/plan?state=scheduled");
+  await rig.waitForText('Held at "reserve"');
+
+  release = 3;
+  await shop.open("job/a");
+  await rig.button("Run now").click();
+  is((await kron.jobs.finished("a")).state, "completed");
+  await rig.waitForText(/Completed at/);
+  is(await rig.page.getByText("Held").count(), 0);
+});
+
+test("the waterfall shows what jobs.steps does, live and finished, with results as text", async () => {
+  await using shop = await openShop();
+  const { kron, rig } = shop;
+  const { page } = rig;
+  const markup = "<img src=x onerror=alert(1)>\nSecond line";
+  const model = new EventEmitter();
+  const options = { keepStepResults: true, retry: { base: 1 } };
+  kron.task(
+    "agent",
+    options,
+    async ({ cursor: turn = 1, attempt, step, sleep, nextRound }: RunContext<unknown, number>) => {
+      if (turn === 2) return step("answer", async () => (await once(model, "answer"))[0]);
+      await step("search", () => (attempt === 1 ? Promise.reject(new Error("429")) : { hits: 3 }));
+      await sleep("nap", "30d");
+      return nextRound(2);
+    },
+  );
+  await kron.enqueue("agent", null, { id: "a" });
+  await untilWaiting(kron.jobs, "a");
+  await kron.jobs.promote("a");
+
+  await shop.open("job/a");
+  await rig.waitForText(/^Running$/);
+  equal(await shop.timeline(), ["search Completed on try 2", "nap Slept", "answer Running"]);
+  equal(await page.locator(".round").allInnerTexts(), ["Round 1", "Round 2"]);
+  await rig.button("search").click();
+  await rig.waitForText("Error: 429");
+
+  await rig.button("answer").click();
+  model.emit("answer", markup);
+  await page.locator(".step-details pre").nth(1).waitFor();
+  const { steps } = await kron.jobs.steps("a");
+  equal(await page.locator(".step-details pre").allInnerTexts(), [JSON.stringify(steps[0]?.result, null, 2), markup]);
+  is(await page.locator("main img").count(), 0);
+  await rig.assertUsable();
   equal(rig.errors, []);
 });
 

@@ -269,7 +269,7 @@ test("a waiting job shows its steps, takes a signal, and asks before it's timed 
   const record = { steps, omittedCount: 0, totalMs: 4_000, workingMs: 2_000, keepsResults: true };
   const opened = after(listOf("scheduled"), ...keys("enter"));
   const model = after(opened, jobResponse(job, { record }));
-  match(text(model), /ask +█+ +2 s +Completed.*\n +Sure.*\n.*approval +─+ +2 s +Waiting/);
+  match(text(model), /ask +█+ +2 s +Completed.*\n +Sure.*\n.*approval +─+ +2 s\s+Waiting/);
   equal(text(model).includes("\u001b"), false);
 
   const signal = { kind: "job.signal", id: job.id, name: "approval", version: "seen" };

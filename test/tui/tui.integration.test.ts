@@ -136,7 +136,7 @@ terminalTest("goes from a parent to its failed child and back, and retries the c
   terminal.press("Enter");
   await terminal.shows(/›.* album:1 /);
   terminal.press("Enter");
-  await terminal.shows(/resize +2 of 3 children finished, 1 failed[\s\S]*↵ children/);
+  await terminal.shows(/resize .*\n +2 of 3 children finished, 1 failed[\s\S]*↵ children/);
   terminal.press("Enter");
   await terminal.shows(/Not a JPEG/);
   terminal.press("Enter");

@@ -48,10 +48,12 @@ export function workingMsOf(step: JobStep): number {
 export function summarizeSteps({ steps, totalMs, workingMs, omittedCount }: JobSteps): string {
   const ran = steps.filter((step) => workingMsOf(step) > 0);
   const slowest = ran.length > 1 && ran.reduce((a, b) => (workingMsOf(b) > workingMsOf(a) ? b : a));
+  const round = slowest && steps.some((step) => step.round > 1) ? ` in round ${formatCount(slowest.round)}` : "";
   const [total, working, waiting] = [totalMs, workingMs, totalMs - workingMs].map(formatDurationLabel);
   return sentences(
     totalMs > 0 && `${total} in all: ${working} working, and ${waiting} waiting.`,
-    slowest && `The slowest step is "${bidiIsolate(slowest.name)}", at ${formatDurationLabel(workingMsOf(slowest))}.`,
+    slowest &&
+      `The slowest step is "${bidiIsolate(slowest.name)}"${round}, at ${formatDurationLabel(workingMsOf(slowest))}.`,
     omittedCount > 0 && `${pluralize(omittedCount, "earlier entry is", "earlier entries are")} no longer kept.`,
   );
 }

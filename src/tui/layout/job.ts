@@ -4,6 +4,7 @@ import type { JobDetails } from "../../contract/results/job-views.ts";
 import {
   conditionsHeading,
   describeCondition,
+  describeHold,
   describePipeline,
   estimateWaitMs,
   explainJob,
@@ -15,7 +16,7 @@ import { summarizeSteps } from "../../contract/text/step-record.ts";
 import { summarizeError } from "../../contract/text/step-text.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel, sentences } from "../../text/prose.ts";
-import { wrapText } from "../../text/width.ts";
+import { displayWidth, wrapText } from "../../text/width.ts";
 import type { Model } from "../model/model.ts";
 import type { JobInfo } from "../source.ts";
 import { activityOf } from "./activity.ts";
@@ -46,7 +47,8 @@ export function jobLines(model: Model, columns: number): Row[] {
     lines.length === 0 ? [] : [heading(title, columns), ...lines];
 
   // Until its dependencies are done or its wait is over, the limits say nothing about when it will start.
-  const isHeld = job.state === "blocked" || (job.state === "scheduled" && job.waitingFor !== undefined);
+  const isSetAside =
+    job.state === "blocked" || (job.state === "scheduled" && (job.waitingFor ?? job.hold) !== undefined);
   const conditionRows = conditions.map((condition) => {
     const [name, value] = describeCondition(condition, job, times);
     const { isBlocking } = condition;
@@ -66,8 +68,9 @@ export function jobLines(model: Model, columns: number): Row[] {
   return [
     heading(id, columns, [job.state, toneOf(job.state)]),
     ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),
+    ...(job.hold === undefined ? [] : wrapRows(describeHold(job.hold), columns, "warn")),
     row(),
-    ...section(conditionsHeading(job), isHeld && !isStalled(conditions) ? [] : conditionRows),
+    ...section(conditionsHeading(job), isSetAside && !isStalled(conditions) ? [] : conditionRows),
     ...section(
       "Error",
       errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),
@@ -85,17 +88,17 @@ function stepRows({ zone, nowMs }: Model, { record }: JobInfo, columns: number):
 
   const width = Math.floor(columns / 6);
   const lines = stepLines(record.steps.slice(-maxStepRows), nowMs, width);
-  const rows = lines.flatMap(({ heading: round, atMs, name, bar, duration, text, tone, notes }) => [
-    ...(round === undefined ? [] : [row([`  ${round}`, "strong"])]),
-    row(
-      [`  ${dayTime(atMs, zone)}  `, "dim"],
-      `${cell(name, width)} `,
-      [bar, tone],
-      [`${cell(duration, 11, "right")}  `, "dim"],
-      [text, tone],
-    ),
-    ...notes.map((note) => row([`    ${note}`, "dim"])),
-  ]);
+  const rows = lines.flatMap(({ heading: round, atMs, name, bar, duration, text, tone, notes }) => {
+    const [time, took] = [`  ${dayTime(atMs, zone)}  `, `${cell(duration, 11, "right")}  `];
+    // What doesn't fit beside the bar goes below it, since an error or a count is no use cut short.
+    const fits = time.length + 2 * width + 1 + took.length + displayWidth(text) <= columns;
+    return [
+      ...(round === undefined ? [] : [row([`  ${round}`, "strong"])]),
+      row([time, "dim"], `${cell(name, width)} `, [bar, tone], [took, "dim"], [fits ? text : "", tone]),
+      ...(fits ? [] : [row([`    ${text}`, tone])]),
+      ...notes.map((note) => row([`    ${note}`, "dim"])),
+    ];
+  });
 
   const rest =
     record.steps.length > maxStepRows && `These are the latest ${maxStepRows}. \`kron job show\` has them all.`;

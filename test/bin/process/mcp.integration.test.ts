@@ -272,7 +272,7 @@ test("shows a job's steps and wait, and sends its signal", async () => {
   equal([timeline[0].name, waitingFor], ["ask", { kind: "signal", name: "approval" }]);
   const first = await agent.call("job_steps", { id: "a", limit: 1 });
   const second = await agent.call("job_steps", { id: "a", cursor: first.next });
-  equal([first.stepCount, first.steps[0].name, second.steps[0].outcome, second.next], [2, "ask", "waiting", undefined]);
+  equal([first.stepCount, first.steps[0].name, second.steps[0].outcome, second.next], [2, "ask", "waiting", null]);
   is((await agent.call("job_signal", { id: "a", name: "aproval" })).waitingFor, "approval");
   equal(await agent.call("job_signal", { id: "a", name: "approval", value: { by: "ada" } }), {
     id: "a",
