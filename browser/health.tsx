@@ -2,7 +2,7 @@
 
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
-import type { QueueStatus } from "../src/contract/text/queue-text.ts";
+import { assumesLeader, type QueueStatus } from "../src/contract/text/queue-text.ts";
 import type { Health, HealthIssue } from "../src/core/health/health.ts";
 import type { IconName } from "./components.tsx";
 import { type ApiError, callApi } from "./connection.ts";
@@ -36,7 +36,7 @@ export function useHealthPoll(canFetch: boolean): HealthState {
 
   const health = live.key === key ? live.value?.health : undefined;
   const isOld = health !== undefined && times.nowMs - health.asOfMs > maxHealthAgeMs;
-  const predatesLostLeader = pulse.lacksLeader && health?.issues.every(({ kind }) => kind !== "no-leader") === true;
+  const predatesLostLeader = pulse.lacksLeader && health !== undefined && assumesLeader(health);
   return {
     health,
     isStale: isOffline || isOld || predatesLostLeader,

@@ -107,7 +107,7 @@ function Timers({
                   <th class="wide">
                     <span class="sr-only">From now</span>
                   </th>
-                  <th class="wide">Last run</th>
+                  <th class="wide">Last finished</th>
                   <th class="wide">Typical duration</th>
                   <th class="medium">Last 20 runs</th>
                 </tr>

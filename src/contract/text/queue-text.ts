@@ -40,6 +40,11 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
   return { label: isFullyChecked && !mayHaveTenantIssue ? "Healthy" : "Unknown" };
 }
 
+/** Whether a report doesn't know that the leader is gone. If it is, the report is stale, however recent. */
+export function assumesLeader({ issues }: Health): boolean {
+  return issues.every(({ kind }) => kind !== "no-leader");
+}
+
 const stalled: StatusLabel = { label: "Stalled", severity: "critical" };
 
 function isHeld({ isPaused, pauseAll }: QueueView): boolean {
