@@ -109,7 +109,10 @@ class Connection extends EventTarget {
    * any time.
    */
   requireSameViewer(response: Response): Response {
-    if (viewerOf(response) === this.#viewer) return response;
+    // A proxy may drop the header.
+    const viewer = viewerOf(response);
+    if (viewer === null || viewer === this.#viewer) return response;
+
     this.#startOver();
     throw new ApiError({ error: { code: "KRON_UNAUTHORIZED", message: "Someone else has logged in" } });
   }
