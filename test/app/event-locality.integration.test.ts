@@ -4,6 +4,9 @@ import { equal, is } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { deploy, skipReasonOf } from "../support/modes.ts";
+import { NamedApps, stopProcess } from "../support/named-apps.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { startSharing } from "../support/share-directory.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -60,11 +63,13 @@ for (const mode of ["embedded", "supervised", "server", "postgres leader"] as co
 }
 
 test("that still holds after a takeover", async () => {
-  const { storage, close } = await deploy("embedded");
-  await using first = new Kron({ ...storage, logger: quiet });
-  await using second = new Kron({ ...storage, logger: quiet });
-  await Promise.all([first.start({ attach: true }), second.start({ attach: true })]);
-  await close();
+  using apps = new NamedApps();
+  const dataDir = freshDirectory();
+  const leader = await apps.start("leader", { dataDir });
+  await using first = new Kron({ dataDir, logger: quiet });
+  await using second = new Kron({ dataDir, logger: quiet });
+  await Promise.all([startSharing(first), second.start({ attach: true })]);
+  await stopProcess(leader, "SIGTERM");
   await checkPair(first, second);
 });
 

@@ -38,7 +38,7 @@ test("in a directory, through a takeover, a hang, and a replacement", async () =
   const dataDir = freshDirectory();
   const flags = ["--data-dir", dataDir];
   const first = await apps.start("first", { dataDir });
-  await apps.start("second", { dataDir, attach: true });
+  await apps.start("second", { dataDir });
 
   await stopProcess(first, "SIGKILL");
   await expectLosses(flags, "first!");
@@ -49,13 +49,13 @@ test("in a directory, through a takeover, a hang, and a replacement", async () =
   );
   match((await kronAsync(["task", "list", ...flags])).stdout, /mail +second on /);
 
-  await stopProcess(await apps.start("polite", { dataDir, attach: true }), "SIGTERM");
-  const idle = await apps.start("idle", { dataDir, attach: true });
+  await stopProcess(await apps.start("polite", { dataDir }), "SIGTERM");
+  const idle = await apps.start("idle", { dataDir });
   idle.kill("SIGSTOP");
   await expectLosses(flags, "idle! first!");
 
   idle.kill("SIGCONT");
-  await apps.start("first", { dataDir, attach: true });
+  await apps.start("first", { dataDir });
   await expectLosses(flags, "idle first");
 });
 

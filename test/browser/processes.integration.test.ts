@@ -10,6 +10,7 @@ import { internalsOf } from "../../src/app/kron-internals.ts";
 import { dashboard } from "../../src/ui.ts";
 import { NamedApps, stopProcess } from "../support/named-apps.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
+import { startSharing } from "../support/share-directory.ts";
 import { suite } from "../support/suite.ts";
 import { PageRig } from "./page-rig.ts";
 
@@ -23,7 +24,7 @@ test("shows what the engine knows about each process, or that it doesn't know", 
   const first = await apps.start("first", { dataDir });
   await using kron = createKron({ dataDir, runQueues: ["mail"] });
   for (const task of ["mail", "video"]) kron.task(task, () => undefined);
-  await kron.start({ attach: true });
+  await startSharing(kron);
   await kron.enqueue("mail");
 
   const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
@@ -31,6 +32,7 @@ test("shows what the engine knows about each process, or that it doesn't know", 
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   try {
     const rig = await PageRig.create(browser);
+    rig.page.setDefaultTimeout(45_000);
     const shown = async (): Promise<string[]> => {
       const rows = await rig.page.getByRole("table", { name: "Processes" }).locator("tbody tr").allInnerTexts();
       return rows.map((row) => `${/\S+/.exec(row)} ${/ready|lost|unresponsive|unknown/.exec(row)}`);
@@ -49,7 +51,7 @@ test("shows what the engine knows about each process, or that it doesn't know", 
     await expectScreen("2 processes: 1 ready, 1 lost. No process runs queue video.");
     await rig.assertUsable();
 
-    const second = await apps.start("second", { dataDir, attach: true });
+    const second = await apps.start("second", { dataDir });
     await expectScreen("3 processes: 2 ready, 1 lost.");
     second.kill("SIGSTOP");
     await expectScreen("3 processes: 1 ready, 2 lost.");

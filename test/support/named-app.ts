@@ -4,18 +4,18 @@
  */
 
 import { Worker } from "../../src/client.ts";
+import { startSharing } from "./share-directory.ts";
 import { Kron, type KronOptions } from "./shipped.ts";
 
-const { url, token, attach, ...options } = JSON.parse(process.argv[2] as string) as KronOptions & {
+const { url, token, ...options } = JSON.parse(process.argv[2] as string) as KronOptions & {
   url?: string;
   token?: string;
-  attach?: boolean;
 };
 
 if (url === undefined) {
   const kron = new Kron({ ...options, logger: false });
   for (const task of ["mail", "video"]) kron.task(task, () => undefined);
-  await kron.start({ attach, signals: true });
+  await startSharing(kron, true);
 } else {
   const worker = new Worker(url, { token, lease: "2s", logger: false });
   for (const task of ["mail", "video"]) worker.task(task, () => undefined);

@@ -257,5 +257,3 @@ export async function tenantStats(
     workersWaiting: workers.filter(({ isWaiting }) => isWaiting).length,
   };
 }
-
-export { Buckets };

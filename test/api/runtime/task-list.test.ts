@@ -27,6 +27,7 @@ test("task.list shows each task's processes and its waiting, running, retrying a
   await rig.clock.advance("10ms");
   const none = {
     pids: [],
+    processes: [],
     workers: [],
     waitingCount: 0,
     runningCount: 0,
@@ -35,8 +36,17 @@ test("task.list shows each task's processes and its waiting, running, retrying a
     delayedBy: null,
   };
   equal(await service.call("task.list"), [
-    { ...none, task: "idle", pids: [5] },
-    { ...none, task: "mail", pids: [5], workers: ["w"], runningCount: 2, retryingCount: 1, deadCount: 1 },
+    { ...none, task: "idle", pids: [5], processes: [null] },
+    {
+      ...none,
+      task: "mail",
+      pids: [5],
+      processes: [null],
+      workers: ["w"],
+      runningCount: 2,
+      retryingCount: 1,
+      deadCount: 1,
+    },
     { ...none, task: "print", waitingCount: 1 },
   ]);
 });
