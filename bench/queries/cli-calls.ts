@@ -27,8 +27,7 @@ export async function timeCliCalls(samples: Samples, size: Size, context: Contex
   const restored = join(context.directory, "restored");
   rmSync(`${filled}.kron`, { force: true });
 
-  // Jobs that nothing runs are a problem to `doctor`, which then exits with 1.
-  await samples.once("doctor", () => runKron("doctor", "--data-dir", filled).catch(ignoreProblems));
+  await samples.once("doctor", () => runKron("doctor", "--data-dir", filled));
   await samples.once("backup", () => filledBackup(context, size));
   await samples.once("restore", () => runKron("restore", `${filled}.kron`, "--data-dir", restored));
   rmSync(restored, { recursive: true });
@@ -50,11 +49,7 @@ export async function timeCliCalls(samples: Samples, size: Size, context: Contex
   await samples.repeat("errorSearch", () => kron("job list --error", "mailbox 1000"));
   await samples.once("textSearch", () => kron("job list --text user77@example.org"));
 
-  await samples.once("retry", () => kron("job retry --state dead --yes"));
+  await samples.once("retry", () => kron("job retry --state dead"));
   await samples.once("clear", () => kron("queue clear task-0 --yes"));
   await samples.once("remove", () => kron("job remove --task task-0 --state completed --yes"));
-}
-
-function ignoreProblems(error: { readonly code?: unknown; readonly stderr?: unknown }): void {
-  if (error.code !== 1 || error.stderr !== "") throw error;
 }
