@@ -60,7 +60,7 @@ test("the tombstones", () => {
   assertAccountedFor(state.tombstones, {
     exported: "counts timerJobCounts reservationCounts usedThroughMs",
     leftOut: {
-      "It isn't replicated": "failedRevision timerJobRevision removedFailureCount",
+      "It isn't replicated": "failedRevision observer removedFailureCount",
       "Notifications and health start over": "droppedDead",
     },
   });

@@ -505,6 +505,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "a search finds other tenants' finished runs",
     file: "src/history/block.ts",
+    after: "tenant !== undefined && (hasTenants",
     from: "tenant !== undefined",
     to: "false",
     killedBy: ["api/search/search", "a tenant's search never matches another tenant's jobs"],
@@ -743,8 +744,8 @@ export const access: readonly Mutant[] = [
   {
     bug: "kron mcp allows any target",
     file: "bin/commands/process/mcp.ts",
-    from: "{ targets, by:",
-    to: "{ by:",
+    from: "{ targets, ...attribution",
+    to: "{ ...attribution",
     killedBy: ["bin/process/mcp.integration", "but only with allowed targets"],
   },
 ];

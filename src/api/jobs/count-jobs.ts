@@ -13,11 +13,11 @@ import { getOrCreate } from "../../primitives/maps.ts";
 import { runAtOnce, runInSlices } from "../../system/time-slice.ts";
 import { summarizeError } from "../queues/error-tally.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
+import { evictedCountsOf, type GapOptions } from "../search/evicted-counts.ts";
 import { type EvictedJob, JobMatcher, type Visit, withExplicitTenant } from "../search/job-filter.ts";
 import { type AddCount, jobIndexOf } from "../search/job-index.ts";
 import { PageCollector } from "../shared/page-collector.ts";
 import type { QueryContext } from "../shared/query-context.ts";
-import { evictedCountsOf, type GapOptions } from "./evicted-counts.ts";
 
 export async function countJobs(
   context: QueryContext,
@@ -79,11 +79,12 @@ export async function countKept(
   runAtOnce(evicted.refresh(engine));
   const unindexed = index.count(engine, matcher, add);
   const gaps = evicted.count(matcher, clock.nowMs(), add);
+  const countedRows = evicted.findRowsInMemory(gaps);
 
   const visit: Visit = (timerIndex, [jobState]) =>
     add({ task: scheduler.router.taskOf(timerIndex), tenant: state.timers.tenantOf(timerIndex) }, jobState, 1);
   await matcher.scanSome(unindexed, visit, options.signal);
-  return evicted.countGaps(context, matcher, gaps, add, options);
+  return evicted.countGaps(context, matcher, gaps, add, { ...options, countedRows });
 }
 
 type Item = { -readonly [Name in keyof JobCountItem]: JobCountItem[Name] };

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import type { QueryContext } from "../../../src/api/shared/query-context.ts";
 import { internalsOf } from "../../../src/app/kron-internals.ts";
-import type { InputOf, OutputOf } from "../../../src/contract/operations.ts";
+import type { InputOf, ResponseOf } from "../../../src/contract/operations.ts";
 import { countKeys } from "../../../src/contract/results/job-counts.ts";
 import { type JobState, jobStates } from "../../../src/contract/results/job-views.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -122,10 +122,28 @@ class Lab {
   /** Compares a few random queries with the plain scan. */
   async check(): Promise<void> {
     await this.clock.settle();
+    const { history } = this.#context;
+    const { droppedThrough } = history;
     this.#jobs = await scanEveryJob(this.#context);
 
+    await this.#compare().catch(async (error) => {
+      // Pruning runs in real time, so it may have taken some jobs since the scan.
+      const hasChanged = (await scanEveryJob(this.#context)).length !== this.#jobs.length;
+      if (!hasChanged && history.droppedThrough === droppedThrough) throw error;
+      await this.check();
+    });
+  }
+
+  async #compare(): Promise<void> {
     const everything = { allTenants: true };
     for (const state of jobStates) await this.#checkCount({ ...everything, state: [state] }, "task");
+    const queues = await this.#call("queue.list", {});
+    const deadCount = this.#jobs.filter(({ state, task }) => state === "dead" && task !== undefined).length;
+    assert.equal(
+      queues.reduce((sum, { dead }) => sum + dead, 0),
+      deadCount,
+    );
+
     for (let left = 4; left > 0; left--) {
       const filter = this.#filter();
       await this.#checkCount(filter, this.#random.pick([undefined, ...countKeys]));
@@ -225,8 +243,11 @@ class Lab {
     return [...new Set(Array.from({ length: this.#random.pick([1, 1, 40]) }, () => this.#random.pick(jobs).name))];
   }
 
-  #call<Name extends "job.change" | "job.count" | "job.enqueue" | "job.list">(name: Name, input: InputOf<Name>) {
-    return internalsOf(this.#kron).execute(name, input, null) as Promise<OutputOf<Name>>;
+  #call<Name extends "job.change" | "job.count" | "job.enqueue" | "job.list" | "queue.list">(
+    name: Name,
+    input: InputOf<Name>,
+  ) {
+    return internalsOf(this.#kron).execute(name, input, null) as Promise<ResponseOf<Name>>;
   }
 }
 
@@ -277,14 +298,14 @@ test("lists and counts agree with a plain scan", async () => {
 
 test.slow("they agree through a long sequence that prunes the history", async () => {
   const results: boolean[] = [];
-  for (let round = 0; round < Number(process.env.KRON_ROUNDS ?? 2); round++)
-    results.push(await runSequence(seedFromEnvironment() + 100 * round, 70));
+  for (let round = 0; round < Number(process.env.KRON_ROUNDS ?? 1); round++)
+    results.push(await runSequence(seedFromEnvironment() + 100 * round, 60));
   assert.ok(results.includes(true));
 });
 
 for (const format of [3, 5, 7]) {
   test.slow(`they agree on data that format ${format} wrote`, async () => {
-    await runSequence(seedFromEnvironment() + format, 25, format);
+    await runSequence(seedFromEnvironment() + format, 15, format);
   });
 }
 

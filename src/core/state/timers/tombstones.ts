@@ -135,8 +135,6 @@ export class Tombstones {
    * stored.
    */
   failedRevision = 0;
-  /** Likewise, whenever a timer's job stops being dead. A cache can find the new ones in the newest rows. */
-  timerJobRevision = 0;
   /** How many removed jobs may have had a dead run. It isn't stored, and only invalidates cached counts. */
   removedFailureCount = 0;
   /** Told of each tombstone that's added or removed, so that counts can be refreshed later. It must not read the state. */
@@ -517,7 +515,6 @@ export class Tombstones {
     const state = stateOfTombstone(tombstone);
     if (tombstone.rowCount === 0) {
       this.timerJobCounts[state] += delta;
-      if (state === "dead" && delta < 0) this.timerJobRevision += 1;
     } else {
       this.counts[state] += delta;
       if (state === "dead" || state === "missed") this.failedRevision += 1;

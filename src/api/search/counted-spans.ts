@@ -1,7 +1,7 @@
 /** The spans of history rows that `EvictedCounts` has counted for one state, and their totals. */
 
 import { getOrCreate } from "../../primitives/maps.ts";
-import type { JobOwner } from "../search/job-index.ts";
+import type { JobOwner } from "./job-index.ts";
 
 /** The rows with sequence numbers in (above, through]. */
 export interface RowSpan {

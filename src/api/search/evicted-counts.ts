@@ -16,20 +16,20 @@ import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombst
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import type { Steps } from "../../system/time-slice.ts";
-import { JobMatcher } from "../search/job-filter.ts";
-import { type AddCount, type JobSelection, jobIndexOf } from "../search/job-index.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { CountedSpans, type RowSpan, SpanDraft } from "./counted-spans.ts";
+import { JobMatcher } from "./job-filter.ts";
+import { type AddCount, type JobOwner, type JobSelection, jobIndexOf } from "./job-index.ts";
 
-/** What `count` has left for `countGaps`. */
-export interface Gaps {
-  readonly byState: ReadonlyMap<FinishedState, readonly RowSpan[]>;
-  /** The last rows of the finished jobs that were still in memory. They may be evicted before the gaps are read. */
-  readonly rowsInMemory: ReadonlySet<number>;
-}
+type Selection = Pick<JobSelection, "states" | "covers">;
+
+/** What `count` has left for `countGaps`, newest first. */
+type Gaps = ReadonlyMap<FinishedState, readonly RowSpan[]>;
 
 export interface GapOptions {
-  readonly signal: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
+  /** The last rows of the jobs that were counted in memory. They may be evicted before the gaps are read. */
+  readonly countedRows?: ReadonlySet<number>;
   /** Asked between batches. What has been read so far is kept for the next call. */
   readonly shouldStop?: ((state: FinishedState) => boolean) | undefined;
 }
@@ -45,6 +45,21 @@ export function evictedCountsOf({ engine: { state }, history }: QueryContext): E
   const counts = known?.history === history ? known : new EvictedCounts(state, history);
   instances.set(state, counts);
   return counts;
+}
+
+/**
+ * Counts the dead jobs in the history for a queue's counts. Those are polled during a drain, so this doesn't `refresh`, which
+ * would look up every new job.
+ */
+export async function countEvictedDead(context: QueryContext): Promise<(JobOwner & { readonly count: number })[]> {
+  const counts = evictedCountsOf(context);
+  const selection = { states: ["dead"], covers: () => true } as const;
+  const found: (JobOwner & { readonly count: number })[] = [];
+  const add: AddCount = ({ task, tenant }, _, count) => found.push({ task, tenant, count });
+
+  const gaps = counts.count(selection, context.engine.clock.nowMs(), add);
+  await counts.countGaps(context, selection, gaps, add);
+  return found;
 }
 
 export class EvictedCounts {
@@ -83,9 +98,9 @@ export class EvictedCounts {
     this.#checkedRecord = Math.max(this.#checkedRecord, recordCount);
   }
 
-  /** Reports the selected jobs that are in a span. Finish `refresh` first, in the same turn. */
-  count(selection: JobSelection, nowMs: number, add: AddCount): Gaps {
-    const { timers, evictable, historyCount } = this.#state;
+  /** Reports the selected jobs that are in a span. To be exact, finish `refresh` in the same turn. */
+  count(selection: Selection, nowMs: number, add: AddCount): Gaps {
+    const { historyCount } = this.#state;
     this.#forgetOutdated();
 
     const byState = new Map<FinishedState, readonly RowSpan[]>();
@@ -97,23 +112,29 @@ export class EvictedCounts {
       const gaps = spans.findGaps(historyCount);
       if (gaps.length > 0) byState.set(state, gaps);
     }
+    return byState;
+  }
 
-    const rowsInMemory = new Set<number>();
-    const lowestRow = Math.min(...Array.from(byState.values(), (gaps) => (gaps.at(-1) as RowSpan).above));
-    for (const timerIndex of byState.size > 0 ? evictable.keys() : []) {
+  /** Returns the last rows of the finished jobs in memory that may be in these gaps. */
+  findRowsInMemory(gaps: Gaps): ReadonlySet<number> {
+    const { timers, evictable } = this.#state;
+    const lowestRow = Math.min(...Array.from(gaps.values(), (spans) => (spans.at(-1) as RowSpan).above));
+
+    const rows = new Set<number>();
+    for (const timerIndex of gaps.size > 0 ? evictable.keys() : []) {
       const row = timers.lastRow.get(timerIndex);
-      if (row > lowestRow && this.#state.isJob(timerIndex)) rowsInMemory.add(row);
+      if (row > lowestRow && this.#state.isJob(timerIndex)) rows.add(row);
     }
-    return { byState, rowsInMemory };
+    return rows;
   }
 
   /** Reports the selected jobs in the gaps, and fills those in. Resolves to the states that it didn't finish. */
   async countGaps(
     context: QueryContext,
-    selection: JobSelection,
-    { byState, rowsInMemory }: Gaps,
+    selection: Selection,
+    byState: Gaps,
     add: AddCount,
-    { signal, shouldStop }: GapOptions,
+    { signal, shouldStop, countedRows }: GapOptions = {},
   ): Promise<FinishedState[]> {
     if (byState.size === 0) return [];
     const everything = await JobMatcher.create(context, "jobs", {});
@@ -135,8 +156,8 @@ export class EvictedCounts {
 
         try {
           for await (const { jobs, below } of everything.readEvicted([state], { above, below: through + 1 })) {
-            for (const { row } of jobs) this.#addRow(draft, row, rowsInMemory.has(row.seq));
-            signal.throwIfAborted();
+            for (const { row } of jobs) this.#addRow(draft, row, countedRows?.has(row.seq) === true);
+            signal?.throwIfAborted();
 
             const isStopping = ++batchCount >= minBatchCount && below > above + 1 && shouldStop?.(state) === true;
             if (isStopping || draft.isFull) finishDraft(below - 1);
