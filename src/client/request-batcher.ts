@@ -8,7 +8,7 @@
 
 import { type BatchedPath, batchPath, maxBatchBodyBytes, maxCallsPerBatch, pollPath } from "../contract/batch.ts";
 import { formatAddress } from "../core/options/option-parser.ts";
-import type { Clock } from "../ports.ts";
+import type { CancelWait, Clock } from "../ports.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
 import type { ServerAddress } from "./connection-options.ts";
@@ -54,6 +54,13 @@ interface CallResponse {
   readonly body: unknown;
 }
 
+/**
+ * Callers that all wait for one request leave the server idle while they prepare the next. So a batch goes as soon as it's
+ * half the size of those in flight, if it has this many calls, and the server can start on it in the meantime.
+ */
+const minCallsToSendEarly = 32;
+/** While that many are in flight, a smaller batch waits this long for their callers to join it. */
+const lingerMs = 1;
 /** More than what a batch adds to each call's body. */
 const envelopeBytes = 64;
 /** The statuses that may be about one batch's content or token, rather than about batches. */
@@ -68,6 +75,8 @@ export class RequestBatcher {
   #queue: Queued[] = [];
   #bytes = 0;
   #hasPoll = false;
+  #inFlightCount = 0;
+  #cancelFlush: CancelWait | undefined;
 
   constructor(deps: RequestBatcherDeps) {
     this.#deps = deps;
@@ -82,8 +91,16 @@ export class RequestBatcher {
     return new Promise((resolve, reject) => {
       this.#bytes += bytes;
       this.#hasPoll ||= call.path === pollPath;
-      if (this.#queue.push({ call, resolve, reject }) === 1) atEndOfTurn(() => this.#flush());
+      const count = this.#queue.push({ call, resolve, reject });
+      if (count >= Math.max(minCallsToSendEarly, this.#inFlightCount / 2)) this.#flush();
+      else if (count === 1) this.#flushSoon();
     });
+  }
+
+  #flushSoon(): void {
+    const flush = (): void => this.#flush();
+    const isBusy = this.#inFlightCount >= minCallsToSendEarly;
+    this.#cancelFlush = isBusy ? this.#deps.clock.wakeAfter(lingerMs, flush) : atEndOfTurn(flush);
   }
 
   #refusesBatches(to: ServerAddress): boolean {
@@ -107,6 +124,9 @@ export class RequestBatcher {
   }
 
   #flush(): void {
+    this.#cancelFlush?.();
+    this.#cancelFlush = undefined;
+
     const queued = this.#queue;
     this.#queue = [];
     this.#bytes = 0;
@@ -126,6 +146,7 @@ export class RequestBatcher {
     const body = Buffer.from(`{"calls":[${calls.join()}]}`);
     const { signal, unlisten } = watchCalls(queued);
 
+    this.#inFlightCount += queued.length;
     try {
       const response = await this.#deps.post(destination, batchPath + destination.query, body, signal);
       const responses = this.#split(response, queued.length, destination.to);
@@ -133,6 +154,7 @@ export class RequestBatcher {
     } catch (error) {
       for (const { reject } of queued) reject(error);
     } finally {
+      this.#inFlightCount -= queued.length;
       unlisten();
     }
   }

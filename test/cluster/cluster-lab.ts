@@ -10,6 +10,7 @@ import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker }
 import { activeJobs, cancelHeldOccurrences } from "../support/inspect.ts";
 import { addPayloads, checkPayloads, churnPayloads } from "../support/payload-load.ts";
 import type { Seeded } from "../support/seeded.ts";
+import { type BurstCounts, BurstLoad } from "./burst-load.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
 import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./history-checks.ts";
 import type { Call } from "./linearizability.ts";
@@ -44,7 +45,7 @@ const maxLogLineChars = 500;
 const changePauseMs = 50;
 
 /** Workload counts, for the test output. */
-export interface WorkloadCounts {
+export interface WorkloadCounts extends BurstCounts {
   readonly timers: number;
   readonly occurrences: number;
   readonly calls: number;
@@ -65,6 +66,7 @@ export class ClusterLab {
   readonly #timerCreation: Promise<void>;
   readonly #registers: RegisterLoad;
   readonly #claims: ClaimLoad;
+  readonly #bursts: BurstLoad;
   #churn: Promise<void> | undefined;
   #isStopping = false;
 
@@ -82,6 +84,7 @@ export class ClusterLab {
     this.#timerCreation = this.#createTimers();
     this.#registers = new RegisterLoad(urls, token, random);
     this.#claims = new ClaimLoad(urls, token, "claim", random);
+    this.#bursts = new BurstLoad(urls, token, { retry });
     // `stopAndVerify` rethrows any error.
     Promise.all([this.#timerCreation, this.#workersDone]).catch(noop);
   }
@@ -147,6 +150,7 @@ export class ClusterLab {
     const { client, nodes } = this;
     this.#isStopping = true;
     await this.#timerCreation;
+    const bursts = await this.#bursts.verify();
     await this.#churn?.then(() => checkPayloads(client));
     for (const id of [...recurringIds, claimedTimerId]) await client.timers.pause(id);
     await until(async () => {
@@ -173,7 +177,13 @@ export class ClusterLab {
     equal(new Set(digests.map(({ digest }) => digest)).size, 1, "all nodes have the same state");
     for (const { process } of nodes) process.child.kill("SIGTERM");
     for (const { process } of nodes) is((await process.exited()).exitCode, 0, process.stderr);
-    return { timers: this.#acknowledged.length, occurrences, claims: claims.length, calls: registers.flat().length };
+    return {
+      timers: this.#acknowledged.length,
+      occurrences,
+      claims: claims.length,
+      calls: registers.flat().length,
+      ...bursts,
+    };
   }
 
   /** Runs `action`. If it throws, prints the tail of each node's log, leaving out event lines. */
@@ -199,7 +209,7 @@ export class ClusterLab {
   }
 
   async #stopWorkers(): Promise<void> {
-    await Promise.all(this.#workers.map((worker) => worker.shutdown()));
+    await Promise.all([...this.#workers.map((worker) => worker.shutdown()), this.#bursts.close()]);
     await this.#workersDone;
   }
 

@@ -38,7 +38,8 @@ const changeFields = Object.values<Operation>(operations)
   .flatMap(({ input }) => Object.keys(input?.json.properties ?? {}))
   .filter((field) => !excludedFields.has(field));
 
-const recordedNames = [...new Set([...Object.keys(labels), ...changeFields])];
+/** The position of each recorded field in a target. */
+const fieldRanks = new Map([...new Set([...Object.keys(labels), ...changeFields])].map((field, rank) => [field, rank]));
 
 const maxValuesPerLabel = 10;
 const maxValueLength = 200;
@@ -50,13 +51,17 @@ const maxShortLength = 50;
  */
 export function auditTarget(input: unknown, tenant: unknown, operation?: string): string | undefined {
   const request = isPlainObject(input) ? input : {};
-  const items = ([request] as unknown[]).concat(request.jobs, request.runs).filter(isPlainObject);
+  const items = [request];
+  for (const list of [request.jobs, request.runs])
+    for (const item of Array.isArray(list) ? list : [list]) if (isPlainObject(item)) items.push(item);
+
   const present = new Set<string>();
-  for (const item of items) for (const field in item) present.add(field);
+  for (const item of items) for (const field in item) if (fieldRanks.has(field)) present.add(field);
+  const fields = [...present].sort((a, b) => (fieldRanks.get(a) ?? 0) - (fieldRanks.get(b) ?? 0));
 
   const values = new Map<string, Set<string>>();
   if (typeof tenant === "string" && tenant !== "") values.set("tenant", new Set([tenant]));
-  for (const field of recordedNames.filter((name) => present.has(name))) {
+  for (const field of fields) {
     const label = field === "name" && operation === "job.signal" ? "signal" : (labels[field] ?? toSnakeCase(field));
     // In a selection, `error` is a filter. In a worker's report, it's the failure message.
     if (field === "error" && request.action === undefined) continue;

@@ -81,7 +81,8 @@ export class BatchRoute {
       }
     });
 
-    return send(reply, 200, `{"responses":[${(await Promise.all(responses)).join()}]}`);
+    // Node would copy a string again to put the headers in front of it.
+    return send(reply, 200, Buffer.from(`{"responses":[${(await Promise.all(responses)).join()}]}`));
   }
 
   /** None of the calls has been looked at, so the request gets one audit record. */

@@ -221,4 +221,22 @@ test("a repeated response has the same jobs, but none is prefetched", async () =
   assert.ok(claims.length > 0 && repeated.every(({ isPrefetched }) => !isPrefetched));
 });
 
+test("in a queue at its limit, a poll that follows a report doesn't wait for the report's write", async () => {
+  const { rig, work, context } = await setUp();
+  await rig.settle(
+    executeOperation(context, "queue.update", { queue: "mail", limits: { globalConcurrency: 1 } }, null),
+  );
+  const first = await work.claimOne("w");
+  assert.deepEqual(await work.claim("w"), []);
+
+  rig.log.isHeld = true;
+  void work.api.report("w", undefined, [{ ...attemptRefOf(first), outcome: "succeeded" }]);
+  const claims = work.requestWork("w", { max: 2 });
+  await rig.clock.settle();
+  rig.log.release();
+
+  assert.deepEqual(idsOf(await rig.settle(claims)), ["job-1"]);
+  assertLogVerifies(rig.store.entries());
+});
+
 test.run();

@@ -1,0 +1,44 @@
+import assert from "node:assert/strict";
+import { Client, type RunContext, Worker } from "../../src/client.ts";
+import { suite } from "../support/suite.ts";
+import { adminToken, ServerRig, silent } from "./server-rig.ts";
+
+const test = suite("a worker with a backlog of short jobs");
+const rig = new ServerRig();
+
+test.before(() => rig.start());
+test.after(() => rig.dispose());
+
+test("each job runs once, in its first attempt, across workers that shut down in the middle", async () => {
+  const client = new Client(rig.address, { token: adminToken });
+  const payloads = Array.from({ length: 1_500 }, (_, number) => ({
+    number,
+    at: new Date(number),
+    bytes: Buffer.of(1),
+  }));
+  await Promise.all(payloads.map((payload) => client.enqueue("mail", payload)));
+
+  const seen: RunContext<(typeof payloads)[number]>[] = [];
+  while (seen.length < payloads.length) {
+    const stopAt = Math.min(payloads.length, seen.length + 300);
+    const worker = new Worker(rig.address, { token: adminToken, concurrency: 4, logger: silent });
+    let shutdown: Promise<void> | undefined;
+    worker.task<(typeof payloads)[number]>("mail", (context) => {
+      if (seen.push(context) === stopAt) shutdown = worker.shutdown();
+    });
+    await worker.run();
+    await shutdown;
+
+    const { running, waiting } = await client.queue("mail").counts();
+    assert.deepEqual([running, waiting], [0, payloads.length - seen.length]);
+  }
+
+  assert.deepEqual(
+    seen.map(({ payload }) => payload).sort((a, b) => a.number - b.number),
+    payloads,
+  );
+  assert.ok(seen.every(({ attempt }) => attempt === 1));
+  client.close();
+});
+
+test.run();
