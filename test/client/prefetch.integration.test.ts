@@ -18,12 +18,12 @@ test("each job runs once, in its first attempt, across workers that shut down in
   }));
   await Promise.all(payloads.map((payload) => client.enqueue("mail", payload)));
 
-  const seen: RunContext<(typeof payloads)[number]>[] = [];
+  const seen: RunContext<{ readonly number: number }>[] = [];
   while (seen.length < payloads.length) {
     const stopAt = Math.min(payloads.length, seen.length + 300);
     const worker = new Worker(rig.address, { token: adminToken, concurrency: 4, logger: silent });
     let shutdown: Promise<void> | undefined;
-    worker.task<(typeof payloads)[number]>("mail", (context) => {
+    worker.task<{ readonly number: number }>("mail", (context) => {
       if (seen.push(context) === stopAt) shutdown = worker.shutdown();
     });
     await worker.run();

@@ -39,7 +39,7 @@ const validators = new Map<object, ValidateFunction>();
 const seed = seedFromEnvironment();
 
 /** Operations that never finish or that stop the server. */
-const special: ReadonlySet<string> = new Set(["events", "shutdown"]);
+const special: ReadonlySet<string> = new Set(["events", "holdPrefetchSession", "shutdown"]);
 
 test.before(async () => {
   rig = await startRig();
