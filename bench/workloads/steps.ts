@@ -9,6 +9,8 @@ const stepsPerJob = 10;
 const callerCount = 20;
 /** Lets the last jobs get from their step to their wait. */
 const settleMs = 500;
+const short = "Short jobs";
+const growth = "Long jobs";
 let stepCount = 0;
 
 export const workload: Workload = {
@@ -16,13 +18,22 @@ export const workload: Workload = {
   title: "Steps and waits",
   description: `Jobs of ${stepsPerJob} steps with 32-byte results: one at a time for the time per step, and then 200 of them, ${callerCount} at a time. Each step
 includes its share of starting and finishing the job. Then 1,000 jobs take one step, and wait for a signal. CPU and heap cover all of the
-app's threads, but not PostgreSQL. DBOS is \`${dbosPackage}\` on the same server, and starts its workflows directly, without a queue.`,
+app's threads, but not PostgreSQL. DBOS is \`${dbosPackage}\` on the same server, and starts its workflows directly, without a queue.
+
+The second table has the CPU time of one long job, after a warm-up, and its multiple of a job a tenth as long, which is 10 if cost is linear.
+A round is a step and a sleep of 0 ms. Kron ends an attempt for each sleep and each round, and replays a job's steps whenever it wakes: the
+last column is that cost, for a job with 5,000. DBOS keeps a sleeping workflow in memory instead, and only replays it after a restart.`,
   columns: {
-    step: { title: "One step", unit: "ms" },
-    rate: { title: "Steps", unit: "/s" },
-    cpu: { title: "CPU per 1,000 steps", unit: "ms" },
-    heap: { title: "Heap per 1,000 waiting jobs", unit: "MB" },
-    wake: { title: "Signal to result", unit: "ms" },
+    step: { title: "One step", unit: "ms", table: short },
+    rate: { title: "Steps", unit: "/s", table: short },
+    cpu: { title: "CPU per 1,000 steps", unit: "ms", table: short },
+    heap: { title: "Heap per 1,000 waiting jobs", unit: "MB", table: short },
+    wake: { title: "Signal to result", unit: "ms", table: short },
+    longSteps: { title: "10,000 steps", unit: "ms", table: growth },
+    stepGrowth: { title: "Multiple of 1,000 steps", unit: "", table: growth },
+    longRounds: { title: "10,000 rounds", unit: "ms", table: growth },
+    roundGrowth: { title: "Multiple of 1,000 rounds", unit: "", table: growth },
+    replay: { title: "A wake, per 1,000 stored steps", unit: "ms", table: growth },
   },
   rows: { kron: "Kron", "kron-postgres": "Kron on PostgreSQL", dbos: "DBOS" },
   async measure(row, context) {
@@ -31,6 +42,7 @@ app's threads, but not PostgreSQL. DBOS is \`${dbosPackage}\` on the same server
     return {
       ...(await measureSteps(workflows, 200 * context.scale)),
       ...(await measureWaits(workflows, 1_000 * context.scale)),
+      ...(await measureGrowth(workflows, 1_000 * context.scale)),
     };
   },
 };
@@ -40,12 +52,13 @@ async function measureSteps(workflows: Workflows, jobCount: number): Promise<Sam
   await repeatConcurrently(jobCount / 2, runJob);
   const jobMs = await medianMs(11, runJob);
 
-  const before = process.cpuUsage();
-  const elapsedMs = await timeMs(() => repeatConcurrently(jobCount, runJob));
-  const { user, system } = process.cpuUsage(before);
+  let elapsedMs = 0;
+  const cpuMs = await cpuMsOf(async () => {
+    elapsedMs = await timeMs(() => repeatConcurrently(jobCount, runJob));
+  });
 
   const count = jobCount * stepsPerJob;
-  return { step: jobMs / stepsPerJob, rate: (count * 1_000) / elapsedMs, cpu: (user + system) / count };
+  return { step: jobMs / stepsPerJob, rate: (count * 1_000) / elapsedMs, cpu: (cpuMs * 1_000) / count };
 }
 
 async function measureWaits(workflows: Workflows, jobCount: number): Promise<Sample> {
@@ -64,6 +77,38 @@ async function measureWaits(workflows: Workflows, jobCount: number): Promise<Sam
   const beforeMb = await heapMbAfter(jobCount / 5);
   const heap = (((await heapMbAfter(jobCount)) - beforeMb) * 1_000) / jobCount;
   return { heap, wake: await medianMs(11, () => workflows.wake(`job-${lastId--}`)) };
+}
+
+async function measureGrowth(workflows: Workflows, count: number): Promise<Sample> {
+  const compare = async (run: (count: number) => Promise<unknown>) => {
+    await run(count);
+    const shortMs = await cpuMsOf(() => run(count));
+    const longMs = await cpuMsOf(() => run(10 * count));
+    return { longMs, multiple: longMs / shortMs };
+  };
+  const steps = await compare(workflows.runSteps);
+  const rounds = await compare(workflows.runRounds);
+
+  return {
+    ...{ longSteps: steps.longMs, stepGrowth: steps.multiple, longRounds: rounds.longMs, roundGrowth: rounds.multiple },
+    ...(await measureReplay(workflows, 5 * count)),
+  };
+}
+
+async function measureReplay(workflows: Workflows, storedCount: number): Promise<Sample> {
+  const wake = await workflows.startLong?.(storedCount);
+  if (wake === undefined) return {};
+
+  const wakeCount = 30;
+  await repeat(wakeCount, wake);
+  return { replay: ((await cpuMsOf(() => repeat(wakeCount, wake))) * 1_000) / wakeCount / storedCount };
+}
+
+async function cpuMsOf(action: () => Promise<unknown>): Promise<number> {
+  const before = process.cpuUsage();
+  await action();
+  const { user, system } = process.cpuUsage(before);
+  return (user + system) / 1_000;
 }
 
 function repeatConcurrently(count: number, action: () => Promise<unknown>): Promise<unknown> {

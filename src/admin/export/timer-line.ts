@@ -1,5 +1,6 @@
 /** An export's line for a job or timer that's in the state. */
 
+import { closeLedger } from "../../core/model/runs/open-ledger.ts";
 import { mapDependencies } from "../../core/model/runs/row-references.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
@@ -115,7 +116,11 @@ function toImportedRun(run: Run): ImportedRun {
   const { kind, timerIndex, timer, token, worker, cancellation, finishedBy, failures, metadata, ...fields } = run;
   // A fencing token only has meaning in its own log.
   const { lastSave, ...kept } = { ...metadata };
-  return { ...fields, failures: failures?.list() ?? [], metadata: omitUndefined(kept) };
+  return {
+    ...fields,
+    failures: failures?.list() ?? [],
+    metadata: omitUndefined({ ...kept, ledger: kept.ledger && closeLedger(kept.ledger) }),
+  };
 }
 
 /** An import renumbers the runs, so all it can use of `earlierRun` is whether that one is still unfinished. */

@@ -11,12 +11,14 @@ import {
   hasAdvanced,
   hasSteps,
   isOnlyReport,
+  isOpenLedger,
   isWithinLimits,
   roundOf,
   type Save,
   timed,
   withSave,
 } from "../model/runs/ledger.ts";
+import { appendEntries, canAppend } from "../model/runs/open-ledger.ts";
 import { savedKinds } from "../model/runs/parse-ledger.ts";
 import { carriedOver } from "../model/runs/restart.ts";
 import { excusedCountsOf, type Run } from "../model/runs/run.ts";
@@ -57,17 +59,11 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
 
   if (endsRound(save)) return endRound(state, atMs, run, save);
 
-  const before = decodeLedger(run.metadata?.ledger);
-  const after = withSave(before, save, atMs);
-  const children = run.metadata?.children;
-  const ledger = hasSteps(run.metadata?.ledger) || hasSteps(copy) ? encodeLedger(after) : copy;
-  const hasRoom = hasOldRule(state, "ledgerHasNoCounts")
-    ? ledger.length <= maxFormat6LedgerBytes
-    : isWithinLimits(after.entries, state.format, children && bytesToEnd(children[2].length));
-  if (!hasRoom) return rejected("KRON_LIMIT_REACHED", "the run has too many steps");
+  const added = addSave(state, atMs, run, save, copy);
+  if (added === undefined) return rejected("KRON_LIMIT_REACHED", "the run has too many steps");
 
   // A handler that saves the same ledger before every crash is still in a crash loop.
-  const isProgress = hasAdvanced(before, after);
+  const { ledger, isProgress } = added;
   const resumedFrom = run.attempt > 1 && !hasOldRule(state, "noResumePoints") ? resumePointOf(run) : undefined;
   const metadata = {
     ...run.metadata,
@@ -81,11 +77,32 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
   state.runs.update(run, { metadata });
   if (hasSteps(copy)) applyReport(state, atMs, run, save.report);
   if (isProgress) run.progressAtMs = atMs;
-  if (isProgress && resumedFrom && resumedFrom[0] === hashLedger(ledger)) undoProgress(state, run, resumedFrom);
+
+  // An open ledger has grown since the attempt started.
+  const isBack = resumedFrom !== undefined && !isOpenLedger(ledger) && resumedFrom[0] === hashLedger(ledger);
+  if (isProgress && isBack) undoProgress(state, run, resumedFrom);
 
   keepIfReplaced(state, run);
   keepTimerPayload(state, run);
   return { kind: "accepted" };
+}
+
+/** Returns the run's ledger with a save added to it, and whether that has changed it. Returns undefined if it doesn't fit. */
+function addSave(state: State, atMs: number, { metadata }: Run, save: Save, bytes: EncodedValue) {
+  const { ledger: stored, children } = metadata ?? {};
+  const reservedBytes = children && bytesToEnd(children[2].length);
+  if (state.format >= traceFormat && save.cursor === undefined && canAppend(stored)) {
+    const ledger = appendEntries(stored, save.entries, atMs, reservedBytes);
+    return ledger && { ledger, isProgress: ledger !== stored };
+  }
+
+  const before = decodeLedger(stored);
+  const after = withSave(before, save, atMs);
+  const ledger = hasSteps(stored) || hasSteps(bytes) ? encodeLedger(after) : bytes;
+  const hasRoom = hasOldRule(state, "ledgerHasNoCounts")
+    ? ledger.length <= maxFormat6LedgerBytes
+    : isWithinLimits(after.entries, state.format, reservedBytes);
+  return hasRoom ? { ledger, isProgress: hasAdvanced(before, after) } : undefined;
 }
 
 /** Replaces the run's ledger with that of its next round. Its attempt then snoozes. */

@@ -1,6 +1,6 @@
 /** The steps of a running attempt that have no stored outcome, as it last reported them. See `step-report.ts`. */
 
-import { decodeLedger, EntryKind, isStep, type LedgerEntry } from "./ledger.ts";
+import { decodeLedger, EntryKind, isStep, type LedgerEntry, roundOf } from "./ledger.ts";
 import type { Run } from "./run.ts";
 import { decodeRows, type TraceRow } from "./trace.ts";
 
@@ -8,8 +8,9 @@ import { decodeRows, type TraceRow } from "./trace.ts";
 export function openTriesOf({ metadata }: Run): TraceRow[] {
   if (metadata?.tries === undefined) return [];
 
-  const ended = endedNamesOf(decodeLedger(metadata.ledger).entries);
-  return decodeRows(metadata.tries).filter(({ name }) => !ended.has(name));
+  const { entries } = decodeLedger(metadata.ledger);
+  const ended = endedNamesOf(entries);
+  return decodeRows(metadata.tries).flatMap((row) => (ended.has(row.name) ? [] : { ...row, round: roundOf(entries) }));
 }
 
 /** Steps and calls share their names. */
