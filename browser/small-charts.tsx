@@ -21,18 +21,29 @@ export function LastRuns({
   readonly runs: readonly LastRun[];
   readonly isRunning: boolean;
 }): VNode | null {
-  const all = [...runs, ...(isRunning ? [{ outcome: "RUNNING" as const, durationMs: undefined }] : [])].slice(-20);
+  const all = [
+    ...runs,
+    ...(isRunning ? [{ outcome: "RUNNING" as const, durationMs: undefined, reason: undefined }] : []),
+  ].slice(-20);
   if (all.length === 0) return null;
 
   const longestMs = Math.max(1, ...runs.map(({ durationMs = 0 }) => durationMs));
   return (
     <svg class="chart small" width={120} height={16} role="img" aria-label={describeOutcomes(all)}>
-      {all.map(({ outcome, durationMs = 0 }, index) => {
+      {all.map(({ outcome, reason, durationMs = 0 }, index) => {
         const fixedHeight = outcome === "SKIPPED_OVERLAP" ? 2 : 14;
         const height = outcome === "SUCCEEDED" ? Math.max(3, Math.round((13 * durationMs) / longestMs)) : fixedHeight;
         const x = (20 - all.length + index) * 6;
         return (
-          <rect key={x} class={outcomeClass(outcome)} x={x + 0.5} y={15.5 - height} width={4} height={height} rx={1} />
+          <rect
+            key={x}
+            class={outcomeClass(outcome, reason)}
+            x={x + 0.5}
+            y={15.5 - height}
+            width={4}
+            height={height}
+            rx={1}
+          />
         );
       })}
     </svg>
@@ -106,7 +117,7 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
                 </title>
                 <rect class="target" x={left} width={step} height={52} rx={3} />
                 <rect
-                  class={isMissedOnPurpose(reason) ? "quiet" : outcomeClass(outcome)}
+                  class={outcomeClass(outcome, reason)}
                   x={left + (step - barWidth) / 2}
                   y={48 - height}
                   width={Math.max(0, barWidth)}
@@ -235,8 +246,8 @@ export function WaitingTime({ sinceMs, untilMs }: { readonly sinceMs: number; re
   );
 }
 
-function outcomeClass(outcome: keyof typeof outcomeLabels): string {
-  return outcome === "SKIPPED_OVERLAP" ? "quiet" : outcomeLabels[outcome];
+function outcomeClass(outcome: keyof typeof outcomeLabels, reason: string | undefined): string {
+  return outcome === "SKIPPED_OVERLAP" || isMissedOnPurpose(reason) ? "quiet" : outcomeLabels[outcome];
 }
 
 function describeOutcomes(

@@ -26,8 +26,10 @@ export async function lastRunsOf(context: QueryContext, timerId: string): Promis
   const wanted = Math.min(maxLastRuns, rowCount);
   const newer: LastRun[] = [];
   for await (const { rows } of context.history.read({ timerId, above: previous.seq, below: lastRow + 1 })) {
-    for (const { outcome, startedAtMs, durationUs } of rows.slice(0, maxLastRuns)) {
-      newer.unshift({ outcome, durationMs: startedAtMs === 0 ? undefined : durationUs / 1_000 });
+    for (const row of rows.slice(0, maxLastRuns)) {
+      const { outcome, startedAtMs, durationUs } = row;
+      const reason = outcome === "MISSED" ? row.detail?.reason : undefined;
+      newer.unshift({ outcome, reason, durationMs: startedAtMs === 0 ? undefined : durationUs / 1_000 });
     }
     if (newer.length >= wanted) break;
   }

@@ -264,6 +264,8 @@ export interface Peak {
 export interface LastRun {
   readonly outcome: RunOutcome;
   readonly durationMs?: number | undefined;
+  /** Why it was missed, if it was. */
+  readonly reason?: string | undefined;
 }
 
 export interface TableTimer
