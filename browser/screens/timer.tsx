@@ -266,9 +266,13 @@ function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData):
   if (state === "waiting" || delayedBy !== undefined)
     return link("warn", run?.runId, sentence(`Waiting${delayedBy ? `: ${delayedBy}` : ""}`));
   if (last?.outcome === "DEAD") return link("bad", last.runId, `Failed ${times.recently(last.finishedAtMs)}.`);
-  if (last?.outcome !== "MISSED" || isMissedOnPurpose(last.reason)) return null;
+  if (last?.outcome !== "MISSED") return null;
   const missed = last.count === 1 ? "a run" : `${pluralize(last.count, "run")}, the last`;
-  return link("warn", undefined, `Missed ${missed} ${times.recently(last.lastScheduledAtMs)}.`);
+  const text = sentence(
+    `Missed ${missed} ${times.recently(last.lastScheduledAtMs)}`,
+    last.reason === "paused" && "while paused",
+  );
+  return link(isMissedOnPurpose(last.reason) ? "" : "warn", undefined, text);
 }
 
 /** Links to the same page in a timer's own zone. */
