@@ -17,7 +17,8 @@ import { waitMs } from "./server-cluster.ts";
 
 const task = "burst";
 const jobsPerBurst = 60;
-const pauseMs = 500;
+const pauseMs = 1_000;
+const checkerCount = 16;
 
 export interface BurstCounts {
   readonly "batched jobs": number;
@@ -65,13 +66,12 @@ export class BurstLoad {
     this.#isStopped = true;
     await this.#enqueuing;
 
-    for (const [number, job] of this.#acknowledged) {
-      const result = await job.result();
-      const tokens = this.#executions.get(number) ?? [];
-      assert.equal(job.isDuplicate, false, `a resend found ${job.id} already there`);
-      assert.equal(new Set(tokens).size, tokens.length, `an attempt of ${job.id} was executed twice`);
-      assert.equal(result, Math.max(...tokens), `${job.id} has the result of its latest attempt`);
-    }
+    const unchecked = this.#acknowledged.entries();
+    const checkEach = async (): Promise<void> => {
+      for (const [number, job] of unchecked) await this.#check(number, job);
+    };
+    await Promise.all(Array.from({ length: checkerCount }, checkEach));
+
     return { "batched jobs": this.#acknowledged.size, "prefetched jobs": this.#prefetchedCount };
   }
 
@@ -80,6 +80,14 @@ export class BurstLoad {
     await Promise.allSettled([this.#enqueuing]);
     this.#client.close();
     await this.#worker.stop(10_000);
+  }
+
+  async #check(number: number, job: EnqueuedJob): Promise<void> {
+    const result = await job.result({ signal: AbortSignal.timeout(60_000) });
+    const tokens = this.#executions.get(number) ?? [];
+    assert.equal(job.isDuplicate, false, `a resend found ${job.id} already there`);
+    assert.equal(new Set(tokens).size, tokens.length, `an attempt of ${job.id} was executed twice`);
+    assert.equal(result, Math.max(...tokens), `${job.id} has the result of its latest attempt`);
   }
 
   async #enqueueBursts(options: JobOptions): Promise<void> {
