@@ -53,6 +53,8 @@ export interface PageWindow extends ListOrder {
   readonly after: Position | undefined;
   /** Returns the last position that can still be on the page, once it's full. */
   cutoff(): Position | undefined;
+  /** Offers to end the page early. Every unfinished job up to `end` has been yielded, and the next page starts there. */
+  shouldEndAt?(end: Position): boolean;
 }
 
 export type AddCount = (owner: JobOwner, state: JobState, count: number) => void;
@@ -170,6 +172,9 @@ export class JobIndex {
     for (const { zone, range, first } of ahead) {
       if (isPastEnd(first)) return;
       if (opened.has(zone)) continue;
+
+      const end: Position = [first[0], first[1], first[2], first[3] - sign];
+      if (opened.size > 0 && !isFinishedState(range.state) && !isBehind(end) && page.shouldEndAt?.(end)) return;
       opened.add(zone);
       if (!this.#mayHaveTags(zone, selection)) {
         yield undefined;

@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers.ts";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
+import { Deadline } from "../../../src/api/shared/aggregates.ts";
+import { internalsOf } from "../../../src/app/kron-internals.ts";
 import type { InputOf, ResponseOf } from "../../../src/contract/operations.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
@@ -109,6 +111,36 @@ test("a page or a repeated count looks at few jobs, and reads no history, howeve
     assert.ok(lookedAt < 1_500, `${lookedAt} jobs`);
   } finally {
     JobMatcher.prototype.match = match;
+  }
+});
+
+test("a text search that's out of time ends its page among the waiting jobs, and the next one carries on", async () => {
+  const kron = await createTestKron();
+  const payloadOf = (at: number) => (at % 1_300 === 700 ? "needle" : "hay");
+  await kron.enqueueMany(
+    Array.from({ length: 3_000 }, (_, at) => ({ task: "idle", id: `job-${at}`, payload: payloadOf(at) })),
+  );
+
+  const isExpired = Object.getOwnPropertyDescriptor(Deadline.prototype, "isExpired") as PropertyDescriptor;
+  Object.defineProperty(Deadline.prototype, "isExpired", { get: () => true });
+  try {
+    for (const [query, expected] of [
+      [{}, ["job-2000", "job-700"]],
+      [{ order: "oldest" }, ["job-700", "job-2000"]],
+      [{ state: ["waiting"] }, ["job-700", "job-2000"]],
+    ] as const) {
+      const pages: string[][] = [];
+      let cursor: string | undefined;
+      do {
+        const page = await internalsOf(kron).execute("job.list", { ...query, text: ["needle"], cursor }, null);
+        pages.push(page.items.map(({ id }) => id));
+        cursor = page.cursor;
+      } while (cursor !== undefined);
+      assert.deepEqual([pages[0], pages.flat()], [[], expected]);
+    }
+  } finally {
+    Object.defineProperty(Deadline.prototype, "isExpired", isExpired);
+    await kron.shutdown();
   }
 });
 
