@@ -84,6 +84,7 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["job", "update", "job", "--priority", "1", ...targetArgs]);
   await outputs.print(["enqueue", "double", "5", "--id", "watched", ...targetArgs]);
   await outputs.print(["job", "count", "--by", "error", ...targetArgs]);
+  await outputs.printLines(["job", "count", "--by", "task", ...targetArgs]);
   await outputs.print(["job", "signal", "watched", "approval", ...targetArgs]);
   await outputs.print(["job", "cancel", "watched", ...targetArgs]);
   await outputs.print(["job", "watch", "watched", ...targetArgs], 1);

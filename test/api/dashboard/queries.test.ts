@@ -440,8 +440,11 @@ test("cached groups handle a timer index that's reused by a new timer", async ()
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });
   assert.is(await countTimers(), 2);
   const timerIndex = timers.indexOf("first") as number;
+  const definition = timers.definition.get(timerIndex);
   timers.remove([timerIndex]);
-  assert.equal([timers.insert("acme\u241fother"), await countTimers()], [timerIndex, 1]);
+  assert.is(timers.insert("acme\u241fother"), timerIndex);
+  timers.definition.set(timerIndex, definition);
+  assert.is(await countTimers(), 1);
 });
 
 test("unnamed processes get a default name based on their kind", async () => {
