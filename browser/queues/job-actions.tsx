@@ -140,6 +140,8 @@ export function JobActionDialog(
   const choiceCount = preview?.choiceCount ?? 0;
   const scope = queue ?? "all queues";
   const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
+  // One job can be confirmed before the dry run has answered, unless that might cost others their run.
+  const isReady = count === undefined ? id !== undefined && action !== "cancel" : count > 0;
   const confirm = async (): Promise<void> => {
     const result = await changeJobs(action, selection, { timezone, requestId });
     const { items } = result;
@@ -161,7 +163,7 @@ export function JobActionDialog(
         description: preview?.reason ? "" : "No job matches anymore.",
       })}
       {...(count === 0 && choiceCount > 0 && { title: "Nothing to retry from here", description: "" })}
-      isDisabled={!count || (needsTyping && typed !== scope)}
+      isDisabled={!isReady || (needsTyping && typed !== scope)}
       close={close}
       onConfirm={confirm}
     >

@@ -444,17 +444,18 @@ test("files", "a job that starts while its cancellation is being confirmed keeps
   const { id } = await app.kron.enqueue(queue, { behavior: "hang" });
   await app.open(`job/${id}`);
   await rig.button("Cancel job…").click();
+  await rig.button("Cancel job").click({ trial: true });
   await app.kron.queue(queue).resume();
   await rig.page.locator(".badge").getByText("Running").waitFor();
-  await rig.confirm("Cancel job");
-  await rig.waitForText("so nothing changed");
+  await rig.button("Cancel job").click();
+  await rig.waitForText("Nothing changed. It's no longer waiting.");
   assert.is((await app.kron.jobs.get(id))?.state, "running");
   await app.kron.jobs.cancel(id, { abort: true });
 });
 
 test(
   "files",
-  "the list paginates, freezes while rows are selected, and survives a bad filter and a failed request",
+  "the list paginates, drops a job that has moved on, and survives a bad filter and a failed request",
   async (app, queue) => {
     const { page } = rig;
     await app.kron.queue(queue).pause();
@@ -467,10 +468,10 @@ test(
     await page.getByLabel("Filter jobs").click();
     await app.kron.jobs.cancel(`${queue}:acme:0001`);
     await rig.link("waiting 59").waitFor();
-    assert.is(await rig.link(`${queue}:acme:0001`).count(), 1);
+    assert.is(await rig.link(`${queue}:acme:0001`).count(), 0);
     await page.getByLabel("Filter jobs").fill("since:whenever");
     await page.getByRole("alert").waitFor();
-    assert.is(await page.locator(".job-table tbody tr").count(), 50);
+    assert.is(await page.locator(".job-table tbody tr").count(), 0);
     await page.getByLabel("Filter jobs").fill("group:nobody");
     await rig.link("Clear filter").waitFor();
     await page.route(/call=job\.table/, (route) => route.fulfill({ status: 502 }));
