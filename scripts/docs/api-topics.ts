@@ -48,14 +48,14 @@ export const topics: readonly Topic[] = [
     title: "Tasks and jobs",
     summary: "Define tasks, and enqueue, inspect, and change their jobs.",
     first: ["Task", "TaskOptions", "defineTask", "JobOptions", "EnqueuedJob", "Jobs"],
-    names: /Job(?!.*Event$)|^(Task|Bulk|Change|Depend|WaitReason)|Transaction$/,
+    names: /Job(?!.*Event$)|^(Task(?!Pause)|Bulk|Change|Depend|WaitReason)|Transaction$/,
   },
   {
     slug: "queues",
     title: "Queues",
     summary: "Limit, pause, and inspect a queue.",
     first: ["Queue", "QueueOptions"],
-    names: /^(Queue(?!Event)|Group)/,
+    names: /^(Queue(?!Event)|Group|TaskPause)/,
   },
   {
     slug: "handlers",

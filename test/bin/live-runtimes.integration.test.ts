@@ -49,9 +49,9 @@ test("runtime status and doctor show the runtime's stats", () => {
   assert.is((json("doctor", "--offline").runtime as { live: unknown }).live, null);
 });
 
-test("doctor names a task that no process handles", () => {
+test("doctor leaves it to the scheduler to say why a job is waiting", () => {
   json("timer", "add", "waits", "--after", "0s", "--task", "remind");
-  assert.match(kron(["doctor", ...dataDirArgs]).stdout, /\n {2}waits .*no process handles task "remind"\n/);
+  assert.not.match(kron(["doctor", ...dataDirArgs]).stdout, /\n {2}waits /);
   json("timer", "cancel", "waits");
 });
 

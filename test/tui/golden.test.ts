@@ -57,6 +57,23 @@ test("the Cluster view identifies nodes by name", () => {
   assert.match(text, /node board-4.*board-4 \(here\) +leader.*board-2 +voter +down/s);
 });
 
+test("the Processes view names each process, and the ones that are unresponsive or lost", () => {
+  const model = modelOf(100, 30, ...connected, ...keys("7"));
+  assert.ok(model.stats);
+  const named = (name: string) => ({ name, host: "web-1", pid: 1 });
+  const status = {
+    ...model.stats.status,
+    apps: [{ pid: 1, state: "ready", process: named("mail-worker"), unresponsiveSinceMs: model.nowMs }],
+    lost: [{ kind: "application", process: named("video-worker"), atMs: model.nowMs - 60_000, isMissing: true }],
+  } as const;
+
+  const text = layout({ ...model, stats: { ...model.stats, status } }, 100, 30)
+    .map(rowText)
+    .join("\n");
+  assert.match(text, /mail-worker +web-1 +1 +unresponsive/);
+  assert.match(text, /Lost in the last 24 hours.*\n +video-worker on web-1, pid 1, 1m/);
+});
+
 test("the Processes view shows no scheduler process for saved data", () => {
   const live = modelOf(80, 24, ...connected, ...keys("7"));
   const saved = { ...live, connection: { kind: "files", holder: undefined } } as const;

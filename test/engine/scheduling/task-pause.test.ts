@@ -4,14 +4,15 @@ import { equal, is, match, ok } from "uvu/assert";
 import { internalsOf } from "../../../src/app/kron-internals.ts";
 import type { QueueEvent } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { kronAsync } from "../../bin/kron-process.ts";
 import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("pausing a task");
 
 /** An app that can be deployed repeatedly, and that records the jobs that it starts. */
-function createApp() {
-  const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+function createApp(dataDir = freshDirectory()) {
+  const clock = new VirtualClock();
   const started: string[] = [];
 
   const deploy = async (transcodeQueue = "media") => {
@@ -126,6 +127,16 @@ test("gives back the jobs that were claimed ahead", async () => {
   await (await kron.enqueue("thumbnail", null)).result();
   equal([startCount, (await media.counts()).waiting], [200, 800]);
   await kron.shutdown();
+});
+
+test.slow("the CLI pauses and resumes it, also while Kron is stopped", async () => {
+  const flags = ["media", "--task", "transcode", "--data-dir", freshDirectory()];
+  await (await createApp(flags.at(-1)).deploy()).kron.shutdown();
+
+  const pause = await kronAsync(["queue", "pause", ...flags, "--reason", "bad codec"]);
+  is(pause.stdout, 'task "transcode" in queue "media" is paused until resumed: bad codec\n', pause.stderr);
+  match((await kronAsync(["queue", "list", ...flags.slice(-2)])).stdout, /media +1 task paused/);
+  is((await kronAsync(["queue", "resume", ...flags])).stdout, 'task "transcode" in queue "media" resumed\n');
 });
 
 test("refuses a call that wouldn't pause what was meant", async () => {
