@@ -201,6 +201,7 @@ test("only a definition can choose code or a URL", async () => {
     "workers",
     "events",
     "watch",
+    "steps",
   ];
   const lifecycle = ["start", "drain", "shutdown", "shutdownRuntime", "close", "checkpoint", "runJobs"];
   const others = ["health", "metrics", "runtime", "tenant", "within", "configure", "task", "queue", "signal"];

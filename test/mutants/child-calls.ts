@@ -47,13 +47,6 @@ export const childCalls: readonly Mutant[] = [
     killedBy: handler("forgets the list"),
   },
   {
-    bug: "a handler doesn't count the calls that it has carried on from",
-    file: "src/runners/steps/call-matcher.ts",
-    from: "[...path, ...this.#seenEntries.values()]",
-    to: "path",
-    killedBy: ["runners/steps/call-matcher", "room to carry on"],
-  },
-  {
     bug: "children start without room to carry on after them",
     file: "src/runners/steps/call-matcher.ts",
     from: "this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]), 0)",
@@ -72,47 +65,6 @@ export const childCalls: readonly Mutant[] = [
     from: "nameOf(task)}\\0",
     to: "0}\\0",
     killedBy: handler("with another task"),
-  },
-  {
-    bug: "a cursor's loop gets an earlier round's child",
-    file: calls,
-    from: "!rounds.admit([EntryKind.CHILDREN, name])",
-    to: "false",
-    killedBy: handler("no retry gives"),
-  },
-  {
-    bug: "a retry gives a cursor's loop an earlier round's wait",
-    file: "src/runners/steps/cursor-rounds.ts",
-    from: "this.#refused.has(key)",
-    to: "false",
-    killedBy: ["runners/steps/steps", "no retry gives"],
-  },
-  {
-    bug: "only the first name that a cursor's loop reuses is refused",
-    file: "src/runners/steps/steps.ts",
-    from: "this.#rounds.onCursorSave()",
-    killedBy: handler("every name that its round reused"),
-  },
-  {
-    bug: "a reused name takes a call before the cursor's loop with it",
-    file: "src/runners/steps/cursor-rounds.ts",
-    from: "first + 1",
-    to: "0",
-    killedBy: handler("every name that its round reused"),
-  },
-  {
-    bug: "a cursor's loop that resumes gets an earlier round's invoke",
-    file: calls,
-    from: " || mayBeLaterRound",
-    to: "",
-    killedBy: handler("loop that resumes"),
-  },
-  {
-    bug: "a cursor's loop can't change the payload of an invoke that it's still in",
-    file: calls,
-    from: " && seen !== undefined",
-    to: "",
-    killedBy: handler("its own may pass"),
   },
   {
     bug: "a retry reaches children that the handler has carried on from",
@@ -143,9 +95,9 @@ export const childCalls: readonly Mutant[] = [
     killedBy: handler("with an invalid option"),
   },
   {
-    bug: "a call in a job's past doesn't warn",
+    bug: "a call in a job's past isn't held",
     file: calls,
-    from: "waits.checkNew(name)",
+    from: "waits.arrive(name, stored)",
     killedBy: handler("adds in a job's past"),
   },
   {
@@ -164,7 +116,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "a handler that snoozes hasn't carried on",
     file: "src/runners/steps/ending.ts",
-    from: "if (!isSnooze(error)) writer",
+    from: "if (!isSnooze(error) || gate.hold) writer",
     to: "writer",
     killedBy: handler("has carried on to"),
   },
@@ -179,8 +131,8 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "a call beside another doesn't point to invokeMany",
     file: gate,
-    from: "hasChildren ? ",
-    to: "false ? ",
+    from: "children: besideChildrenError",
+    to: "children: besideWaitError",
     killedBy: handler("beside another call"),
   },
   {

@@ -4,9 +4,9 @@ import type { Mutant } from "./mutant.ts";
 export const stepLimits: readonly Mutant[] = [
   {
     bug: "small saves add up to too many steps",
-    file: "src/core/apply/apply-run.ts",
-    from: "isWithinLimits(after.entries, state.format, children && bytesToEnd(children[2].length))",
-    to: "true",
+    file: "src/core/model/runs/open-ledger.ts",
+    from: "!fits(usage, reservedBytes)",
+    to: "false",
     killedBy: ["core/apply/apply-steps", "over its number of steps"],
   },
   {

@@ -61,7 +61,7 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a save takes the room for outcomes",
-    file: "src/core/apply/apply-run.ts",
+    file: "src/core/apply/apply-save.ts",
     from: "children && bytesToEnd(children[2].length)",
     to: "0",
     killedBy: [unit, "needs room"],
