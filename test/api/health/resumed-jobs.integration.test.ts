@@ -72,7 +72,8 @@ for (const [name, issues] of [
 }
 
 testLab("a few failures between waits aren't an issue", async ({ kron, clock, expect }) => {
-  kron.task("import", { retry: { ...retry, base: "3m" } }, async ({ step, sleep, attempt }) => {
+  kron.task("import", { retry: { ...retry, base: "3m" } }, async ({ step, sleep, attempt, allowChange }) => {
+    for (let page = 1; page < attempt; page++) allowChange(`page ${page}`);
     if (attempt > 4) await sleep("rest", "1m");
     await step(`page ${attempt}`, noop);
     throw new Error("Busy");
