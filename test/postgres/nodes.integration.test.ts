@@ -4,7 +4,6 @@ import { mkdirSync, readdirSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Worker } from "node:worker_threads";
 import { equal, is, match, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
@@ -382,28 +381,6 @@ test("detects two apps sharing a schema by their names, or when one replaces the
   equal([shop.warnings, same.warnings], [[], []]);
   match(unnamed.warnings.join("\n"), /^The apps "kron-scheduler" and "shop" are both using schema both.*\n.*"digest"/);
   for (const kron of [unnamed, same, shop]) await kron.shutdown();
-});
-
-test("a start begins with the engine's thread, which only a leader keeps", async () => {
-  const workers: Worker[] = [];
-  const onWorker = (worker: Worker): number => workers.push(worker);
-  const startWithFirstWorker = async (kron: Kron): Promise<Worker> => {
-    workers.length = 0;
-    await kron.start().catch(noop);
-    return workers[0] as Worker;
-  };
-
-  process.on("worker", onWorker);
-  const [leader, follower] = [node("spare"), node("spare")];
-  const engineWorker = await startWithFirstWorker(leader);
-  const followerWorker = await startWithFirstWorker(follower);
-  const failedWorker = await startWithFirstWorker(node("spare", { url: `${stores.url}_missing` }));
-  process.off("worker", onWorker);
-
-  await until(() => followerWorker.threadId === -1 && failedWorker.threadId === -1, "the spare threads have exited");
-  await echo(follower, 1);
-  ok(engineWorker.threadId > 0);
-  for (const kron of [follower, leader]) await kron.shutdown();
 });
 
 test("the engine's thread goes by its app's name", async () => {

@@ -3,22 +3,30 @@
  * handler would hold up every other process's calls and runs, and in a cluster, cause an election.
  */
 
-import type { Worker } from "node:worker_threads";
+import { SHARE_ENV, Worker } from "node:worker_threads";
 import { stoppedError } from "../../attach/shutdown-errors.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import type { FromNode, NodeThreadData, NodeThreadListener, ToNode } from "../../host/nodes/node-messages.ts";
+import {
+  type FromNode,
+  type NodeThreadData,
+  type NodeThreadListener,
+  nodeThreadEntry,
+  type ToNode,
+} from "../../host/nodes/node-messages.ts";
 import { parseErrorFrame } from "../../ipc/protocol.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
-import { bundledHint } from "../../system/process/package-files.ts";
+import { bundledHint, leaveDeletedDirectory } from "../../system/process/package-files.ts";
 import { maxWaitMs, systemClock } from "../../system/system.ts";
 import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
-import { startNodeWorker } from "./node-worker.ts";
 
 interface PendingCall {
   resolve(result: unknown): void;
   reject(error: KronError): void;
 }
+
+/** Keeps the thread's heap small. V8 would otherwise let it grow by tens of megabytes under load. */
+const youngGenerationMb = { cluster: 4, store: 16 };
 
 /**
  * The app's handle on its node, whose methods must all be async. It keeps the process alive until `unref` is called.
@@ -36,13 +44,12 @@ export class NodeThread<Node> {
 
   /** Starts the node. Throws `KRON_OPTION_INVALID` if Kron is bundled into the app. */
   constructor(spec: NodeThreadData["spec"], deps: LocalRuntimeDeps, listener: NodeThreadListener) {
-    const worker = deps.spareWorker?.take() ?? startNodeWorker(spec.kind);
-    if (worker === undefined) {
+    const entry = nodeThreadEntry();
+    if (entry === undefined) {
       const message = `Cannot start the ${spec.kind} node, because Kron is bundled into this application`;
       throw optionError(spec.kind, message, bundledHint);
     }
 
-    this.#worker = worker;
     this.#deps = deps;
     this.#listener = listener;
 
@@ -50,13 +57,19 @@ export class NodeThread<Node> {
     const logLevels = (["debug", "info", "warn", "error"] as const).filter(
       (level) => logger.isLevelEnabled?.(level) !== false,
     );
-    const data: NodeThreadData = { spec, settings, logLevels, drainMs: deps.drainMs(), isService: deps.isService };
-    try {
-      worker.postMessage(data);
-    } catch (error) {
-      void worker.terminate();
-      throw error;
-    }
+    const workerData: NodeThreadData = {
+      spec,
+      settings,
+      logLevels,
+      execArgv: process.execArgv,
+      argv: process.argv,
+      drainMs: deps.drainMs(),
+      isService: deps.isService,
+    };
+    const resourceLimits = { maxYoungGenerationSizeMb: youngGenerationMb[spec.kind] };
+    leaveDeletedDirectory();
+    // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
+    this.#worker = new Worker(entry, { name: "kron-node", workerData, execArgv: [], env: SHARE_ENV, resourceLimits });
 
     this.#worker.on("message", (message: FromNode | object) => {
       // Under `node --watch`, Node.js also reports the thread's imports here.

@@ -24,23 +24,15 @@ export interface StoreEngineSpec {
   readonly connection: ThreadConnection;
 }
 
-export type NodeKind = NodeThreadData["spec"]["kind"];
-
-/** What a thread needs in order to load its modules. */
-export interface NodeWorkerData {
-  readonly kind: NodeKind;
-  /** The app's Node.js flags, for the processes that run modules. */
-  readonly execArgv: readonly string[];
-  /** The app's command line, since the process is named after its script. */
-  readonly argv: readonly string[];
-}
-
-/** The first message to a thread. The rest are `ToNode`. */
 export interface NodeThreadData {
   readonly spec: ClusterNodeSpec | StoreEngineSpec;
   /** The settings that can be copied to another thread. */
   readonly settings: Omit<KronSettings, "logger" | "clock" | "random" | "middleware" | "outbox" | "store">;
   readonly logLevels: readonly LogLine["level"][];
+  /** The app's Node.js flags, for the processes that run modules. */
+  readonly execArgv: readonly string[];
+  /** The app's command line, since the process is named after its script. */
+  readonly argv: readonly string[];
   readonly drainMs: number;
   readonly isService: boolean;
 }

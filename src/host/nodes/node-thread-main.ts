@@ -5,83 +5,55 @@ import { errorBody, toKronError } from "../../ipc/protocol.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import { type LogLine, neverThrowing } from "../../system/logger.ts";
 import { systemClock, systemRandom } from "../../system/system.ts";
-import { deferred } from "../../system/waiting.ts";
-import type {
-  ClusterNodeSpec,
-  FromNode,
-  NodeContext,
-  NodeThreadData,
-  NodeThreadListener,
-  NodeWorkerData,
-  StoreEngineSpec,
-  ToNode,
-} from "./node-messages.ts";
+import type { FromNode, NodeContext, NodeThreadData, ToNode } from "./node-messages.ts";
 
-const { kind, execArgv, argv } = workerData as NodeWorkerData;
+const data = workerData as NodeThreadData;
 const post = (message: FromNode): void => parentPort?.postMessage(message);
-
-process.execArgv = [...execArgv];
-process.argv = [...argv];
-const firstMessage = deferred<NodeThreadData>();
-const opened = openNode().catch(fail);
-
-parentPort?.on("message", (message: NodeThreadData | ToNode) => {
-  if ("spec" in message) firstMessage.resolve(message);
-  else void opened.then((node) => respond(node, message));
+const isLevelEnabled = (level: LogLine["level"]): boolean => data.logLevels.includes(level);
+const logAt = (level: LogLine["level"]) => (allFields: object, message: string) => {
+  if (!isLevelEnabled(level)) return;
+  const { err, ...fields } = allFields as { readonly err?: unknown };
+  post({
+    kind: "log",
+    level,
+    message,
+    ...(isKronError(err) ? { fields, error: errorBody(err) } : { fields: allFields }),
+  });
+};
+const logger = neverThrowing({
+  debug: logAt("debug"),
+  info: logAt("info"),
+  warn: logAt("warn"),
+  error: logAt("error"),
+  isLevelEnabled,
 });
+const settings = {
+  ...data.settings,
+  logger,
+  clock: systemClock(),
+  random: systemRandom(),
+  middleware: [],
+  outbox: undefined,
+  store: undefined,
+};
+const context: NodeContext = {
+  settings,
+  drainMs: data.drainMs,
+  isService: data.isService,
+  shutdown: (drainMs) => post({ kind: "shutdownRequested", drainMs }),
+  warn: (warning) => post({ kind: "warning", error: errorBody(warning) }),
+};
 
-/** Loads the node's modules before it waits for the app's first message. */
-async function openNode(): Promise<object> {
-  if (kind === "store") {
-    const { StoreEngine } = await import("./store-engine.ts");
-    const data = await firstMessage.promise;
-    return StoreEngine.connect(data.spec as StoreEngineSpec, createContext(data));
-  }
+process.execArgv = [...data.execArgv];
+process.argv = [...data.argv];
+// The port buffers calls until it has a listener.
+openNode(data).then((node) => parentPort?.on("message", (call: ToNode) => void respond(node, call)), fail);
+
+async function openNode({ spec }: NodeThreadData): Promise<object> {
+  if (spec.kind === "store") return (await import("./store-engine.ts")).StoreEngine.connect(spec, context);
 
   const { ClusterNode } = await import("./cluster-node.ts");
-  const data = await firstMessage.promise;
-  const listener: Required<NodeThreadListener> = {
-    onLeader: (leader) => post({ kind: "leader", leader }),
-    onFailed: fail,
-  };
-  return new ClusterNode(data.spec as ClusterNodeSpec, createContext(data), listener);
-}
-
-function createContext(data: NodeThreadData): NodeContext {
-  const isLevelEnabled = (level: LogLine["level"]): boolean => data.logLevels.includes(level);
-  const logAt = (level: LogLine["level"]) => (allFields: object, message: string) => {
-    if (!isLevelEnabled(level)) return;
-    const { err, ...fields } = allFields as { readonly err?: unknown };
-    post({
-      kind: "log",
-      level,
-      message,
-      ...(isKronError(err) ? { fields, error: errorBody(err) } : { fields: allFields }),
-    });
-  };
-  const logger = neverThrowing({
-    debug: logAt("debug"),
-    info: logAt("info"),
-    warn: logAt("warn"),
-    error: logAt("error"),
-    isLevelEnabled,
-  });
-  const settings = {
-    ...data.settings,
-    logger,
-    clock: systemClock(),
-    random: systemRandom(),
-    middleware: [],
-    outbox: undefined,
-    store: undefined,
-  };
-  return {
-    settings,
-    drainMs: data.drainMs,
-    isService: data.isService,
-    shutdown: (drainMs) => post({ kind: "shutdownRequested", drainMs }),
-    warn: (warning) => post({ kind: "warning", error: errorBody(warning) }),
-  };
+  return new ClusterNode(spec, context, { onLeader: (leader) => post({ kind: "leader", leader }), onFailed: fail });
 }
 
 async function respond(node: object, { id, method, args }: ToNode): Promise<void> {
@@ -98,7 +70,7 @@ async function respond(node: object, { id, method, args }: ToNode): Promise<void
   if (method === "close") process.exit();
 }
 
-function fail(error: unknown): never {
+function fail(error: unknown): void {
   post({ kind: "failed", error: errorBody(toKronError(error)) });
   process.exit();
 }
