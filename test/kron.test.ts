@@ -359,9 +359,19 @@ test("a handler's log lines reach listeners and the logger, and its progress rea
 test("shutdown() wins if it's called just before start() resolves", async () => {
   const kron = createKron();
   for (let n = 0; n < 50; n++) await kron.schedule(`t${n}`, { after: "1h" }, noop);
+  const { schedule } = LocalRuntime.prototype;
+  const isStoringTimers = new Promise<void>((resolve) => {
+    LocalRuntime.prototype.schedule = function (...args) {
+      LocalRuntime.prototype.schedule = schedule;
+      resolve();
+      return schedule.apply(this, args);
+    };
+  });
+
   // An app may exit on this error, so it must not surface until Kron has stopped.
   const started = codeOf(() => kron.start()).then((code) => [code, kron.state]);
-  while (kron.state !== "running") await Promise.resolve();
+  await isStoringTimers;
+  assert.is(kron.state, "running");
   await kron.shutdown();
   assert.equal(await started, ["KRON_STOPPED", "stopped"]);
 });
