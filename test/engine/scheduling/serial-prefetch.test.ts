@@ -95,6 +95,18 @@ test("the order survives crashes", async () => {
   assert.deepEqual([...new Set(work.contexts.map(({ timerId }) => timerId))], ids);
 });
 
+test("an at-most-once job's result is durable before the next job can crash the process", async () => {
+  const { rig, work, finish } = await startBacklog((n) => (n === 20 ? { retry: false } : {}));
+  for (let ms = 1; work.contexts.length <= 21; ms++) {
+    await rig.clock.advance("1ms");
+    if (ms % 5 === 0) rig.log.commit();
+    await rig.clock.settle();
+  }
+
+  assert.equal(rig.runEvents("job-20").at(-1), "RUN_SUCCEEDED 1");
+  assert.deepEqual(await finish(), ids);
+});
+
 test("nothing is prefetched while groups take turns", async () => {
   const { rig, finish } = await startBacklog((n) => ({ group: `group-${n % 2}` }));
   assert.equal(rig.engine.state.runningCount, 1);
