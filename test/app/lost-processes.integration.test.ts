@@ -59,6 +59,19 @@ test("in a directory, through a takeover, a hang, and a replacement", async () =
   await expectLosses(flags, "idle first");
 });
 
+test("in a directory, a leader that shuts down doesn't lose the others", async () => {
+  using apps = new NamedApps();
+  const dataDir = freshDirectory();
+  const first = await apps.start("first", { dataDir });
+  const second = await apps.start("second", { dataDir });
+
+  await stopProcess(first, "SIGTERM");
+  await expectLosses(["--data-dir", dataDir], "");
+  await Promise.all([await apps.start("third", { dataDir }), second].map((child) => stopProcess(child, "SIGTERM")));
+  await apps.start("fourth", { dataDir });
+  await expectLosses(["--data-dir", dataDir], "");
+});
+
 test("under a supervisor, which replaces it", async () => {
   const flags = ["--data-dir", freshDirectory()];
   const supervisor = new KronProcess(["supervise", ...flags, namedAppPath, "{}"], {
@@ -98,15 +111,38 @@ test("a remote worker, which also takes KRON_QUEUES", async () => {
   }
 });
 
-test("in a cluster, whichever node leads", async () => {
+test("not a worker that shut down while its server was down", async () => {
+  using apps = new NamedApps();
+  const rig = new ServerRig();
+  await rig.start();
+  try {
+    const options = { url: `http://${rig.address}`, token: adminToken };
+    const polite = await apps.start("polite", options);
+    await rig.stop();
+    await stopProcess(polite, "SIGTERM");
+    await rig.start();
+
+    // This one's lease ends later.
+    await stopProcess(await apps.start("killed", options), "SIGKILL");
+    await expectLosses(["--data-dir", `${rig.directory}/data`], "killed!");
+  } finally {
+    await rig.dispose();
+  }
+});
+
+test("in a cluster, whichever node leads, but not after they have all shut down", async () => {
   using apps = new NamedApps();
   const peers = await allocatePeers("n1", "n2", "n3");
-  const nodes = await Promise.all(
-    Object.keys(peers).map(async (id) => {
-      const dataDir = freshDirectory();
-      return { id, dataDir, child: await apps.start(id, { dataDir, cluster: { id, peers, secret: clusterSecret } }) };
-    }),
-  );
+  const members = Object.keys(peers).map((id) => ({ id, dataDir: freshDirectory() }));
+  const startAll = () =>
+    Promise.all(
+      members.map(async ({ id, dataDir }) => {
+        return { id, dataDir, child: await apps.start(id, { dataDir, cluster: { id, peers, secret: clusterSecret } }) };
+      }),
+    );
+
+  await Promise.all((await startAll()).map(({ child }) => stopProcess(child, "SIGTERM")));
+  const nodes = await startAll();
   const { cluster } = (await statusOf(["--data-dir", nodes[0]?.dataDir ?? ""])) ?? {};
   const leaderName = cluster?.nodes.find(({ role }) => role === "leader")?.name;
   const [leader, other] = [nodes.find(({ id }) => id === leaderName), nodes.find(({ id }) => id !== leaderName)];

@@ -38,7 +38,10 @@ export function findLosses(context: LossContext, tenant: Tenant): LostProcess[] 
     ({ id, number }) => !state.workers.isApp(number) && tenantOf(id) === tenant,
   );
 
-  const losses = [...(tenant === null ? localLosses(context) : []), ...workers.flatMap(workerLoss)]
+  const losses = [
+    ...(tenant === null ? localLosses(context) : []),
+    ...workers.filter((worker) => hasDied(state, worker)).map(workerLoss),
+  ]
     .filter(({ atMs }) => atMs > nowMs - dayMs)
     .sort((a, b) => a.atMs - b.atMs);
   if (losses.length === 0) return [];
@@ -74,9 +77,20 @@ function crashedRuntimes({ restarts }: State): Loss[] {
   });
 }
 
-/** A worker that shuts down gives up its tasks first. */
-function workerLoss({ id, isLost, tasks, process = "", seenAtMs: atMs }: RegisteredWorker): Loss[] {
-  return isLost && tasks.length > 0 ? [{ kind: "worker", workerId: splitScopedId(id).name, process, atMs }] : [];
+/**
+ * Kron's `Worker` names its process, and gives up its tasks when it shuts down. Other clients can't say goodbye, and no
+ * worker can to a server that went away before its lease ended.
+ */
+export function hasDied({ restarts }: State, { isLost, tasks, process, seenAtMs, leaseMs }: RegisteredWorker): boolean {
+  if (!isLost || tasks.length === 0 || process === undefined) return false;
+
+  const [, , , serverEndMs = Number.POSITIVE_INFINITY] =
+    restarts.all.find(([kind, , atMs]) => kind !== "application" && atMs > seenAtMs) ?? [];
+  return serverEndMs > seenAtMs + leaseMs;
+}
+
+function workerLoss({ id, process = "", seenAtMs: atMs }: RegisteredWorker): Loss {
+  return { kind: "worker", workerId: splitScopedId(id).name, process, atMs };
 }
 
 /** Each new process replaces the latest lost one of its name. One that takes over as the scheduler isn't new. */

@@ -10,7 +10,7 @@ import type { State } from "../../core/state/state.ts";
 import { dayMs } from "../../core/time/units.ts";
 import { increment } from "../../primitives/maps.ts";
 import { processName } from "../../system/process/process-name.ts";
-import { findLosses } from "./lost-processes.ts";
+import { findLosses, hasDied } from "./lost-processes.ts";
 import type { QueryContext } from "./query-context.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
@@ -143,7 +143,7 @@ function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessV
 
 /**
  * A lost worker is listed while it's in `missingIds`, and for a day if one of its tasks has no live worker. One that has
- * shut down has no tasks.
+ * shut down has no tasks, and one that may have is only unresponsive.
  */
 function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: ReadonlySet<unknown>): ProcessRow[] {
   const { workers } = engine.state;
@@ -152,7 +152,8 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: Rea
     all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
   );
 
-  return all.flatMap(({ id, isLost, tasks, runningCount, registeredAtMs, seenAtMs, process }): ProcessRow[] => {
+  return all.flatMap((worker): ProcessRow[] => {
+    const { id, isLost, tasks, runningCount, registeredAtMs, seenAtMs, process } = worker;
     const { name, tenant: workerTenant } = splitScopedId(id);
     if (workerTenant !== tenant || tasks.length + runningCount === 0) return [];
 
@@ -160,7 +161,10 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: Rea
     const row = { kind: "worker", name, processName, tasks, runningCount, startedAtMs: registeredAtMs } as const;
     if (!isLost) return [{ ...row, state: "ready" }];
 
-    const lost = { ...row, state: "lost", lostAtMs: seenAtMs };
+    const lost = {
+      ...row,
+      ...(hasDied(engine.state, worker) ? { state: "lost", lostAtMs: seenAtMs } : { state: "unresponsive" }),
+    };
     const isNeeded = seenAtMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
     if (isNeeded) return [{ ...lost, unresponsiveSinceMs: seenAtMs }];
     return missingIds.has(name) ? [lost] : [];

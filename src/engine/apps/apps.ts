@@ -22,12 +22,12 @@ import { attemptAgeMs } from "../execution/lease-table.ts";
 import { type App, unresponsiveAfterChecks } from "./app.ts";
 import { AppLeases, type AppLeasesDeps } from "./app-leases.ts";
 import { AppLiveness, type ProcessProbe } from "./app-liveness.ts";
-import { AppLosses } from "./app-losses.ts";
+import { AppLosses, type AppLossesDeps } from "./app-losses.ts";
 import { FromApp, type Message, parseIntegerField, ToApp } from "./app-protocol.ts";
 import { AppRegistry, type AppRegistryDeps } from "./app-registry.ts";
 import { type AppLink, AppSession } from "./app-session.ts";
 
-export interface AppsDeps extends AppRegistryDeps, AppLeasesDeps {
+export interface AppsDeps extends AppRegistryDeps, AppLeasesDeps, Pick<AppLossesDeps, "isReplicated" | "isStopping"> {
   readonly probe: ProcessProbe;
 }
 

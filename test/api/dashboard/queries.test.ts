@@ -129,7 +129,8 @@ test.slow("an error that happens every day still counts as a failure", async () 
 test("lists a lost worker until another worker handles its task, and for at least an hour", async () => {
   const shop = new Shop();
   const work = new EngineWorkApi(shop.rig.engine, 30_000);
-  const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
+  const register = (id: string) =>
+    shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"], process: `${id}@host:1` }));
   await register("worker-2");
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
@@ -146,6 +147,23 @@ test("lists a lost worker until another worker handles its task, and for at leas
   work.close();
 });
 
+test("a worker that can't say that it's shutting down, as Python's can't, is never called lost", async () => {
+  const shop = new Shop();
+  const work = new EngineWorkApi(shop.rig.engine, 30_000);
+  const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
+  const describe = async () => {
+    const { processes, losses } = await shop.query("process.list");
+    return [processes.flatMap(({ kind, name, state }) => (kind === "worker" ? `${name} ${state}` : [])), losses];
+  };
+
+  await register("old");
+  await shop.rig.clock.advance("5m");
+  assert.equal(await describe(), [["old unresponsive"], []]);
+  await register("new");
+  assert.equal(await describe(), [["new ready"], []]);
+  work.close();
+});
+
 test("counts unresponsive processes beyond the ones that are listed", async () => {
   const shop = new Shop();
   const work = new EngineWorkApi(shop.rig.engine, 30_000);
@@ -156,7 +174,7 @@ test("counts unresponsive processes beyond the ones that are listed", async () =
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
   const { processes, processCount, countsByState } = await shop.query("process.list");
-  assert.equal([processes.length, processCount, countsByState], [200, 202, { ready: 1, lost: 201 }]);
+  assert.equal([processes.length, processCount, countsByState], [200, 202, { ready: 1, unresponsive: 201 }]);
   work.close();
 });
 
