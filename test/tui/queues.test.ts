@@ -153,6 +153,15 @@ test("scrolls through every page of jobs and back, ignoring stale responses", ()
   is(step("g"), jobAt(0, "waiting").id);
 });
 
+test("failed children that have since been dismissed open on the tab that has them", () => {
+  const list = listOf("dead");
+  const opened = { ...list, queue: list.queue && { ...list.queue, page: undefined, totals: undefined, opener: list } };
+  const { query, response } = jobsResponse(opened, 0) as Extract<TuiEvent, { kind: "jobs" }>;
+  const page = response.page && { ...response.page, totals: { dismissed: 3 } as typeof response.page.totals };
+  const shown = after(opened, { kind: "jobs", query, response: { ...response, ...(page && { page }) } });
+  is(subscriptionsFor(shown).jobs?.state, "dismissed");
+});
+
 test("arrows change the state and / changes the filter", () => {
   const jobsAfter = (...names: string[]) => subscriptionsFor(after(listOf("waiting"), ...keys(...names))).jobs;
   equal([jobsAfter("right")?.state, jobsAfter("left")?.state], ["running", "completed"]);
