@@ -1,6 +1,8 @@
 /** Counts by group, task, and error, and what a page or a count has to read. `indexes.test.ts` checks their answers. */
 
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mock } from "node:test";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers.ts";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import { Deadline } from "../../../src/api/shared/aggregates.ts";
@@ -8,6 +10,8 @@ import { internalsOf } from "../../../src/app/kron-internals.ts";
 import type { InputOf, ResponseOf } from "../../../src/contract/operations.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { SegmentFiles } from "../../../src/history/segment-files.ts";
+import type { Summary } from "../../../src/history/summary.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { search } from "../../support/inspect.ts";
@@ -142,6 +146,30 @@ test("a text search that's out of time ends its page among the waiting jobs, and
     Object.defineProperty(Deadline.prototype, "isExpired", isExpired);
     await kron.shutdown();
   }
+});
+
+test.slow("a count that's made while the history is being pruned doesn't outlast the pruning", async () => {
+  await using kron = await createTestKron({ history: { size: "256KB" } });
+  await kron.schedule("report", { every: "1m" }, () => randomBytes(8_000));
+
+  // The rows are recorded as pruned by now, but they're still there.
+  const { drop } = SegmentFiles.prototype;
+  const dropping = mock.method(SegmentFiles.prototype, "drop", async function (this: SegmentFiles, segment: Summary) {
+    await kron.jobs.count({ state: "completed" });
+    return drop.call(this, segment);
+  });
+  try {
+    while (dropping.mock.callCount() === 0) {
+      await kron.clock.advance("5m");
+      await kron.checkpoint();
+    }
+    await kron.checkpoint();
+  } finally {
+    dropping.mock.restore();
+  }
+
+  const { items } = await kron.jobs.list({ state: "completed", limit: 1_000 });
+  assert.equal(await kron.jobs.count({ state: "completed" }), items.length);
 });
 
 test.run();
