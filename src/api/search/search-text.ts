@@ -9,6 +9,8 @@
 import { isDate } from "node:util/types";
 
 const datePrefix = /^\d{4}-\d\d/;
+/** Bounds the work for each byte of a repetitive payload. */
+const maxFragmentLength = 32;
 
 /** Whether `word`, which must be lowercase, appears anywhere in `value`. */
 export function containsWord(value: unknown, word: string): boolean {
@@ -70,25 +72,46 @@ export function createBytePrefilter(words: readonly string[]): ((bytes: Uint8Arr
 
   const number = parts.find((part) => /^[1-9]\d{3,8}$/.test(part));
   const [longest] = parts.filter(isText).sort((a, b) => b.length - a.length);
-  const source = number === undefined ? longest && escapeBytes(Buffer.from(longest)) : numberPattern(Number(number));
-  if (source === undefined) return undefined;
-
-  const pattern = new RegExp(source, "i");
-  return ({ buffer, byteOffset, byteLength }) =>
-    pattern.test(Buffer.from(buffer, byteOffset, byteLength).toString("latin1"));
+  if (number !== undefined) return createNumberFinder(number);
+  return longest === undefined ? undefined : createTextFinder(longest);
 }
 
 function isText(part: string): boolean {
   return part.length >= 3 && Number.isNaN(Number(part)) && !["true", "false", "null"].includes(part);
 }
 
-/** Returns a pattern that matches the number as digits, or as a 16-, 32- or 64-bit MessagePack integer. */
-function numberPattern(number: number): string {
+/** Finds the number as digits, or as a 16-, 32- or 64-bit MessagePack integer. */
+function createNumberFinder(digits: string): (bytes: Uint8Array) => boolean {
   const word = Buffer.alloc(4);
-  word.writeUInt32BE(number);
-  return `${number}|${escapeBytes(word)}|\\xcd${escapeBytes(word.subarray(2))}`;
+  word.writeUInt32BE(Number(digits));
+  const encodings = [Buffer.from(digits), word, Buffer.of(0xcd, ...word.subarray(2))];
+
+  return ({ buffer, byteOffset, byteLength }) => {
+    const bytes = Buffer.from(buffer, byteOffset, byteLength);
+    return encodings.some((encoding) => bytes.includes(encoding));
+  };
 }
 
-function escapeBytes(bytes: Buffer): string {
-  return bytes.toString("hex").replace(/../g, "\\x$&");
+/**
+ * Finds ASCII text, ignoring case, with Horspool's algorithm ("Practical fast searching in strings", 1980). A regular
+ * expression would need a copy of the bytes as a string, which costs more than this whole search.
+ */
+function createTextFinder(text: string): (bytes: Uint8Array) => boolean {
+  const fragment = text.slice(0, maxFragmentLength);
+  const lower = Buffer.from(fragment.toLowerCase());
+  const upper = Buffer.from(fragment.toUpperCase());
+  const last = fragment.length - 1;
+
+  // How far the fragment can move, given the byte under its end.
+  const shifts = new Uint8Array(256).fill(fragment.length);
+  for (const letters of [lower, upper]) for (let at = 0; at < last; at++) shifts[letters[at] as number] = last - at;
+
+  return (bytes) => {
+    for (let end = last; end < bytes.length; end += shifts[bytes[end] as number] as number) {
+      let at = last;
+      for (let from = end; at >= 0 && (bytes[from] === lower[at] || bytes[from] === upper[at]); from--) at--;
+      if (at < 0) return true;
+    }
+    return false;
+  };
 }

@@ -12,6 +12,7 @@ import { SnoozeError } from "../../../src/index.ts";
 import { packCopy } from "../../../src/journal/format/codec.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { RigOptions } from "../../support/engine-rig.ts";
+import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -248,6 +249,16 @@ test("matches dates by prefix, bigints in full, and never binary data", () => {
   }
   for (const word of ["2025", "2025-04", "ids:2025-03", "471", "hidden"])
     assert.not.ok(containsWord(payload, word), word);
+});
+
+test("the prefilter finds text exactly where a string search would, in any case", () => {
+  const random = new Seeded(seedFromEnvironment());
+  const textOf = (length: number): string => Array.from({ length }, () => random.pick([..."abAB@`"])).join("");
+
+  for (let round = 0; round < 5_000; round++) {
+    const [word, text] = [textOf(random.int(3, 5)).toLowerCase(), textOf(random.int(0, 60))];
+    assert.is(createBytePrefilter([word])?.(Buffer.from(text)), text.toLowerCase().includes(word), `${word} ${text}`);
+  }
 });
 
 test("searches a payload that has many items under a long name", async () => {
