@@ -331,6 +331,7 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     "no childResults",
     "no timedOutSteps",
     "no restartedJobs",
+    "no holds",
     "no repairedTrees",
     "no cancelledTrees",
   ]);

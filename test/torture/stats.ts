@@ -42,6 +42,7 @@ export interface TortureStats {
   timedOutWaits: number;
   timedOutSteps: number;
   restartedJobs: number;
+  holds: number;
   /** Children whose result reached their parent. */
   childResults: number;
   repairedTrees: number;
@@ -81,6 +82,7 @@ export function emptyStats(): TortureStats {
     timedOutWaits: 0,
     timedOutSteps: 0,
     restartedJobs: 0,
+    holds: 0,
     childResults: 0,
     repairedTrees: 0,
     cancelledTrees: 0,
@@ -122,9 +124,9 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
     payloadFilesWritten: stats.payloadFilesWritten,
     payloadFilesDeleted: stats.payloadFilesDeleted,
   };
-  const { replayedSteps, signals, timedOutWaits, timedOutSteps, restartedJobs } = stats;
+  const { replayedSteps, signals, timedOutWaits, timedOutSteps, restartedJobs, holds } = stats;
   const { childResults, repairedTrees, cancelledTrees } = stats;
-  const rare = { timedOutSteps, restartedJobs, repairedTrees, cancelledTrees };
+  const rare = { timedOutSteps, restartedJobs, holds, repairedTrees, cancelledTrees };
   const workflows = { replayedSteps, signals, timedOutWaits, childResults, ...(isLong && rare) };
   const replicaCounts = {
     ...workflows,
@@ -188,6 +190,7 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   timedOutWaits: "waits that timed out",
   timedOutSteps: "steps that timed out",
   restartedJobs: "restarted jobs",
+  holds: "holds",
   childResults: "children",
   repairedTrees: "repaired trees",
   cancelledTrees: "cancelled trees",

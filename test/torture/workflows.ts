@@ -151,6 +151,7 @@ export class Workflows {
 
     // This attempt acts like a bad release.
     if (this.#random.chance(0.1) && isPast("intruder")) {
+      this.#report(jobId, { type: "intruding" });
       await sleep("intruder", 0);
       this.#report(jobId, { type: "intruded" });
     }
