@@ -207,6 +207,9 @@ test("only a definition can choose code or a URL", async () => {
   const others = ["health", "metrics", "runtime", "tenant", "within", "configure", "task", "queue", "signal"];
   const isExempt = (handle: object, method: string, option: string): boolean => {
     if ([...reads, ...lifecycle, ...others].includes(method)) return true;
+    // This only narrows a pause to one of the queue's tasks.
+    if (handlesByKind.queue.some((queue) => queue === handle))
+      return option === "task" && /^(pause|resume)$/.test(method);
     if (!owners.some((owner) => owner === handle)) return false;
 
     // These already take a task's name. SECURITY.md says that their options must come from the app.
