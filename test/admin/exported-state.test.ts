@@ -25,7 +25,7 @@ test("the state", () => {
     exported: `definitions timers runs dependencies pauses queues tokens retention syncMarks evictable tombstones
       tenantTasks recordCount historyCount`,
     leftOut: {
-      "It isn't replicated": "limits payloadFiles changes historySink isLeftOver",
+      "It isn't replicated": "limits payloadFiles changes historySink successCounts isLeftOver",
       "It describes the log": "format appliedIndex appliedTerm atMs",
       "It describes the source's processes": `workers requests sessions restarts lostNodes runningCount leasedCount
         runtimeId isRunning isUnsynced process`,

@@ -73,6 +73,7 @@ export async function countKept(
   const index = jobIndexOf(state);
   const evicted = evictedCountsOf(context);
   await runInSlices(index.refresh(engine));
+  if (matcher.states.includes("completed")) await evicted.adoptStored(clock);
   await runInSlices(evicted.refresh(engine));
 
   // These happen in one turn, so that no job moves from one to the other in between.

@@ -1,5 +1,6 @@
 /** The spans of history rows that `EvictedCounts` has counted for one state, and their totals. */
 
+import { queueKey } from "../../core/policy/queue.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import type { JobOwner } from "./job-index.ts";
 
@@ -43,6 +44,15 @@ export class SpanDraft {
 
   constructor(through: number) {
     this.through = through;
+  }
+
+  /** Adds an owner's jobs, and returns its cell. */
+  add({ task, tenant, isRecurring = false }: JobOwner, count: number): { seenCount: number } {
+    const key = queueKey(tenant, task ?? "") + (isRecurring ? "\n" : "");
+    const cell = getOrCreate(this.cells, key, () => ({ key, task, tenant, isRecurring, count: 0, seenCount: 0 }));
+    cell.count += count;
+    this.size += count;
+    return cell;
   }
 
   get isFull(): boolean {

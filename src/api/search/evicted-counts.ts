@@ -4,22 +4,23 @@
  * A tombstone doesn't know its tenant or task, and a recurring timer's job has none, so a job is counted from its row. The
  * counts are kept in *spans* of rows, with about a thousand jobs each. A span is forgotten when one of its jobs may have
  * been evicted, retried, removed, replaced, or pruned, or has expired. A count then only reads the gaps between the spans.
+ * After a start, the first spans of completed jobs come from the snapshot.
  */
 
 import { tenantOf } from "../../core/model/ids.ts";
 import { type FinishedRun, type HistorySource, retentionMsOf } from "../../core/model/runs/history.ts";
 import { type FinishedState, finishedStates } from "../../core/model/runs/outcome.ts";
-import { queueKey } from "../../core/policy/queue.ts";
 import { correctedMs } from "../../core/state/clock-corrections.ts";
 import type { State } from "../../core/state/state.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { getOrCreate } from "../../primitives/maps.ts";
+import type { Clock } from "../../ports.ts";
 import type { Steps } from "../../system/time-slice.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { CountedSpans, type RowSpan, SpanDraft } from "./counted-spans.ts";
 import { JobMatcher } from "./job-filter.ts";
 import { type AddCount, type JobOwner, type JobSelection, jobIndexOf } from "./job-index.ts";
+import { findStoredSpans } from "./stored-spans.ts";
 
 type Selection = Pick<JobSelection, "states" | "covers">;
 
@@ -36,6 +37,8 @@ export interface GapOptions {
 
 /** Even a call that's out of time reads this many batches, so that each one makes progress. */
 const minBatchCount = 16;
+/** Reading a row costs about as much as looking up this many timers' tombstones. */
+const lookupsPerRow = 4;
 
 const instances = new WeakMap<State, EvictedCounts>();
 
@@ -71,6 +74,7 @@ export class EvictedCounts {
     Pick<State, "clockCorrections"> & { ageMs: number };
   #checkedRecord: number;
   #hasNewRemovals = false;
+  #hasAdopted = false;
 
   constructor(state: State, history: HistorySource) {
     this.history = history;
@@ -85,17 +89,40 @@ export class EvictedCounts {
     };
   }
 
+  /** Starts from the stored counts of completed jobs, the first time it's called. Call `refresh` before the next `count`. */
+  async adoptStored(clock: Pick<Clock, "nowMs">): Promise<void> {
+    if (this.#hasAdopted) return;
+    // This finds out what has been pruned or lost.
+    await this.history.gaps();
+    if (this.#hasAdopted) return;
+    this.#hasAdopted = true;
+    this.#forgetOutdated();
+
+    const stored = findStoredSpans(this.#state, this.history.intactSuccesses(), this.history.retention.ageMs);
+    const jobCount = stored.reduce((sum, { draft }) => sum + draft.size, 0);
+    if (jobCount * lookupsPerRow <= this.#state.timers.size) return;
+
+    const spans = this.#spans.get("completed") as CountedSpans;
+    const changes = spans.watch();
+    for (const { draft, above } of stored) spans.add(draft, above, changes, clock.nowMs());
+    spans.unwatch(changes);
+    // Any timer may have taken one of their IDs.
+    this.#checkedRecord = 0;
+  }
+
   /** Forgets the jobs whose IDs a new timer has taken. Their tombstones stay, so nothing else would tell us. */
   *refresh(engine: Engine): Steps<void> {
     const { timers, tombstones, recordCount } = this.#state;
-    const hasJobs = tombstones.size > 0 && recordCount > this.#checkedRecord;
+    const fromRecord = this.#checkedRecord;
+    const hasJobs = tombstones.size > 0 && recordCount > fromRecord;
 
-    for (const timerIndex of hasJobs ? jobIndexOf(this.#state).findDefinedAfter(engine, this.#checkedRecord) : []) {
+    for (const timerIndex of hasJobs ? jobIndexOf(this.#state).findDefinedAfter(engine, fromRecord) : []) {
       const tombstone = tombstones.get(timers.ids.read(timerIndex));
       if (tombstone !== undefined) this.#forgetJob(tombstone);
       yield;
     }
-    this.#checkedRecord = Math.max(this.#checkedRecord, recordCount);
+    // `adoptStored` may have asked for more in the meantime.
+    if (this.#checkedRecord >= fromRecord) this.#checkedRecord = Math.max(this.#checkedRecord, recordCount);
   }
 
   /** Reports the selected jobs that are in a span. To be exact, finish `refresh` in the same turn. */
@@ -178,23 +205,12 @@ export class EvictedCounts {
 
   #addRow(draft: SpanDraft, row: FinishedRun, wasSeen: boolean): void {
     const { task, isOneShot, finishedAtMs, outcome, ownAgeMs } = row;
-    const tenant = tenantOf(row.timerId);
-    const key = queueKey(tenant, task ?? "") + (isOneShot ? "" : "\n");
-    const cell = getOrCreate(draft.cells, key, () => ({
-      key,
-      task,
-      tenant,
-      isRecurring: !isOneShot,
-      count: 0,
-      seenCount: 0,
-    }));
-    cell.count += 1;
+    const cell = draft.add({ task, tenant: tenantOf(row.timerId), isRecurring: !isOneShot }, 1);
     cell.seenCount += Number(wasSeen);
 
     const latestMs = Math.max(finishedAtMs, correctedMs(this.#state.clockCorrections, finishedAtMs));
     const keptMs = retentionMsOf(outcome === "SUCCEEDED", ownAgeMs, this.history.retention.ageMs);
     draft.keptThroughMs = Math.min(draft.keptThroughMs, latestMs + keptMs);
-    draft.size += 1;
   }
 
   #forgetJob(tombstone: Tombstone): void {

@@ -107,15 +107,20 @@ class Lab {
     dismiss: () => this.#call("job.change", { action: "dismiss", ids: this.#someIds("dead"), tenant: "" }),
     remove: () => this.#call("job.change", { action: "remove", ids: this.#someIds(), tenant: "" }),
     removeTimerJobs: () => this.#kron.jobs.removeMany({ timer: `timer-${this.#random.int(1, 5)}`, state: "completed" }),
-    evict: () => {
+    evict: (chance = 0.8) => {
       const { state, logWriter } = this.#context.engine;
-      const chosen = [...state.evictable.keys()].filter((at) => state.isEnqueued(at) && this.#random.chance(0.8));
+      const chosen = [...state.evictable.keys()].filter((at) => state.isEnqueued(at) && this.#random.chance(chance));
       return logWriter.submit([Kind.TIMERS_EVICTED, chosen.map((timerIndex) => state.timers.reference(timerIndex))]);
     },
     wait: () => this.clock.advance(this.#random.int(1, 8) * 60_000),
     setClockBack: async () => this.clock.stepWallClock("-2m"),
     checkpoint: () => this.#kron.checkpoint(),
     restart: () => this.stop().then(() => this.start()),
+    // The snapshot's counts only apply to rows whose jobs have all left memory.
+    evictAndRestart: async (): Promise<void> => {
+      await this.changes.evict(1);
+      await this.changes.restart();
+    },
     defineTask: async () => void this.#context.engine.taskDefaults.set("idle", { priority: this.#random.int(0, 3) }),
   };
 
@@ -273,7 +278,7 @@ async function runSequence(seed: number, stepCount: number, format?: number): Pr
   if (format !== undefined) loadDirectory(join(usedStatesPath, `format-${format}`, "directory"), dataDir);
 
   const lab = new Lab(random, dataDir);
-  const names = [...Object.keys(lab.changes), "enqueue", "enqueue", "evict", "evict", "wait"];
+  const names = [...Object.keys(lab.changes), "enqueue", "enqueue", "evict", "evict", "evictAndRestart", "wait"];
   const steps: string[] = [];
   await lab.start();
   try {

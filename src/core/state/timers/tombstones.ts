@@ -21,7 +21,7 @@
  */
 
 import { keyedHash, stableHash } from "../../../primitives/hash.ts";
-import { type FinishedState, finishedStateOf, outcomeCode, Status } from "../../model/runs/outcome.ts";
+import { type FinishedState, finishedStateOf, outcomeCode, Status, statusAfter } from "../../model/runs/outcome.ts";
 import { exportReservations, parseReservations } from "./exported-reservations.ts";
 import {
   hasEnded,
@@ -101,6 +101,8 @@ export interface TombstoneChanges {
 const rowsPerGroup = 4_096;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
+const successCode = outcomeCode("SUCCEEDED");
+const completedStatus = statusAfter("SUCCEEDED");
 const batchSize = 64;
 /**
  * Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch
@@ -377,6 +379,28 @@ export class Tombstones {
     part.update(at, successor);
     this.#count(successor, 1);
     return true;
+  }
+
+  /**
+   * Counts the one-time jobs that completed with a success, by which range of `rowsPerRange` rows has that row. Also
+   * returns the last row that any removal may hide. Scans the whole table.
+   */
+  countByRange(rowsPerRange: number): { completedCounts: readonly number[]; lastRemovalRow: number } {
+    const completedCounts: number[] = [];
+    let lastRemovalRow = 0;
+
+    for (const part of this.#parts) {
+      for (let at = 0; part !== undefined && at < part.length; at += entryBytes) {
+        const entry = part.read(at);
+        if (entry.isReservation) continue;
+        if (isRemoval(entry)) lastRemovalRow = Math.max(lastRemovalRow, entry.lastRow);
+        if (entry.rowCount === 0 || entry.lastOutcome !== successCode || entry.status !== completedStatus) continue;
+
+        const number = Math.floor((entry.lastRow - 1) / rowsPerRange);
+        completedCounts[number] = (completedCounts[number] ?? 0) + 1;
+      }
+    }
+    return { completedCounts, lastRemovalRow };
   }
 
   /** Returns every non-empty part, in order. */

@@ -1,0 +1,41 @@
+/** Turns the counts that snapshots carry (see `success-counts.ts`) into spans of completed jobs, where that's exact. */
+
+import { retentionMsOf } from "../../core/model/runs/history.ts";
+import type { State } from "../../core/state/state.ts";
+import { type OwnerSuccesses, rowsPerRange, type SuccessRange } from "../../core/state/success-counts.ts";
+import { SpanDraft } from "./counted-spans.ts";
+
+export interface StoredSpan {
+  readonly draft: SpanDraft;
+  readonly above: number;
+}
+
+/**
+ * Returns a span for each range in which every success is an evicted job. A tombstone names one row, and no two name the
+ * same one, so that's the case for one-time jobs when there are as many tombstones as rows. The caller still has to rule
+ * out the jobs whose IDs a new timer has taken. `ageMs` is the scheduler's `history.age`.
+ */
+export function findStoredSpans(
+  { tombstones, historyCount }: State,
+  ranges: readonly SuccessRange[],
+  ageMs: number,
+): StoredSpan[] {
+  if (ranges.length === 0) return [];
+  const { completedCounts, lastRemovalRow } = tombstones.countByRange(rowsPerRange);
+
+  const isExact = ({ above, through, oneTimeCount, owners }: SuccessRange): boolean =>
+    (through % rowsPerRange === 0 || through === historyCount) &&
+    oneTimeCount === (completedCounts[above / rowsPerRange] ?? 0) &&
+    (lastRemovalRow <= above || !owners.some(isRecurring));
+
+  return ranges.filter(isExact).map(({ above, through, oldestMs, ownKeptThroughMs, owners }) => {
+    const draft = new SpanDraft(through);
+    draft.keptThroughMs = Math.min(ownKeptThroughMs, oldestMs + retentionMsOf(true, undefined, ageMs));
+    for (const owner of owners) draft.add({ ...owner, isRecurring: isRecurring(owner) }, owner.count);
+    return { draft, above };
+  });
+}
+
+function isRecurring({ series }: OwnerSuccesses): boolean {
+  return series !== "jobs";
+}
