@@ -7,7 +7,7 @@ import { type ClusterView, type NodeView, nodeLabel } from "../../src/core/views
 import { formatClockSkew, formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, formatList, sentences } from "../../src/text/prose.ts";
 import { formatProcessState, isDown } from "../causes.ts";
-import { Icon, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
+import { Icon, type ScreenView, Section, Time, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { currentRoute } from "../route.ts";
@@ -44,55 +44,49 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
   return (
     <>
       <Title name="Processes" description={description} />
-      <StableList rows={processes} keyOf={keyOf}>
-        {(shown) =>
-          shown.length > 0 && (
-            <table class="fixed" aria-label="Processes">
-              <thead>
-                <tr>
-                  <th>Process</th>
-                  <th class="medium">Kind</th>
-                  <th>State</th>
-                  <th class="medium">Tasks</th>
-                  <th class="wide">Started</th>
-                  <th class="right slim">Running</th>
-                </tr>
-              </thead>
-              <tbody>
-                {shown.map((process) => (
-                  <tr key={keyOf(process)}>
-                    <td>
-                      <div class="named">
-                        <Icon name={isDown(process) ? "waiting" : "none"} />
-                        <b class="truncate" title={process.name}>
-                          {process.name}
-                        </b>
-                      </div>
-                    </td>
-                    <td class="medium soft">
-                      {kindLabels[process.kind]}
-                      {process.processName !== undefined && <span class="faint">, {process.processName}</span>}
-                      {process.pid !== undefined && !process.name.includes(String(process.pid)) && (
-                        <span class="faint">, PID {process.pid}</span>
-                      )}
-                    </td>
-                    <td class={isDown(process) ? "warn" : "soft"}>
-                      {isUnknown && !isDown(process) ? "unknown" : formatProcessState(process, times)}
-                    </td>
-                    <td class="medium soft truncate" title={process.tasks.join(", ")}>
-                      {process.tasks.join(", ")}
-                    </td>
-                    <td class="wide soft">
-                      {process.startedAtMs !== undefined && <Time atMs={process.startedAtMs} />}
-                    </td>
-                    <td class="right">{formatCount(process.runningCount)}</td>
-                  </tr>
-                ))}
-              </tbody>
-            </table>
-          )
-        }
-      </StableList>
+      {processes.length > 0 && (
+        <table class="fixed" aria-label="Processes">
+          <thead>
+            <tr>
+              <th>Process</th>
+              <th class="medium">Kind</th>
+              <th>State</th>
+              <th class="medium">Tasks</th>
+              <th class="wide">Started</th>
+              <th class="right slim">Running</th>
+            </tr>
+          </thead>
+          <tbody>
+            {processes.map((process) => (
+              <tr key={keyOf(process)}>
+                <td>
+                  <div class="named">
+                    <Icon name={isDown(process) ? "waiting" : "none"} />
+                    <b class="truncate" title={process.name}>
+                      {process.name}
+                    </b>
+                  </div>
+                </td>
+                <td class="medium soft">
+                  {kindLabels[process.kind]}
+                  {process.processName !== undefined && <span class="faint">, {process.processName}</span>}
+                  {process.pid !== undefined && !process.name.includes(String(process.pid)) && (
+                    <span class="faint">, PID {process.pid}</span>
+                  )}
+                </td>
+                <td class={isDown(process) ? "warn" : "soft"}>
+                  {isUnknown && !isDown(process) ? "unknown" : formatProcessState(process, times)}
+                </td>
+                <td class="medium soft truncate" title={process.tasks.join(", ")}>
+                  {process.tasks.join(", ")}
+                </td>
+                <td class="wide soft">{process.startedAtMs !== undefined && <Time atMs={process.startedAtMs} />}</td>
+                <td class="right">{formatCount(process.runningCount)}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      )}
       {cluster !== undefined && <Nodes cluster={cluster} />}
       <RecentChanges list={list} />
     </>

@@ -53,6 +53,7 @@ test("shows what the engine knows about each process, or that it doesn't know", 
 
     const second = await apps.start("second", { dataDir });
     await expectScreen("3 processes: 2 ready, 1 lost.");
+    await rig.page.getByRole("row", { name: "first" }).hover();
     second.kill("SIGSTOP");
     await expectScreen("3 processes: 1 ready, 2 lost.");
 

@@ -4,6 +4,7 @@ import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { KronOptions } from "../../src/index.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { Stores } from "../postgres/stores.ts";
 import { freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -82,6 +83,21 @@ test("rows that are gone leave a list that's under the pointer", async (rig) => 
   await kron.jobs.cancel("b");
   await rig.link("waiting 2").waitFor();
   assert.equal(await rig.page.locator("tbody b").allInnerTexts(), ["a", "c"]);
+});
+
+test("the Overview resumes a task whose pause was forgotten", async (rig) => {
+  const clock = new VirtualClock();
+  await using app = new DashboardApp({ ...onFiles(), clock });
+  const media = app.kron.queue("media", { concurrency: 1 });
+  app.kron.task("transcode", { queue: "media" }, noop);
+  await app.start();
+  await media.pause({ task: "transcode" });
+  await clock.advance("2h");
+
+  await rig.open(app.urlOf("overview"));
+  await rig.button("Resume task…").click();
+  await rig.confirm("Resume task");
+  assert.is((await media.status()).pausedTasks, undefined);
 });
 
 test("a typo in Search keeps the page, and dismissed jobs can be found", async (rig) => {
