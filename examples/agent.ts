@@ -4,7 +4,7 @@
  */
 
 import type { Kron, RunContext } from "kron-scheduler";
-import type { Work } from "./shop.ts";
+import type { Work } from "./work.ts";
 
 interface Ticket {
   readonly question: string;

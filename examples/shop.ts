@@ -4,9 +4,7 @@
 
 import { batch, type Kron, NonRetriableError, type RunContext } from "kron-scheduler";
 import { defineAgent } from "./agent.ts";
-
-/** Stands in for real work that takes `ms` milliseconds. */
-export type Work = (ms: number, signal: AbortSignal) => Promise<unknown>;
+import type { Work } from "./work.ts";
 
 interface Order {
   readonly number: number;
