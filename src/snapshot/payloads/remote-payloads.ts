@@ -3,6 +3,7 @@
  * used stay in memory. Nothing is written to disk.
  */
 
+import { maxScans } from "../../core/state/timers/large-payloads.ts";
 import {
   type Location,
   maxFetchBytes,
@@ -10,6 +11,7 @@ import {
   type RemoteFiles,
 } from "../../core/state/timers/payload-files.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
+import { getOrCreate } from "../../primitives/maps.ts";
 
 /** Leaves room for what has been read ahead, what's on its way, and what's waiting for the log. */
 const maxCachedBytes = 4 * maxReadAheadBytes;
@@ -28,6 +30,9 @@ interface Batch {
   bytes: number;
 }
 
+/** What one statement of a scan has read ahead, by file and position. */
+type ScanWindow = Map<number, Map<number, Uint8Array>>;
+
 /** Fetches and caches values. It doesn't check them. */
 export class RemotePayloads {
   readonly #remote: RemoteFiles;
@@ -35,6 +40,11 @@ export class RemotePayloads {
   /** Least recently used first. */
   readonly #cache = new ChurnMap<string, Uint8Array>();
   readonly #pending = new ChurnMap<string, Batch>();
+  /**
+   * Newest first. A scan reads each value once, so caching those would only push out the ones that jobs are about to
+   * need, and keep the garbage collector busy. Nobody can count on them staying, so `has` ignores them.
+   */
+  #windows: ScanWindow[] = [];
   #cachedBytes = 0;
   #pendingBytes = 0;
   /** The newest batch, until it's sent. */
@@ -62,6 +72,12 @@ export class RemotePayloads {
 
   /** Returns a cached value, and marks it as used. */
   get(location: Location): Uint8Array | undefined {
+    for (const window of this.#windows) {
+      const scanned = window.get(location.file)?.get(location.position);
+      // A driver's `Buffer` has a `slice` that doesn't copy.
+      if (scanned !== undefined) return new Uint8Array(scanned.buffer, scanned.byteOffset, scanned.length);
+    }
+
     const bytes = this.#cache.get(keyOf(location));
     if (bytes !== undefined) this.#keep(location, bytes);
     return bytes;
@@ -81,7 +97,7 @@ export class RemotePayloads {
     return this.#open.done;
   }
 
-  /** Returns the first value, and caches them all. */
+  /** Returns and caches the first value. The others are what a scan will read next. */
   fetchBlocking(locations: readonly Location[]): Uint8Array {
     const [first] = locations as [Location];
     let values: (Uint8Array | undefined)[];
@@ -90,7 +106,8 @@ export class RemotePayloads {
     } catch (error) {
       throw this.#faults.unreadable(first, error);
     }
-    this.#keepAll(locations, values);
+    this.#keepAll([first], values);
+    if (locations.length > 1) this.#windows = [windowOf(locations, values), ...this.#windows.slice(0, maxScans - 1)];
     return new Uint8Array(values[0] as Uint8Array);
   }
 
@@ -140,6 +157,15 @@ export class RemotePayloads {
     this.#cachedBytes -= this.#cache.get(key)?.length ?? 0;
     this.#cache.delete(key);
   }
+}
+
+function windowOf(locations: readonly Location[], values: readonly (Uint8Array | undefined)[]): ScanWindow {
+  const window: ScanWindow = new Map();
+  for (const [at, { file, position }] of locations.entries()) {
+    const bytes = values[at];
+    if (bytes !== undefined) getOrCreate(window, file, () => new Map<number, Uint8Array>()).set(position, bytes);
+  }
+  return window;
 }
 
 function keyOf({ file, position }: Location): string {
