@@ -93,6 +93,9 @@ export async function mcp(
   const targets = [...applicationTargets, ...allow.map((kind) => parseChoice(kind, "--allow", builtInTargets))];
   const exposedTools = methodNames.flatMap((name) => exposeOperation(name, allowChanges, targets) ?? []);
 
+  // No result is ever printed, so a call's progress would go on for as long as the session.
+  context.output.progress.end();
+
   // Serialize changes, since only one offline change can hold the directory lock.
   let lastChange: Promise<unknown> = Promise.resolve();
   const call = (name: string, args: unknown, signal: AbortSignal): Promise<CallToolResult> => {
