@@ -10,6 +10,7 @@ import { rowsPerRange } from "../../../src/core/state/success-counts.ts";
 import { Kron } from "../../../src/kron.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
+import { Seeded } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { scanEveryJob } from "./plain-scan.ts";
 
@@ -131,6 +132,21 @@ test("jobs that have expired aren't counted", () =>
     await app.restart({ age: "1h" });
     assert.equal((await app.check()).count, 5);
   }, 10));
+
+test.slow("a timer's jobs that have been pruned aren't counted", () =>
+  withHistory(async (app) => {
+    await app.restart({ size: "256KB" });
+    const random = new Seeded(1);
+    app.kron.task("report", () => Array.from({ length: 800 }, () => random.int(0, 2 ** 30).toString(16)).join(""));
+    await app.kron.schedule("report", { every: "1m", task: "report" });
+    await app.clock.advance("100m");
+    await app.kron.checkpoint();
+
+    await app.restart({ size: "256KB" });
+    await app.kron.checkpoint();
+    assert.ok((await app.check()).count < 110);
+  }, 10),
+);
 
 test("jobs whose rows are missing aren't counted", () =>
   withHistory(async (app) => {
