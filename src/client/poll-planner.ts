@@ -21,6 +21,7 @@ export interface WorkerLoad {
   readonly prefetchedCount: number;
   /** Whether reports are about to be sent. */
   readonly isReporting: boolean;
+  readonly hasPrefetchSession: boolean;
 }
 
 /** With two, the server always has the next one queued. */
@@ -53,9 +54,10 @@ export class PollPlanner {
     this.#inFlight.delete(poll);
   }
 
-  #plan({ idleCount, prefetchedCount, isReporting }: WorkerLoad): PlannedPoll | undefined {
+  #plan({ idleCount, prefetchedCount, isReporting, hasPrefetchSession }: WorkerLoad): PlannedPoll | undefined {
     // If the next job needs a free slot, these bring nothing, so the worker soon runs out and sets some aside.
-    if (prefetchedCount > 0 || this.has("prefetch")) return isReporting ? { kind: "prefetch", max: 0 } : undefined;
+    if (prefetchedCount > 0 || this.has("prefetch"))
+      return isReporting && hasPrefetchSession ? { kind: "prefetch", max: 0 } : undefined;
 
     const { requestedCount } = this;
     const max = Math.min(maxRunsPerPoll, idleCount - requestedCount);
