@@ -4,7 +4,7 @@ import { executeOperation } from "../../../src/api/handlers.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { maxPrefetchWaitMs } from "../../../src/attempts/prefetched-jobs.ts";
 import type { Claim, ClaimRequest, Report } from "../../../src/contract/work-api.ts";
-import { Kind } from "../../../src/core/model/record.ts";
+import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { maxPrefetchBytes, recallTimeoutMs } from "../../../src/engine/scheduling/prefetch.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
@@ -210,6 +210,30 @@ test("a job's wait doesn't count toward its timeout or its duration, but its han
     ["SUCCEEDED 49", "DEAD 50"],
   );
   assert.ok(rig.store.entries().some(([, ...records]) => records.some(([kind]) => kind === Kind.RUN_TIMED_OUT)));
+});
+
+test("a worker's crash doesn't time out the jobs that it never started", async () => {
+  const { rig, work, prefetch, report } = await setUp({ job: { timeout: "5s", retry: { maxAttempts: 1 } } });
+  const [started] = await prefetch();
+  await work.api.heartbeat("w", null, [], [started?.runId ?? ""]);
+  await rig.clock.advance("5m");
+
+  await report(await work.claim("w", { max: jobCount }), { outcome: "succeeded" });
+  const outcomesOf = (id: string) => rig.history(id).map(({ outcome }) => outcome);
+  assert.deepEqual([outcomesOf("job-0"), outcomesOf("job-1")], [["DEAD"], ["SUCCEEDED"]]);
+  assertLogVerifies(rig.store.entries());
+});
+
+test("without a duration, a failure is only a timeout if the worker says so", async () => {
+  const { rig, prefetch, report } = await setUp({ job: { timeout: 50 } });
+  const claims = await prefetch();
+  await rig.clock.advance(maxPrefetchWaitMs);
+  const lastKind = () => (rig.store.entries().at(-1)?.at(-1) as LogRecord | undefined)?.[0];
+
+  await report(claims.slice(0, 1), { outcome: "failed", error: { message: "boom" } });
+  assert.equal(lastKind(), Kind.RUN_FAILED);
+  await report(claims.slice(1, 2), { outcome: "failed", error: { message: "late", code: "KRON_RUN_TIMEOUT" } });
+  assert.equal(lastKind(), Kind.RUN_TIMED_OUT);
 });
 
 test("a repeated response has the same jobs, but none is prefetched", async () => {
