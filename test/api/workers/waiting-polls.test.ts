@@ -96,6 +96,31 @@ test("the job goes back to its queue if the worker disconnects during the write"
   assert.is((await work.claimOne("other")).attempt, 1);
 });
 
+test("the job of a worker that dies without disconnecting goes to another when its lease expires", async () => {
+  const { rig, work, wait, enqueue } = await setUp();
+  void wait();
+  await rig.clock.settle();
+  await rig.settle(enqueue("a", { retry: { maxAttempts: 1 } }));
+  assert.equal(await work.claim("other"), []);
+
+  await rig.clock.advance("5m");
+  assert.equal(await work.succeed("other", await work.claimOne("other")), ["ok"]);
+  assertLogVerifies(rig.store.entries());
+});
+
+test("a resent enqueue doesn't hand its job to the next poll", async () => {
+  const { rig, wait, enqueue } = await setUp();
+  const polls = [wait(), wait({ requestId: "next" })];
+  await rig.clock.settle();
+  await rig.settle(Promise.all([enqueue("a"), enqueue("a")]));
+  await rig.settle(enqueue("a"));
+  await rig.settle(enqueue("b"));
+
+  const jobIds = (await Promise.all(polls)).map((claims) => claims.map(({ jobId }) => jobId));
+  assert.equal(jobIds, [["a"], ["b"]]);
+  assert.equal(checkState(rig.engine.state), []);
+});
+
 test("a poll doesn't get a job that's delayed, or another task's or tenant's", async () => {
   const { rig, wait, enqueue, lastEntry } = await setUp();
   const polls = [wait({ tasks: ["print"] }), wait({ tenant: "acme" }, "theirs")];

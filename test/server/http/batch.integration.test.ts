@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { request } from "node:http";
 import { maxBatchBodyBytes, maxCallsPerBatch } from "../../../src/contract/batch.ts";
 import { deferred } from "../../../src/system/waiting.ts";
+import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 import { byName, type HttpRig, type RigOptions, startRig } from "./http-rig.ts";
 
@@ -91,7 +92,8 @@ test("a token that's revoked while the body is on its way makes no call", () => 
     return byName.authenticate(isRevoked ? undefined : header);
   };
 
-  return withRig({ authenticator: { authenticate } }, async (rig) => {
+  // The clock stands still, so the check can't be one that was due anyway.
+  return withRig({ authenticator: { authenticate }, clock: new VirtualClock() }, async (rig) => {
     const headers = { authorization: "Bearer operator", "content-type": "application/json" };
     const outgoing = request({ port: rig.port, method: "POST", path: "/v1/batch", headers, agent: false });
     outgoing.flushHeaders();
