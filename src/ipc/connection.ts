@@ -2,9 +2,6 @@
  * Binds a session to a socket. Output is flushed at the end of each event loop iteration, with one write in flight at a
  * time, and anything added during a write goes out with the next one. Also drives the session's timer and tears both
  * down.
- *
- * During a long iteration, output also goes out early. Otherwise, two processes that feed each other would take turns,
- * each idle while the other works through a whole batch.
  */
 
 import type { Duplex } from "node:stream";
@@ -14,8 +11,6 @@ import type { Session } from "./session.ts";
 
 /** Larger output is written in pieces, because a completed write is our only sign that the peer is still reading. */
 const maxWriteBytes = 256 * 1024;
-/** How long output may wait for the end of the iteration while more is being added. */
-export const maxHoldMs = 0.25;
 /** Once the session has ended, how long the peer has to accept each piece of the remaining output. */
 const stallTimeoutMs = 30_000;
 
@@ -39,8 +34,7 @@ export class Connection {
   readonly #session: Session;
   readonly #options: ConnectionOptions;
   readonly #flushNow = (): void => this.#flush();
-  /** When the output that's waiting for a flush was added. Undefined if no flush is scheduled. */
-  #heldSinceMs: number | undefined;
+  #isFlushing = false;
   #isWriting = false;
   #isClosing = false;
   #isPaused = false;
@@ -95,31 +89,13 @@ export class Connection {
 
   #wake(): void {
     this.#arm();
-    if (this.#isWriting || this.#isClosed) return;
-
-    const nowMs = this.#options.clock.monotonicMs();
-    if (this.#heldSinceMs === undefined) {
-      this.#heldSinceMs = nowMs;
-      atEndOfTurn(this.#flushNow);
-    } else if (nowMs - this.#heldSinceMs >= maxHoldMs) {
-      this.#heldSinceMs = nowMs;
-      this.#writeEarly();
-    }
-  }
-
-  /** This is called from inside the session, so it must not call back into it. A peer that's behind gets nothing early. */
-  #writeEarly(): void {
-    if (this.#socket.writableLength > 0 || this.#session.queuedBytes > maxWriteBytes) return;
-
-    const bytes = this.#session.takeOutputCopy();
-    if (bytes === undefined) return;
-    this.#socket.write(bytes, () => {
-      if (!this.#isWriting) this.#onWritten();
-    });
+    if (this.#isFlushing || this.#isWriting || this.#isClosed) return;
+    this.#isFlushing = true;
+    atEndOfTurn(this.#flushNow);
   }
 
   #flush(): void {
-    this.#heldSinceMs = undefined;
+    this.#isFlushing = false;
     if (this.#isWriting || this.#isClosed) return;
 
     const bytes = this.#session.takeOutput();
@@ -153,7 +129,7 @@ export class Connection {
 
     if (this.#isPaused && session.wantsInput) session.resume();
     this.#syncWithSession();
-    if (session.queuedBytes > 0 || session.isEnded) this.#wake();
+    this.#wake();
   }
 
   /** Called once all output is sent. Half-closes the socket and briefly waits for the peer to close its side. */

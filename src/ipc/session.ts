@@ -96,14 +96,6 @@ export abstract class Session {
     return this.writer.take();
   }
 
-  /** Like `takeOutput`, but the bytes no longer count as queued, so it can be called again right away. */
-  takeOutputCopy(): Uint8Array | undefined {
-    const bytes = this.writer.take();
-    const copy = bytes && Buffer.from(bytes);
-    this.writer.release();
-    return copy;
-  }
-
   /** Call once the output has been written to the socket. */
   sent(): void {
     this.writer.release();
