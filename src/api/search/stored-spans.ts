@@ -1,8 +1,9 @@
 /** Turns the counts that snapshots carry (see `success-counts.ts`) into spans of completed jobs, where that's exact. */
 
 import { retentionMsOf } from "../../core/model/runs/history.ts";
+import type { OwnerSuccesses, SuccessRange } from "../../core/model/runs/success-range.ts";
 import type { State } from "../../core/state/state.ts";
-import { type OwnerSuccesses, rowsPerRange, type SuccessRange } from "../../core/state/success-counts.ts";
+import { rowsPerRange } from "../../core/state/success-counts.ts";
 import { SpanDraft } from "./counted-spans.ts";
 
 export interface StoredSpan {

@@ -8,34 +8,13 @@
 import { getOrCreate } from "../../primitives/maps.ts";
 import type { Tenant } from "../model/ids.ts";
 import { retentionMsOf } from "../model/runs/history.ts";
+import type { OwnerSuccesses, SuccessRange } from "../model/runs/success-range.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import { isOneShot } from "../plan/recurrence.ts";
 
 /** Each range starts after a multiple of this. */
 export const rowsPerRange = 4_096;
 /** Every checkpoint writes all the counts, so beyond this many, the oldest ranges go. */
 export const maxOwnerCounts = 20_000;
-
-export interface OwnerSuccesses {
-  readonly tenant: Tenant;
-  readonly task: string | undefined;
-  /** The history series that has the rows. */
-  readonly series: string;
-  count: number;
-}
-
-/** The successes among the rows in (above, through]. */
-export interface SuccessRange {
-  readonly above: number;
-  through: number;
-  /** Those of one-time timers. Unlike `owners`, it includes the notifications without a task, which lists leave out. */
-  oneTimeCount: number;
-  /** The earliest finish of those that follow the scheduler's `history.age`. */
-  oldestMs: number;
-  /** The last moment before one of the others expires. */
-  ownKeptThroughMs: number;
-  readonly owners: OwnerSuccesses[];
-}
 
 export class SuccessCounts {
   /** Oldest first. Only the last one changes. */
@@ -65,7 +44,8 @@ export class SuccessCounts {
     else range.oldestMs = Math.min(range.oldestMs, atMs);
 
     const task = target.kind === "task" ? target.task : undefined;
-    if (isOneShot(definition)) {
+    // That series has every success of a one-time timer, and no others.
+    if (series === "jobs") {
       range.oneTimeCount += 1;
       if (task === undefined && notification !== undefined) return;
     }
