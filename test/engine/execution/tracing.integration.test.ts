@@ -96,9 +96,10 @@ for (const place of ["inline", "in a module", "on a Worker"]) {
       .filter(({ name }) => name === "kron.run book")
       .map((span) => span.spanContext().spanId);
     const children = attempts().filter(({ name }) => name === "kron.run page");
+    // The second attempt only ends the first round.
     equal(
       children.map(({ links }) => parents.indexOf(links[0]?.context.spanId ?? "")),
-      [0, 0, 1, 2],
+      [0, 0, 2, 3],
     );
   });
 }
