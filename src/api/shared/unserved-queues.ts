@@ -15,8 +15,10 @@ export function findUnservedQueues({
   }
 
   const unserved = new Map<string, { readonly tenant: Tenant; readonly queue: string }>();
-  for (const { tenant, queues: declarations } of processes) {
+  for (const { tenant, queues: declarations, stoppedTasks } of processes) {
     for (const task of declarations.flatMap(([, tasks]) => tasks)) {
+      if (stoppedTasks?.has(task)) continue;
+
       const { name: queue } = queues.of(task, tenant);
       const isServed = handled.get(null)?.has(queue) || handled.get(tenant)?.has(queue);
       if (!isServed) unserved.set(queueKey(tenant, queue), { tenant, queue });
