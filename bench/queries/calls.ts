@@ -28,7 +28,7 @@ export const queryColumns = {
   backup: ms(upkeep, "`backup`"),
   restore: ms(upkeep, "`restore`"),
   startStall: ms(upkeep, "The longest stall in `start()`"),
-  redeclareStall: ms(upkeep, "In redeclaring the timers"),
+  redeclareStall: ms(upkeep, "In redeclaring 20,000 timers"),
   virtualDay: ms(upkeep, "A virtual day with 20 hourly timers"),
 } as const;
 

@@ -23,10 +23,12 @@ export async function timeLibraryCalls(
   await timeDashboard(samples, kron);
   await timeReads(samples, size, kron);
 
+  // An attached app can only have so many calls waiting.
+  const redeclaredCount = Math.min(size.timerCount, 20_000);
   const redeclare = (_: unknown, number: number) => kron.schedule(`digest:${number}`, timerOf(number));
   samples.set(
     "redeclareStall",
-    await longestStallMs(() => Promise.all(Array.from({ length: size.timerCount }, redeclare))),
+    await longestStallMs(() => Promise.all(Array.from({ length: redeclaredCount }, redeclare))),
   );
 
   const { jobs } = kron;
