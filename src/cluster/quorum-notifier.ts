@@ -4,7 +4,7 @@
  * that still has no quorum sends another.
  */
 
-import { matchesRule } from "../core/apply/apply-notifications.ts";
+import { matchesRule } from "../core/apply/alerts/apply-notifications.ts";
 import { type NotificationFacts, notificationPrefix } from "../core/model/notification.ts";
 import { encodePayload } from "../core/model/payload.ts";
 import { type NotifyRule, ruleFields } from "../core/model/record.ts";

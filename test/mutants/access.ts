@@ -53,7 +53,7 @@ export const access: readonly Mutant[] = [
   },
   {
     bug: "waiting payloads are passed to a more privileged target",
-    file: "src/core/apply/apply-timer.ts",
+    file: "src/core/apply/timers/apply-timer.ts",
     from: "!isPrivilegeChange(state.definitionOf(timerIndex).target.kind, target.kind)",
     to: "true",
     killedBy: ["api/timers/target-change", "a task timer can't become a command while a run has its own payload"],

@@ -2,7 +2,7 @@ import type { Mutant } from "./mutant.ts";
 
 const scan = "src/api/health/workload-scan.ts";
 const ahead = "src/api/health/wait-ahead.ts";
-const apply = "src/core/apply/apply-run.ts";
+const apply = "src/core/apply/runs/end-attempt.ts";
 const tests = "api/health/resumed-jobs.integration";
 
 /** Bugs in how the health checks judge jobs that wait or resume. */

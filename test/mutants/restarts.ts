@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 
-const applyFile = "src/core/apply/apply-restart.ts";
+const applyFile = "src/core/apply/steps/apply-restart.ts";
 const modelFile = "src/core/model/runs/restart.ts";
 const unit = "core/apply/apply-restart";
 const api = "engine/commands/restarts";
@@ -23,7 +23,7 @@ export const restarts: readonly Mutant[] = [
   },
   {
     bug: "restart: a move ends a wait",
-    file: "src/core/apply/apply-timer.ts",
+    file: "src/core/apply/timers/apply-timer.ts",
     from: "restart, isMove)",
     to: "restart)",
     killedBy: [unit, "lost a race"],
@@ -86,14 +86,14 @@ export const restarts: readonly Mutant[] = [
   },
   {
     bug: "restart: a timer's new payload gets the old one's steps",
-    file: "src/core/apply/apply-timer.ts",
+    file: "src/core/apply/timers/apply-timer.ts",
     from: "lendTimerPayload(state, timerIndex, payload)",
     to: "void 0",
     killedBy: [unit, "whatever its size"],
   },
   {
     bug: "restart: a timer's job never gets the new payload",
-    file: "src/core/apply/finish-run.ts",
+    file: "src/core/apply/runs/finish-run.ts",
     from: "if (isPayloadOnLoan)",
     to: "if (false)",
     killedBy: [unit, "without progress"],

@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
-const applyFile = "src/core/apply/apply-children.ts";
-const endFile = "src/core/apply/end-children.ts";
+const applyFile = "src/core/apply/steps/apply-children.ts";
+const endFile = "src/core/apply/steps/end-children.ts";
 const planFile = "src/core/plan/restart-plans.ts";
 const invokeFile = "src/api/children/invoke-children.ts";
 const retryFile = "src/api/children/retry-children.ts";
@@ -47,7 +47,7 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a rejected call still creates its jobs",
-    file: "src/core/apply/apply-timer.ts",
+    file: "src/core/apply/timers/apply-timer.ts",
     from: "record[0] === Kind.RUN_INVOKED",
     to: "false",
     killedBy: [unit, "stale, repeated"],
@@ -61,21 +61,21 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a save takes the room for outcomes",
-    file: "src/core/apply/apply-save.ts",
+    file: "src/core/apply/steps/apply-save.ts",
     from: "children && bytesToEnd(children[2].length)",
     to: "0",
     killedBy: [unit, "needs room"],
   },
   {
     bug: "tree: a wake-up is lost if it comes before the wait",
-    file: "src/core/apply/apply-steps.ts",
+    file: "src/core/apply/steps/apply-steps.ts",
     from: "return run.metadata?.children !== undefined",
     to: "return true",
     killedBy: [unit, "isn't lost"],
   },
   {
     bug: "tree: a promotion ends the wait",
-    file: "src/core/apply/apply-steps.ts",
+    file: "src/core/apply/steps/apply-steps.ts",
     from: "kind === EntryKind.CHILDREN) return []",
     to: "false) return []",
     killedBy: [unit, "promoted parent"],
@@ -89,13 +89,13 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a finished run's children carry on",
-    file: "src/core/apply/finish-run.ts",
+    file: "src/core/apply/runs/finish-run.ts",
     from: "endChildren(state, atMs, run)",
     killedBy: [unit, "abandons its unfinished"],
   },
   {
     bug: "tree: a restarted run's children carry on",
-    file: "src/core/apply/apply-restart.ts",
+    file: "src/core/apply/steps/apply-restart.ts",
     from: "endChildren(state, atMs, run)",
     killedBy: [unit, "abandons its unfinished"],
   },
@@ -121,13 +121,13 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a new job inherits a child's parent",
-    file: "src/core/apply/apply-timer.ts",
+    file: "src/core/apply/timers/apply-timer.ts",
     from: "disownChild({ state, atMs, timerIndex, applied })",
     killedBy: [unit, "takes a child's ID"],
   },
   {
     bug: "tree: a new request inherits a child's parent",
-    file: "src/core/apply/apply-timer.ts",
+    file: "src/core/apply/timers/apply-timer.ts",
     from: "disownChild(change)",
     killedBy: [unit, "takes a child's ID"],
   },
@@ -140,7 +140,7 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a retry that lost a race ships a refunded order",
-    file: "src/core/apply/apply-run.ts",
+    file: "src/core/apply/runs/trigger-run.ts",
     from: "isUnwantedChild(state, timerIndex)",
     to: "false",
     killedBy: [unit, "needs keepProgress"],
@@ -203,7 +203,7 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a restored child has no parent",
-    file: "src/core/apply/apply-eviction.ts",
+    file: "src/core/apply/timers/apply-eviction.ts",
     from: "timers.children.add(timerIndex, parentId)",
     killedBy: [api, "of any length"],
   },

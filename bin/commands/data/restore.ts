@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import { openBackup } from "../../../src/admin/backup.ts";
 import { restoreDirectory } from "../../../src/admin/restore.ts";
 import { restoreStore } from "../../../src/admin/restore-store.ts";
-import { hasAlerts } from "../../../src/core/apply/apply-alerts.ts";
+import { hasAlerts } from "../../../src/core/apply/alerts/apply-alerts.ts";
 import { needsMigration } from "../../../src/core/model/format.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { hex } from "../../../src/journal/format/base.ts";

@@ -1,4 +1,4 @@
-import { parentRunOf } from "../../core/apply/apply-children.ts";
+import { parentRunOf } from "../../core/apply/steps/apply-children.ts";
 import type { State } from "../../core/state/state.ts";
 import { isLostValue } from "../../core/values/encoded-value.ts";
 

@@ -1,6 +1,6 @@
 /** Counts the jobs that a cancellation would leave to die, for a dry run. */
 
-import { canFail } from "../../core/apply/apply-dependencies.ts";
+import { canFail } from "../../core/apply/timers/apply-dependencies.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 

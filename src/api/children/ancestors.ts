@@ -1,7 +1,7 @@
 /** Walks up a tree of jobs. */
 
-import { parentRunOf } from "../../core/apply/apply-children.ts";
-import { isCancelled } from "../../core/apply/apply-steps.ts";
+import { parentRunOf } from "../../core/apply/steps/apply-children.ts";
+import { isCancelled } from "../../core/apply/steps/apply-steps.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import type { State } from "../../core/state/state.ts";
 

@@ -1,7 +1,7 @@
 /** Says what retrying a parent would do about the children that failed it, by the rules that the retry follows. */
 
 import type { FailedCall } from "../../contract/results/job-views.ts";
-import { childIndexOf } from "../../core/apply/end-children.ts";
+import { childIndexOf } from "../../core/apply/steps/end-children.ts";
 import { childrenOf, isCompleted } from "../../core/model/runs/children.ts";
 import { decodeLedger, EntryKind, findEntry } from "../../core/model/runs/ledger.ts";
 import { isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";

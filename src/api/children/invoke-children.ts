@@ -3,7 +3,7 @@
 import { parseTraceparent } from "../../attempts/tracing.ts";
 import type { InputOf, OutputOf } from "../../contract/operations.ts";
 import type { Outcome, Rejection } from "../../core/apply/applied.ts";
-import { checkInvoke } from "../../core/apply/apply-children.ts";
+import { checkInvoke } from "../../core/apply/steps/apply-children.ts";
 import { scopedId, splitScopedId } from "../../core/model/ids.ts";
 import { fieldsOf, Kind, type RecordOf } from "../../core/model/record.ts";
 import { anyList, type Children, childPrefixOf, findChildren } from "../../core/model/runs/children.ts";

@@ -1,6 +1,6 @@
 /** A waiting parent keeps its turn in an ordered group, so nothing that it waits for can be in line behind it. */
 
-import { childIndexOf } from "../../core/apply/end-children.ts";
+import { childIndexOf } from "../../core/apply/steps/end-children.ts";
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { isUnfinished } from "../../core/model/runs/children.ts";
 import type { Run } from "../../core/model/runs/run.ts";

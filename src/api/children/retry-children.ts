@@ -1,8 +1,8 @@
 /** Repairs a call that a retried parent has come back to. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { isCancelled } from "../../core/apply/apply-steps.ts";
-import { childIndexOf } from "../../core/apply/end-children.ts";
+import { isCancelled } from "../../core/apply/steps/apply-steps.ts";
+import { childIndexOf } from "../../core/apply/steps/end-children.ts";
 import { atomicBatch, type LogRecord, type RecordOf } from "../../core/model/record.ts";
 import { type Children, isCompleted } from "../../core/model/runs/children.ts";
 import { Status } from "../../core/model/runs/outcome.ts";

@@ -4,7 +4,7 @@
  */
 
 import type { GroupKey } from "../../contract/results/dashboard-views.ts";
-import { taskOfJob } from "../../core/apply/apply-alerts.ts";
+import { taskOfJob } from "../../core/apply/alerts/apply-alerts.ts";
 import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { outcomeCode, Status } from "../../core/model/runs/outcome.ts";

@@ -12,7 +12,7 @@ import type {
   TableTimer,
   TimerTable,
 } from "../../contract/results/dashboard-views.ts";
-import { taskOfJob } from "../../core/apply/apply-alerts.ts";
+import { taskOfJob } from "../../core/apply/alerts/apply-alerts.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { State } from "../../core/state/state.ts";

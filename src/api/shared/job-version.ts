@@ -4,7 +4,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { progressOfJob, progressOfRun } from "../../core/apply/apply-restart.ts";
+import { progressOfJob, progressOfRun } from "../../core/apply/steps/apply-restart.ts";
 import { timerIdOfJob } from "../../core/model/ids.ts";
 import { finishedStateOf, isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import type { Progress } from "../../core/model/runs/restart.ts";

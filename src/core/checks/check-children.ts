@@ -1,7 +1,7 @@
 /** The part of `checkState` that compares parents with their children. See `apply-children.ts` for how both change. */
 
-import { parentRunOf } from "../apply/apply-children.ts";
-import { childIndexOf } from "../apply/end-children.ts";
+import { parentRunOf } from "../apply/steps/apply-children.ts";
+import { childIndexOf } from "../apply/steps/end-children.ts";
 import { findChildren, isCompleted, isUnfinished, type LiveChildren, packOutcome } from "../model/runs/children.ts";
 import { EntryKind } from "../model/runs/ledger.ts";
 import { isFinishedStatus } from "../model/runs/outcome.ts";

@@ -1,11 +1,11 @@
 /**
  * The leader's half of notifications. It writes this process's rules to the log, wakes at the deadlines defined in
- * `core/apply/apply-alerts.ts`, and sends heartbeat pings. It decides nothing itself, because `apply` rechecks every
+ * `core/apply/alerts/apply-alerts.ts`, and sends heartbeat pings. It decides nothing itself, because `apply` rechecks every
  * deadline.
  */
 
+import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/alerts/apply-alerts.ts";
 import type { Applied } from "../../core/apply/applied.ts";
-import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/apply-alerts.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import { type Entry, Kind, type LogRecord, type NotifyRule, startsAttempt } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/runs/run.ts";

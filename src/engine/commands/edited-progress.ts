@@ -1,6 +1,7 @@
 /** Progress belongs to the payload and task that made it, so an edit of either has to say what happens to it. */
 
 import type { Rejection } from "../../core/apply/applied.ts";
+import { formerTaskSinceFormat } from "../../core/apply/runs/former-task.ts";
 import {
   checkRestart,
   hasRunUnderWay,
@@ -8,8 +9,7 @@ import {
   jobRunning,
   ownRunOf,
   progressOfJob,
-} from "../../core/apply/apply-restart.ts";
-import { formerTaskSinceFormat } from "../../core/apply/former-task.ts";
+} from "../../core/apply/steps/apply-restart.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { fieldsOf, Kind, keepDueTime, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";

@@ -3,7 +3,7 @@
  * therefore restores the others first. They're still dead at that point, so a crash in between changes nothing.
  */
 
-import { canReopen } from "../../core/apply/apply-run.ts";
+import { canReopen } from "../../core/apply/runs/trigger-run.ts";
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";

@@ -4,7 +4,7 @@
  * writes that record first (see `FinishedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
  */
 
-import { restoreTimer } from "../../core/apply/apply-eviction.ts";
+import { restoreTimer } from "../../core/apply/timers/apply-eviction.ts";
 import { maxFormat } from "../../core/model/format.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
 import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";

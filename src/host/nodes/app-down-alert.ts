@@ -1,7 +1,7 @@
 /** A supervisor exits once it has given up on its app, so that alert can't wait for the next health check or batch. */
 
 import type { ServedRuntime } from "../../api/shared/served-runtime.ts";
-import { pendingNotificationsOf } from "../../core/apply/apply-notifications.ts";
+import { pendingNotificationsOf } from "../../core/apply/alerts/apply-notifications.ts";
 import { poll } from "../../system/process/reaper.ts";
 import { runHealthChecks } from "../local-service.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { writeExport } from "../../../src/admin/export/export.ts";
 import { openOffline } from "../../../src/admin/offline.ts";
-import { evictTimers } from "../../../src/core/apply/apply-eviction.ts";
+import { evictTimers } from "../../../src/core/apply/timers/apply-eviction.ts";
 import { Tombstones } from "../../../src/core/state/timers/tombstones.ts";
 import { type Kron, NonRetriableError } from "../../../src/index.ts";
 import { noop } from "../../support/runtimes.ts";

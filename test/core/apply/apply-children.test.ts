@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { isUnwantedChild } from "../../../src/core/apply/apply-children.ts";
+import { isUnwantedChild } from "../../../src/core/apply/steps/apply-children.ts";
 import {
   atomicBatch,
   CancelMode,

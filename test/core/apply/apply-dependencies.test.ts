@@ -2,8 +2,8 @@
 
 import { fail, throws } from "node:assert/strict";
 import { equal, is, match, ok } from "uvu/assert";
-import { lateAtMs } from "../../../src/core/apply/apply-alerts.ts";
-import { checkDependencies } from "../../../src/core/apply/apply-dependencies.ts";
+import { lateAtMs } from "../../../src/core/apply/alerts/apply-alerts.ts";
+import { checkDependencies } from "../../../src/core/apply/timers/apply-dependencies.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";

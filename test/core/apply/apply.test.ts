@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
-import { applyRun, type RunRecord } from "../../../src/core/apply/apply-run.ts";
-import { applyTimer, type TimerRecord } from "../../../src/core/apply/apply-timer.ts";
+import { applyRun, type RunRecord } from "../../../src/core/apply/runs/apply-run.ts";
+import { applyTimer, type TimerRecord } from "../../../src/core/apply/timers/apply-timer.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../../src/core/state/digest.ts";

@@ -1,5 +1,5 @@
 import { equal, is, throws } from "uvu/assert";
-import { editedRetrySinceFormat } from "../../../src/core/apply/edited-retry.ts";
+import { editedRetrySinceFormat } from "../../../src/core/apply/steps/edited-retry.ts";
 import { atomicBatch, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { timerEdited } from "../../../src/core/model/record-builders.ts";
 import { type Restart, RestartMode } from "../../../src/core/model/runs/restart.ts";

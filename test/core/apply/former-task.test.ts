@@ -1,5 +1,5 @@
 import { equal, is, match, throws } from "uvu/assert";
-import { foreignProgressError, hasForeignProgress } from "../../../src/core/apply/former-task.ts";
+import { foreignProgressError, hasForeignProgress } from "../../../src/core/apply/runs/former-task.ts";
 import { Kind, keepDueTime } from "../../../src/core/model/record.ts";
 import { RestartMode } from "../../../src/core/model/runs/restart.ts";
 import type { TargetSpec } from "../../../src/core/model/timers/definition.ts";

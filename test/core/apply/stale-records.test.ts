@@ -1,7 +1,7 @@
 /** Run records that another record has beaten to the log. */
 
 import { equal, is } from "uvu/assert";
-import { canReopen } from "../../../src/core/apply/apply-run.ts";
+import { canReopen } from "../../../src/core/apply/runs/trigger-run.ts";
 import { Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";

@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { equal, is } from "uvu/assert";
 import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { apply } from "../../../src/core/apply/apply.ts";
-import { inCode } from "../../../src/core/apply/define-timer.ts";
+import { inCode } from "../../../src/core/apply/timers/define-timer.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import { EntryKind, encodeLedger, type LedgerEntry, maxStepCount } from "../../../src/core/model/runs/ledger.ts";

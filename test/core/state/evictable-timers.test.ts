@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { EvictableTimers } from "../../../src/core/state/state.ts";
+import { EvictableTimers } from "../../../src/core/state/timers/evictable-timers.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { RequestTable } from "../../../src/core/state/state.ts";
+import { RequestTable } from "../../../src/core/state/request-table.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("request table");

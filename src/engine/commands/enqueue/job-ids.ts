@@ -3,7 +3,7 @@
  * tombstone, which usually says enough. If it doesn't, the job has to be restored from the history first.
  */
 
-import { tombstoneOf } from "../../../core/apply/apply-eviction.ts";
+import { tombstoneOf } from "../../../core/apply/timers/apply-eviction.ts";
 import { tenantOf } from "../../../core/model/ids.ts";
 import { Status } from "../../../core/model/runs/outcome.ts";
 import type { TimerDefinition } from "../../../core/model/timers/timer-definition.ts";

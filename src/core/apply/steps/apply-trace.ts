@@ -1,6 +1,6 @@
 /** The part of `apply` that keeps a run's trace and its working time. A run without steps has neither. */
 
-import { traceFormat } from "../model/format.ts";
+import { traceFormat } from "../../model/format.ts";
 import {
   decodeLedger,
   EntryKind,
@@ -12,15 +12,15 @@ import {
   type LedgerEntry,
   roundOf,
   withSave,
-} from "../model/runs/ledger.ts";
-import { currentRowsOf, maxRoundResultBytes, rowsOfLedger } from "../model/runs/ledger-rows.ts";
-import { errorFields, type LoggedError } from "../model/runs/logged-error.ts";
-import { type Run, workedUsOf } from "../model/runs/run.ts";
-import { type StepReport, toStepError } from "../model/runs/step-report.ts";
-import { encodeRows, type TraceRow, withRows } from "../model/runs/trace.ts";
-import { endedNamesOf, openTriesOf } from "../model/runs/tries.ts";
-import type { State } from "../state/state.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
+} from "../../model/runs/ledger.ts";
+import { currentRowsOf, maxRoundResultBytes, rowsOfLedger } from "../../model/runs/ledger-rows.ts";
+import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
+import { type Run, workedUsOf } from "../../model/runs/run.ts";
+import { type StepReport, toStepError } from "../../model/runs/step-report.ts";
+import { encodeRows, type TraceRow, withRows } from "../../model/runs/trace.ts";
+import { endedNamesOf, openTriesOf } from "../../model/runs/tries.ts";
+import type { State } from "../../state/state.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
 import { renewHold } from "./apply-hold.ts";
 
 /** What a trace keeps besides its newest rows: after a round without results, which is about 1,000 rows, and at most. */

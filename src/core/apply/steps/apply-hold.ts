@@ -3,9 +3,9 @@
  * report is dropped, or the format is older, that's an ordinary snooze, and the next attempt reports it again.
  */
 
-import type { Run } from "../model/runs/run.ts";
-import type { Hold } from "../model/runs/step-report.ts";
-import type { State } from "../state/state.ts";
+import type { Run } from "../../model/runs/run.ts";
+import type { Hold } from "../../model/runs/step-report.ts";
+import type { State } from "../../state/state.ts";
 
 /** Call as the running attempt reports a hold. */
 export function renewHold(state: State, atMs: number, run: Run, { step, message }: Hold): void {

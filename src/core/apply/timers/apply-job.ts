@@ -12,21 +12,19 @@
  * request that races with the start or end of an attempt therefore has the same effect on every node.
  */
 
-import { noPayload } from "../model/payload.ts";
-import type { CancelReason } from "../model/record.ts";
-import { isFinishedStatus, Status } from "../model/runs/outcome.ts";
-import { hasStarted, type Run } from "../model/runs/run.ts";
-import { dependentFields } from "../model/timers/dependent.ts";
-import { hasRetryDelay } from "../model/timers/retry.ts";
-import { hasOwnDelay } from "../model/timers/timer-definition.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { State } from "../state/state.ts";
-import { meetsCondition, uniteDependencies } from "../state/timers/dependency-table.ts";
-import { maxInstantMs } from "../time/instant.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
-import type { TimerChange } from "./applied.ts";
-import { keepLentPayload } from "./apply-restart.ts";
-import { earlySignalsOf } from "./apply-steps.ts";
+import { noPayload } from "../../model/payload.ts";
+import type { CancelReason } from "../../model/record.ts";
+import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
+import { hasStarted, type Run } from "../../model/runs/run.ts";
+import { dependentFields } from "../../model/timers/dependent.ts";
+import { hasRetryDelay } from "../../model/timers/retry.ts";
+import { hasOwnDelay } from "../../model/timers/timer-definition.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
+import { meetsCondition, uniteDependencies } from "../../state/timers/dependency-table.ts";
+import { maxInstantMs } from "../../time/instant.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
+import type { TimerChange } from "../applied.ts";
 import {
   cancelRuns,
   finishJobIfDone,
@@ -34,7 +32,9 @@ import {
   recordUnstartedOccurrences,
   setReopenable,
   wouldCancel,
-} from "./finish-run.ts";
+} from "../runs/finish-run.ts";
+import { keepLentPayload } from "../steps/apply-restart.ts";
+import { earlySignalsOf } from "../steps/apply-steps.ts";
 
 /** Whether the job has a run that's scheduled, waiting, or retrying. */
 export function hasPendingRun({ timers }: State, timerIndex: number): boolean {

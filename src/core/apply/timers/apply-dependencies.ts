@@ -9,24 +9,24 @@
  * Nothing here may depend on the order of a job's dependents, which differs after loading a snapshot.
  */
 
-import { utf8Length } from "../../primitives/bytes.ts";
-import { splitScopedId } from "../model/ids.ts";
-import { fieldsOf, Kind, type LogRecord, type TimerBlocked } from "../model/record.ts";
-import { errorFields, type LoggedError } from "../model/runs/logged-error.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../model/runs/outcome.ts";
-import type { StoredDependent } from "../model/timers/dependent.ts";
-import { type DependencyCondition, maxDependencies, maxDependencyIdBytes } from "../options/depends-on.ts";
-import type { State } from "../state/state.ts";
+import { utf8Length } from "../../../primitives/bytes.ts";
+import { splitScopedId } from "../../model/ids.ts";
+import { fieldsOf, Kind, type LogRecord, type TimerBlocked } from "../../model/record.ts";
+import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../model/runs/outcome.ts";
+import type { StoredDependent } from "../../model/timers/dependent.ts";
+import { type DependencyCondition, maxDependencies, maxDependencyIdBytes } from "../../options/depends-on.ts";
+import type { State } from "../../state/state.ts";
 import {
   type Dependency,
   type Dependent,
   meetsCondition,
   toStored,
   uniteDependencies,
-} from "../state/timers/dependency-table.ts";
-import { type Applied, type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
+} from "../../state/timers/dependency-table.ts";
+import { type Applied, type Rejection, rejected, type TimerChange, type TimerOutcome } from "../applied.ts";
+import { earlySignalsOf } from "../steps/apply-steps.ts";
 import { addPendingRun, hasPendingRun, postponePendingRun } from "./apply-job.ts";
-import { earlySignalsOf } from "./apply-steps.ts";
 
 /** Returns a job's current status and last row, even if it has been evicted. Undefined if there's no such job. */
 export function findDependency(state: State, id: string): Dependency | undefined {

@@ -6,13 +6,13 @@
  * a removal, which hides its rows.
  */
 
-import { timerIdOfJob } from "../model/ids.ts";
-import { fieldsOf, type RecordOf } from "../model/record.ts";
-import { outcomeCode, Status } from "../model/runs/outcome.ts";
-import type { Run } from "../model/runs/run.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { State } from "../state/state.ts";
-import { type Rejection, rejected } from "./applied.ts";
+import { timerIdOfJob } from "../../model/ids.ts";
+import { fieldsOf, type RecordOf } from "../../model/record.ts";
+import { outcomeCode, Status } from "../../model/runs/outcome.ts";
+import type { Run } from "../../model/runs/run.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
+import { type Rejection, rejected } from "../applied.ts";
 
 export const jobNotDead = rejected("KRON_TIMER_STATE", "the job isn't dead");
 

@@ -1,9 +1,9 @@
 /** Writes a timer's definition and payload, for `apply`. */
 
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { State } from "../state/state.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
+import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
 
 /** The `declaredTime` of a recurring timer that a worker declared. No job has this one. */
 export const inCode = Number.MAX_SAFE_INTEGER;

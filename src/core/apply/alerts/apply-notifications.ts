@@ -15,25 +15,25 @@
  * - "Recovered" waits for any pending notification of the problem, and is withdrawn if the problem returns first.
  */
 
-import type { IssueReport } from "../health/issue-report.ts";
-import { lookupId } from "../model/ids.ts";
+import type { IssueReport } from "../../health/issue-report.ts";
+import { lookupId } from "../../model/ids.ts";
 import {
   maxRuleIntervalMs,
   type NotificationFacts,
   type NotifiedTimer,
   type NotifyEvent,
   notificationPrefix,
-} from "../model/notification.ts";
-import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../model/record.ts";
-import { timerEdited } from "../model/record-builders.ts";
-import { Status } from "../model/runs/outcome.ts";
-import type { Run } from "../model/runs/run.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { ChannelRule, Incident, NotificationGroup, Outage } from "../state/alerts.ts";
-import type { State } from "../state/state.ts";
-import { encodeTrusted } from "../values/encoded-value.ts";
-import type { TimerChange } from "./applied.ts";
-import { applyTimer } from "./apply-timer.ts";
+} from "../../model/notification.ts";
+import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../../model/record.ts";
+import { timerEdited } from "../../model/record-builders.ts";
+import { Status } from "../../model/runs/outcome.ts";
+import type { Run } from "../../model/runs/run.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { ChannelRule, Incident, NotificationGroup, Outage } from "../../state/alerts.ts";
+import type { State } from "../../state/state.ts";
+import { encodeTrusted } from "../../values/encoded-value.ts";
+import type { TimerChange } from "../applied.ts";
+import { applyTimer } from "../timers/apply-timer.ts";
 
 /** A task has recovered once no attempt has failed for this long after a success. */
 const recoveryMs = 60_000;

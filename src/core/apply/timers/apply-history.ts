@@ -3,20 +3,20 @@
  * tombstone. It never finishes here, so no tally, alert, or `onDead` job hears of it.
  */
 
-import { taskHashOf } from "../../primitives/hash.ts";
-import { fieldsOf, type RecordOf } from "../model/record.ts";
-import { type ImportedRow, wholeImportsSinceFormat } from "../model/runs/imported-row.ts";
-import { outcomeCode, Status, statusAfter } from "../model/runs/outcome.ts";
-import { withRows } from "../model/runs/row-references.ts";
-import { keyRunOf } from "../model/runs/run.ts";
-import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
-import { decodeDefinition } from "../model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import { isOneShot } from "../plan/recurrence.ts";
-import type { State } from "../state/state.ts";
-import { reservationsSinceFormat } from "../state/timers/reservations.ts";
-import type { NamedTombstone } from "../state/timers/tombstones.ts";
-import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { taskHashOf } from "../../../primitives/hash.ts";
+import { fieldsOf, type RecordOf } from "../../model/record.ts";
+import { type ImportedRow, wholeImportsSinceFormat } from "../../model/runs/imported-row.ts";
+import { outcomeCode, Status, statusAfter } from "../../model/runs/outcome.ts";
+import { withRows } from "../../model/runs/row-references.ts";
+import { keyRunOf } from "../../model/runs/run.ts";
+import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
+import { decodeDefinition } from "../../model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
+import { isOneShot } from "../../plan/recurrence.ts";
+import type { State } from "../../state/state.ts";
+import { reservationsSinceFormat } from "../../state/timers/reservations.ts";
+import type { NamedTombstone } from "../../state/timers/tombstones.ts";
+import { type Accepted, type Rejection, rejected } from "../applied.ts";
 import { isMadeByKron } from "./apply-eviction.ts";
 
 /** Applies `HISTORY_IMPORTED`. */

@@ -5,24 +5,24 @@
  * running, so either can finish in between. Each job therefore looks up the ones that it's waiting for as it arrives.
  */
 
-import { fieldsOf, maxSkippedRecordNumber, type RecordOf } from "../model/record.ts";
-import { isUnfinished, type LiveChildren, packOutcome } from "../model/runs/children.ts";
-import { Failures } from "../model/runs/failures.ts";
-import { isFinishedStatus, Status } from "../model/runs/outcome.ts";
-import { mapCalls, mapDependencies } from "../model/runs/row-references.ts";
-import type { Run } from "../model/runs/run.ts";
-import type { RunMetadata } from "../model/runs/run-details.ts";
-import { dependentFields, type StoredDependent } from "../model/timers/dependent.ts";
-import type { ImportedRun, ImportedState } from "../model/timers/imported-state.ts";
-import type { State } from "../state/state.ts";
-import { toStored } from "../state/timers/dependency-table.ts";
-import { exportedColumnsOf } from "../state/timers/exported-columns.ts";
-import { setPauseHistory } from "../state/timers/pause-history.ts";
-import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
-import { type Accepted, type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
-import { adoptChildren, wakeParent } from "./apply-children.ts";
+import { fieldsOf, maxSkippedRecordNumber, type RecordOf } from "../../model/record.ts";
+import { isUnfinished, type LiveChildren, packOutcome } from "../../model/runs/children.ts";
+import { Failures } from "../../model/runs/failures.ts";
+import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
+import { mapCalls, mapDependencies } from "../../model/runs/row-references.ts";
+import type { Run } from "../../model/runs/run.ts";
+import type { RunMetadata } from "../../model/runs/run-details.ts";
+import { dependentFields, type StoredDependent } from "../../model/timers/dependent.ts";
+import type { ImportedRun, ImportedState } from "../../model/timers/imported-state.ts";
+import type { State } from "../../state/state.ts";
+import { toStored } from "../../state/timers/dependency-table.ts";
+import { exportedColumnsOf } from "../../state/timers/exported-columns.ts";
+import { setPauseHistory } from "../../state/timers/pause-history.ts";
+import { decodeValue, type EncodedValue } from "../../values/encoded-value.ts";
+import { type Accepted, type Rejection, rejected, type TimerChange, type TimerOutcome } from "../applied.ts";
+import { markEvictableIfDone } from "../runs/finish-run.ts";
+import { adoptChildren, wakeParent } from "../steps/apply-children.ts";
 import { currentDependency, releaseIfReady, requestedDependency } from "./apply-dependencies.ts";
-import { markEvictableIfDone } from "./finish-run.ts";
 
 /** Applies `STATE_IMPORTED`. */
 export function importState(state: State, record: RecordOf<"STATE_IMPORTED">): Accepted {

@@ -2,8 +2,8 @@
  * The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped.
  */
 
-import { unreachable } from "../../primitives/assert.ts";
-import { isStorableId } from "../model/ids.ts";
+import { unreachable } from "../../../primitives/assert.ts";
+import { isStorableId } from "../../model/ids.ts";
 import {
   CancelMode,
   fieldsOf,
@@ -20,19 +20,19 @@ import {
   type TimerRemoved,
   type TimerUpdated,
   timerOf,
-} from "../model/record.ts";
-import { isFinishedStatus, Status } from "../model/runs/outcome.ts";
-import { importedKinds, isValidLedger } from "../model/runs/parse-ledger.ts";
-import { RestartMode } from "../model/runs/restart.ts";
-import type { Run } from "../model/runs/run.ts";
-import { noTags } from "../model/tags.ts";
-import type { PauseChange } from "../model/timers/pause-change.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import { hasEnded, isOneShot, isSameRecurrence, keepsDueTime, keepsRunCount } from "../plan/recurrence.ts";
-import { isPrivilegeChange } from "../policy/privileges.ts";
-import type { State } from "../state/state.ts";
-import { keepsPauseHistory, pauseHistoryOf, setPauseHistory } from "../state/timers/pause-history.ts";
+} from "../../model/record.ts";
+import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
+import { importedKinds, isValidLedger } from "../../model/runs/parse-ledger.ts";
+import { RestartMode } from "../../model/runs/restart.ts";
+import type { Run } from "../../model/runs/run.ts";
+import { noTags } from "../../model/tags.ts";
+import type { PauseChange } from "../../model/timers/pause-change.ts";
+import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import { hasEnded, isOneShot, isSameRecurrence, keepsDueTime, keepsRunCount } from "../../plan/recurrence.ts";
+import { isPrivilegeChange } from "../../policy/privileges.ts";
+import type { State } from "../../state/state.ts";
+import { keepsPauseHistory, pauseHistoryOf, setPauseHistory } from "../../state/timers/pause-history.ts";
 import {
   type Applied,
   invalidId,
@@ -43,9 +43,29 @@ import {
   type TimerChange,
   type TimerOutcome,
   timerGone,
-} from "./applied.ts";
-import { checkInvoke, disownChild } from "./apply-children.ts";
-import { hasStaleDueTime } from "./apply-clock.ts";
+} from "../applied.ts";
+import { hasStaleDueTime } from "../apply-clock.ts";
+import {
+  cancelRuns,
+  countRuns,
+  ensureNextDueTime,
+  finishJobIfDone,
+  markEvictableIfDone,
+  recordUnstartedOccurrences,
+  setReopenable,
+} from "../runs/finish-run.ts";
+import { noteFormerTask } from "../runs/former-task.ts";
+import { checkInvoke, disownChild } from "../steps/apply-children.ts";
+import {
+  checkRestart,
+  hasRunUnderWay,
+  keepJobPayload,
+  lendTimerPayload,
+  ownRunOf,
+  restartJob,
+} from "../steps/apply-restart.ts";
+import { applySignal, earlySignalsOf, invalidLedger, wouldRedirectSignals } from "../steps/apply-steps.ts";
+import { checkEditedRetry } from "../steps/edited-retry.ts";
 import { applyBlock, checkDependencies } from "./apply-dependencies.ts";
 import { applyRestore } from "./apply-eviction.ts";
 import { importTimerState } from "./apply-import.ts";
@@ -64,27 +84,7 @@ import {
   throttleRun,
   unstartedDueMs,
 } from "./apply-job.ts";
-import {
-  checkRestart,
-  hasRunUnderWay,
-  keepJobPayload,
-  lendTimerPayload,
-  ownRunOf,
-  restartJob,
-} from "./apply-restart.ts";
-import { applySignal, earlySignalsOf, invalidLedger, wouldRedirectSignals } from "./apply-steps.ts";
 import { setDeclaredTime, setDefinition, setPayload } from "./define-timer.ts";
-import { checkEditedRetry } from "./edited-retry.ts";
-import {
-  cancelRuns,
-  countRuns,
-  ensureNextDueTime,
-  finishJobIfDone,
-  markEvictableIfDone,
-  recordUnstartedOccurrences,
-  setReopenable,
-} from "./finish-run.ts";
-import { noteFormerTask } from "./former-task.ts";
 
 /** Spans of already-run occurrences are merged if they start less than this far apart. */
 const aheadMergeMs = 3_600_000;

@@ -11,9 +11,9 @@
  * This file detects problems. `apply-notifications.ts` groups them into messages.
  */
 
-import { lookupId, noTenant, splitScopedId } from "../model/ids.ts";
-import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
-import { maxPayloadBytes } from "../model/payload.ts";
+import { lookupId, noTenant, splitScopedId } from "../../model/ids.ts";
+import type { DeadJob, NotifiedTimer } from "../../model/notification.ts";
+import { maxPayloadBytes } from "../../model/payload.ts";
 import {
   type AllResumed,
   type DeadlinesPassed,
@@ -28,23 +28,23 @@ import {
   type RunDue,
   type RunMissed,
   ruleFields,
-} from "../model/record.ts";
-import { fingerprintOf, summarizeMessage } from "../model/runs/error-fingerprint.ts";
-import { failedStepOf } from "../model/runs/ledger.ts";
-import type { LoggedError } from "../model/runs/logged-error.ts";
-import { Status } from "../model/runs/outcome.ts";
-import { formatRunId, outcomeFrom, type Run } from "../model/runs/run.ts";
-import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
-import { defaultMisfire, isZoned } from "../model/timers/definition.ts";
-import { encodeDefinition } from "../model/timers/definition-codec.ts";
-import { defaultRetry } from "../model/timers/retry.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import { policyOptions } from "../options/option-table.ts";
-import { isOneShot } from "../plan/recurrence.ts";
-import type { ChannelRule } from "../state/alerts.ts";
-import { payloadOfRun, type State } from "../state/state.ts";
-import { decodeValue, encodeValue, isLostValue } from "../values/encoded-value.ts";
-import type { Outcome } from "./applied.ts";
+} from "../../model/record.ts";
+import { fingerprintOf, summarizeMessage } from "../../model/runs/error-fingerprint.ts";
+import { failedStepOf } from "../../model/runs/ledger.ts";
+import type { LoggedError } from "../../model/runs/logged-error.ts";
+import { Status } from "../../model/runs/outcome.ts";
+import { formatRunId, outcomeFrom, type Run } from "../../model/runs/run.ts";
+import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
+import { defaultMisfire, isZoned } from "../../model/timers/definition.ts";
+import { encodeDefinition } from "../../model/timers/definition-codec.ts";
+import { defaultRetry } from "../../model/timers/retry.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import { policyOptions } from "../../options/option-table.ts";
+import { isOneShot } from "../../plan/recurrence.ts";
+import type { ChannelRule } from "../../state/alerts.ts";
+import { payloadOfRun, type State } from "../../state/state.ts";
+import { decodeValue, encodeValue, isLostValue } from "../../values/encoded-value.ts";
+import type { Outcome } from "../applied.ts";
 import {
   type AlertEvent,
   type ApplyContext,

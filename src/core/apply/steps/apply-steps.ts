@@ -7,8 +7,8 @@
  * A job that has no run yet keeps its *early signals* in `reopenLedgers`, which a pending job has no other use for.
  */
 
-import { traceFormat } from "../model/format.ts";
-import { fieldsOf, type RecordOf, type TimerUpdated } from "../model/record.ts";
+import { traceFormat } from "../../model/format.ts";
+import { fieldsOf, type RecordOf, type TimerUpdated } from "../../model/record.ts";
 import {
   bytesOfEntry,
   decodeLedger,
@@ -26,13 +26,13 @@ import {
   timed,
   type WaitKey,
   withSave,
-} from "../model/runs/ledger.ts";
-import { isValidValue } from "../model/runs/parse-ledger.ts";
-import { excusedCountsOf, hasStarted, type Run } from "../model/runs/run.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { State } from "../state/state.ts";
-import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
-import { type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
+} from "../../model/runs/ledger.ts";
+import { isValidValue } from "../../model/runs/parse-ledger.ts";
+import { excusedCountsOf, hasStarted, type Run } from "../../model/runs/run.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
+import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
+import { type Rejection, rejected, type TimerChange, type TimerOutcome } from "../applied.ts";
 
 /** Where a signal goes: to a run or, if the job has none yet, to the ledger that its run will take over. */
 export interface SignalTarget {

@@ -3,14 +3,14 @@
  * one. An attempt that's running may still finish, but a run with progress starts no more, and the leader discards it.
  */
 
-import { quote } from "../../primitives/describe.ts";
-import type { LoggedError } from "../model/runs/logged-error.ts";
-import { hasProgress } from "../model/runs/restart.ts";
-import type { Run } from "../model/runs/run.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import type { State } from "../state/state.ts";
-import type { TimerChange } from "./applied.ts";
-import { progressOfRun } from "./apply-restart.ts";
+import { quote } from "../../../primitives/describe.ts";
+import type { LoggedError } from "../../model/runs/logged-error.ts";
+import { hasProgress } from "../../model/runs/restart.ts";
+import type { Run } from "../../model/runs/run.ts";
+import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
+import type { State } from "../../state/state.ts";
+import type { TimerChange } from "../applied.ts";
+import { progressOfRun } from "../steps/apply-restart.ts";
 
 export const formerTaskSinceFormat = 8;
 

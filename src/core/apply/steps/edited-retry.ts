@@ -1,10 +1,10 @@
 /** An edit and the retry that follows it are two records, which are applied together or not at all. */
 
-import { fieldsOf, Kind, type LogRecord, type RunReopened, type TimerUpdated } from "../model/record.ts";
-import type { State } from "../state/state.ts";
-import { type Rejection, rejected } from "./applied.ts";
+import { fieldsOf, Kind, type LogRecord, type RunReopened, type TimerUpdated } from "../../model/record.ts";
+import type { State } from "../../state/state.ts";
+import { type Rejection, rejected } from "../applied.ts";
+import { checkRetryCycle } from "../timers/apply-dependencies.ts";
 import { isUnwantedChild, unwantedChild } from "./apply-children.ts";
-import { checkRetryCycle } from "./apply-dependencies.ts";
 import { checkRestart } from "./apply-restart.ts";
 
 export const editedRetrySinceFormat = 8;

@@ -1,22 +1,22 @@
 /** The part of `apply` that evicts finished timers from memory, and restores evicted jobs. */
 
-import { taskHashOf } from "../../primitives/hash.ts";
-import { isGeneratedId } from "../model/generated-id.ts";
-import { reservedPrefix, splitScopedId } from "../model/ids.ts";
-import { fieldsOf, type RecordOf, type TimerRestored } from "../model/record.ts";
-import { missedOccurrencesKeyOf } from "../model/runs/timer-job-id.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import { isOneShot } from "../plan/recurrence.ts";
-import { correctedMs } from "../state/clock-corrections.ts";
-import type { State } from "../state/state.ts";
-import { reservationsSinceFormat } from "../state/timers/reservations.ts";
-import type { NamedTombstone, Tombstone } from "../state/timers/tombstones.ts";
-import { type Accepted, type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
+import { taskHashOf } from "../../../primitives/hash.ts";
+import { isGeneratedId } from "../../model/generated-id.ts";
+import { reservedPrefix, splitScopedId } from "../../model/ids.ts";
+import { fieldsOf, type RecordOf, type TimerRestored } from "../../model/record.ts";
+import { missedOccurrencesKeyOf } from "../../model/runs/timer-job-id.ts";
+import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import { isOneShot } from "../../plan/recurrence.ts";
+import { correctedMs } from "../../state/clock-corrections.ts";
+import type { State } from "../../state/state.ts";
+import { reservationsSinceFormat } from "../../state/timers/reservations.ts";
+import type { NamedTombstone, Tombstone } from "../../state/timers/tombstones.ts";
+import { type Accepted, type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "../applied.ts";
+import { markEvictableIfDone } from "../runs/finish-run.ts";
 import { restoreDependent } from "./apply-dependencies.ts";
 import { retireDueTimes } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
-import { markEvictableIfDone } from "./finish-run.ts";
 
 /** Evicts the given timers, skipping any that are no longer evictable. */
 export function evictTimers(state: State, atMs: number, references: readonly number[]): void {

@@ -1,9 +1,9 @@
 /** The part of `apply` that ties a job's progress to its payload, and forgets it as the job is retried or edited. */
 
-import { noPayload } from "../model/payload.ts";
-import { acceptAnyList } from "../model/runs/children.ts";
-import { decodeLedger, isWithinLimits } from "../model/runs/ledger.ts";
-import { outcomeOf } from "../model/runs/outcome.ts";
+import { noPayload } from "../../model/payload.ts";
+import { acceptAnyList } from "../../model/runs/children.ts";
+import { decodeLedger, isWithinLimits } from "../../model/runs/ledger.ts";
+import { outcomeOf } from "../../model/runs/outcome.ts";
 import {
   hasProgress,
   isRewind,
@@ -12,12 +12,12 @@ import {
   RestartMode,
   type Rewind,
   rewindLedger,
-} from "../model/runs/restart.ts";
-import type { Run } from "../model/runs/run.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { State } from "../state/state.ts";
-import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
-import { type Rejection, rejected, type TimerChange } from "./applied.ts";
+} from "../../model/runs/restart.ts";
+import type { Run } from "../../model/runs/run.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
+import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
+import { type Rejection, rejected, type TimerChange } from "../applied.ts";
 import { traceLedger } from "./apply-trace.ts";
 import { abandonForgottenChildren, endChildren } from "./end-children.ts";
 

@@ -1,9 +1,9 @@
 /** The part of `apply` that tracks which health issues are open, and sends notifications about them. */
 
-import { type IssueReport, isNewlyAbandoned, issueChangeOf, issueOf } from "../health/issue-report.ts";
-import { fieldsOf, type IssueChanged, Kind, type RulesDeclared } from "../model/record.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { type IssueReport, isNewlyAbandoned, issueChangeOf, issueOf } from "../../health/issue-report.ts";
+import { fieldsOf, type IssueChanged, Kind, type RulesDeclared } from "../../model/record.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import { type Accepted, type Rejection, rejected } from "../applied.ts";
 import {
   type AlertEvent,
   type ApplyContext,

@@ -6,8 +6,8 @@
  * ordinary job.
  */
 
-import { lookupId, splitScopedId, timerIdOfJob } from "../model/ids.ts";
-import { fieldsOf, type RecordOf } from "../model/record.ts";
+import { lookupId, splitScopedId, timerIdOfJob } from "../../model/ids.ts";
+import { fieldsOf, type RecordOf } from "../../model/record.ts";
 import {
   type Children,
   childrenOf,
@@ -19,14 +19,14 @@ import {
   splitChildId,
   unpackOutcome,
   withChildren,
-} from "../model/runs/children.ts";
-import { decodeLedger, EntryKind, findEntry, isEntryName, isWithinLimits } from "../model/runs/ledger.ts";
-import { isFinishedStatus, Status } from "../model/runs/outcome.ts";
-import type { Run } from "../model/runs/run.ts";
-import { maxJobsPerEnqueue } from "../options/batch-size.ts";
-import type { State } from "../state/state.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
-import { type Accepted, type Rejection, rejected, type TimerChange } from "./applied.ts";
+} from "../../model/runs/children.ts";
+import { decodeLedger, EntryKind, findEntry, isEntryName, isWithinLimits } from "../../model/runs/ledger.ts";
+import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
+import type { Run } from "../../model/runs/run.ts";
+import { maxJobsPerEnqueue } from "../../options/batch-size.ts";
+import type { State } from "../../state/state.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
+import { type Accepted, type Rejection, rejected, type TimerChange } from "../applied.ts";
 import { keepTimerPayload } from "./apply-restart.ts";
 import { invalidLedger, isCancelled, keepIfReplaced } from "./apply-steps.ts";
 import { childIndexOf, endChildren, storeChildren } from "./end-children.ts";

@@ -3,8 +3,8 @@
  * them.
  */
 
-import { fieldsOf, Kind, type NodeChanged } from "../model/record.ts";
-import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { fieldsOf, Kind, type NodeChanged } from "../../model/record.ts";
+import { type Accepted, type Rejection, rejected } from "../applied.ts";
 import { type ApplyContext, closeIncidents, markRecovering, report } from "./apply-notifications.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** The part of `apply` that ends a run's wait for its children, because they've finished or the run has moved on. */
 
-import { traceFormat } from "../model/format.ts";
-import { CancelMode } from "../model/record.ts";
+import { traceFormat } from "../../model/format.ts";
+import { CancelMode } from "../../model/record.ts";
 import {
   type Children,
   childrenOf,
@@ -9,12 +9,12 @@ import {
   isCompleted,
   isUnfinished,
   withChildren,
-} from "../model/runs/children.ts";
-import { decodeLedger, encodeLedger } from "../model/runs/ledger.ts";
-import { isFinishedStatus } from "../model/runs/outcome.ts";
-import type { Run } from "../model/runs/run.ts";
-import type { State } from "../state/state.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
+} from "../../model/runs/children.ts";
+import { decodeLedger, encodeLedger } from "../../model/runs/ledger.ts";
+import { isFinishedStatus } from "../../model/runs/outcome.ts";
+import type { Run } from "../../model/runs/run.ts";
+import type { State } from "../../state/state.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
 
 /** In earlier formats, a restart only stops the children that its job is waiting for. */
 const forgottenChildrenSinceFormat = 8;

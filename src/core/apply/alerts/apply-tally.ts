@@ -6,12 +6,12 @@
  * only has a tally while it's slow or has recently failed.
  */
 
-import { Tally } from "../health/tally.ts";
-import type { HistoryRow } from "../model/runs/history.ts";
-import { queueKey } from "../policy/queue.ts";
-import type { State, TallyKey } from "../state/state.ts";
-import { minuteMs } from "../time/units.ts";
-import { waitingSinceMs } from "../views/timer-status.ts";
+import { Tally } from "../../health/tally.ts";
+import type { HistoryRow } from "../../model/runs/history.ts";
+import { queueKey } from "../../policy/queue.ts";
+import type { State, TallyKey } from "../../state/state.ts";
+import { minuteMs } from "../../time/units.ts";
+import { waitingSinceMs } from "../../views/timer-status.ts";
 
 /** Beyond this many tallies, the one that has been idle the longest is dropped. */
 const maxTallies = 10_000;

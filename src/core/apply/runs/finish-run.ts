@@ -1,24 +1,24 @@
 /** The part of `apply` that ends attempts and runs, and advances their timer afterward. */
 
-import { assert } from "../../primitives/assert.ts";
-import type { CancelReason } from "../model/record.ts";
-import type { HistoryDetail, HistoryRow } from "../model/runs/history.ts";
-import { hasSteps, isOpenLedger } from "../model/runs/ledger.ts";
-import { closeLedger } from "../model/runs/open-ledger.ts";
-import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../model/runs/outcome.ts";
-import { type Cancellation, hasStarted, keyRunOf, type Run } from "../model/runs/run.ts";
-import type { RunMetadata } from "../model/runs/run-details.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import { isFixedDelay, unlessEnded } from "../plan/recurrence.ts";
-import type { State } from "../state/state.ts";
-import { maxDurationMs } from "../time/duration.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
-import type { Applied } from "./applied.ts";
-import { settleHold } from "./apply-hold.ts";
-import { tallyRow } from "./apply-tally.ts";
-import { addDeadTimerJob } from "./apply-timer-job.ts";
-import { completeTrace } from "./apply-trace.ts";
-import { endChildren } from "./end-children.ts";
+import { assert } from "../../../primitives/assert.ts";
+import type { CancelReason } from "../../model/record.ts";
+import type { HistoryDetail, HistoryRow } from "../../model/runs/history.ts";
+import { hasSteps, isOpenLedger } from "../../model/runs/ledger.ts";
+import { closeLedger } from "../../model/runs/open-ledger.ts";
+import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../../model/runs/outcome.ts";
+import { type Cancellation, hasStarted, keyRunOf, type Run } from "../../model/runs/run.ts";
+import type { RunMetadata } from "../../model/runs/run-details.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import { isFixedDelay, unlessEnded } from "../../plan/recurrence.ts";
+import type { State } from "../../state/state.ts";
+import { maxDurationMs } from "../../time/duration.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
+import { tallyRow } from "../alerts/apply-tally.ts";
+import type { Applied } from "../applied.ts";
+import { settleHold } from "../steps/apply-hold.ts";
+import { completeTrace } from "../steps/apply-trace.ts";
+import { endChildren } from "../steps/end-children.ts";
+import { addDeadTimerJob } from "../timers/apply-timer-job.ts";
 
 export interface RunCompletion {
   readonly outcome: RunOutcome;

@@ -1,7 +1,7 @@
 /** The part of `apply` that adds a running attempt's saves to its ledger. */
 
-import { traceFormat } from "../model/format.ts";
-import { fieldsOf, type RunLedgerSaved } from "../model/record.ts";
+import { traceFormat } from "../../model/format.ts";
+import { fieldsOf, type RunLedgerSaved } from "../../model/record.ts";
 import {
   decodeLedger,
   decodeSave,
@@ -17,20 +17,20 @@ import {
   type Save,
   timed,
   withSave,
-} from "../model/runs/ledger.ts";
-import { appendEntries, canAppend } from "../model/runs/open-ledger.ts";
-import { savedKinds } from "../model/runs/parse-ledger.ts";
-import { carriedOver } from "../model/runs/restart.ts";
-import { excusedCountsOf, type Run } from "../model/runs/run.ts";
-import type { ResumePoint } from "../model/runs/run-details.ts";
-import { isValidLoggedLedger, maxFormat6LedgerBytes } from "../older-formats/ledgers.ts";
-import { hasOldRule } from "../older-formats/rules.ts";
-import type { State } from "../state/state.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
-import { type Accepted, type Rejection, rejected } from "./applied.ts";
+} from "../../model/runs/ledger.ts";
+import { appendEntries, canAppend } from "../../model/runs/open-ledger.ts";
+import { savedKinds } from "../../model/runs/parse-ledger.ts";
+import { carriedOver } from "../../model/runs/restart.ts";
+import { excusedCountsOf, type Run } from "../../model/runs/run.ts";
+import type { ResumePoint } from "../../model/runs/run-details.ts";
+import { isValidLoggedLedger, maxFormat6LedgerBytes } from "../../older-formats/ledgers.ts";
+import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
+import { type Accepted, type Rejection, rejected } from "../applied.ts";
+import { staleToken } from "../runs/end-attempt.ts";
 import { bytesToEnd } from "./apply-children.ts";
 import { keepTimerPayload } from "./apply-restart.ts";
-import { staleToken } from "./apply-run.ts";
 import { invalidLedger, keepIfReplaced } from "./apply-steps.ts";
 import { applyReport, traceLedger } from "./apply-trace.ts";
 import { endChildren } from "./end-children.ts";

@@ -3,13 +3,13 @@
  * record may reuse a job's ID.
  */
 
-import { fieldsOf, Kind, type LogRecord } from "../model/record.ts";
-import { Status } from "../model/runs/outcome.ts";
-import { outcomeFrom, type Run } from "../model/runs/run.ts";
-import { timerJobIdOf } from "../model/runs/timer-job-id.ts";
-import type { State } from "../state/state.ts";
-import { jobSubjectOf } from "../views/job-subject.ts";
-import type { Applied, TimerOutcome } from "./applied.ts";
+import { fieldsOf, Kind, type LogRecord } from "../../model/record.ts";
+import { Status } from "../../model/runs/outcome.ts";
+import { outcomeFrom, type Run } from "../../model/runs/run.ts";
+import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
+import type { State } from "../../state/state.ts";
+import { jobSubjectOf } from "../../views/job-subject.ts";
+import type { Applied, TimerOutcome } from "../applied.ts";
 
 /** Call right after applying `record`. Doesn't change the state. */
 export function noteCancelledJobs(
