@@ -4,7 +4,10 @@ import { packageVersion } from "../src/system/version.ts";
 import { KronCommand } from "./command.ts";
 import { addConfigCommands } from "./commands/config/group.ts";
 import { addDataCommands } from "./commands/data/group.ts";
+import { addJobCommands } from "./commands/jobs/group.ts";
 import { addRuntimeCommands } from "./commands/process/group.ts";
+import { addQueueCommands } from "./commands/queues/group.ts";
+import { addSearchCommand } from "./commands/search/group.ts";
 import { addServerCommands } from "./commands/server/group.ts";
 import { addTimerCommands } from "./commands/timers/group.ts";
 import { fullHelp, helpLayout, installUsageErrors, isJsonRequested } from "./help.ts";
@@ -60,6 +63,9 @@ export function createProgram(): KronCommand {
   });
 
   addTimerCommands(program);
+  addJobCommands(program);
+  addQueueCommands(program);
+  addSearchCommand(program);
   addRuntimeCommands(program);
   addConfigCommands(program);
   addServerCommands(program);

@@ -12,7 +12,7 @@ import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { mergeCoverage } from "./merge-coverage.mjs";
 
-const fullyCoveredDirectories = ["src/primitives/", "src/text/", "src/core/", "src/journal/"];
+const fullyCoveredDirectories = ["src/primitives/", "src/text/", "src/core/", "src/disk/", "src/journal/"];
 const minLinesPercent = 90;
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));

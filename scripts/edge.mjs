@@ -110,7 +110,7 @@ function findMissingPrerequisite({ emulator }) {
 
 function testsFor({ lmdbSkipReason }) {
   if (values.tests !== "") return values.tests.split(",");
-  const quick = ["journal", "snapshot", "runners"].flatMap((directory) =>
+  const quick = ["disk", "journal", "snapshot", "handler", "runners"].flatMap((directory) =>
     readdirSync(join(repository, "test", directory), { recursive: true })
       .filter((name) => /(?<!\.campaign)\.test\.ts$/.test(name))
       .map((name) => `${directory}/${name}`),

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../scripts/harness/deadline.ts";
 import { quiet } from "../scripts/harness/quiet.ts";
-import { nodeDisk } from "../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../src/disk/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
 import type { KronError } from "../src/primitives/errors.ts";
 import { yieldToEventLoop } from "../src/system/system.ts";

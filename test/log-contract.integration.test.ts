@@ -6,7 +6,7 @@ import { equal, is, ok } from "uvu/assert";
 import { until } from "../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../scripts/harness/postgres-server.ts";
 import type { Entry } from "../src/core/model/record.ts";
-import { nodeDisk } from "../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../src/disk/node-disk.ts";
 import type { Log } from "../src/ports.ts";
 import { PostgresLog } from "../src/postgres/postgres-log.ts";
 import { LeaderLease } from "../src/postgres/tables/leader-lease.ts";

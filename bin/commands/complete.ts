@@ -11,7 +11,7 @@ import { homedir } from "node:os";
 import { setTimeout as wait } from "node:timers/promises";
 import type { Command, Option } from "commander";
 import { hasEndpoint } from "../../src/admin/presence.ts";
-import { dataDirectory } from "../../src/journal/fs/ownership.ts";
+import { dataDirectory } from "../../src/disk/ownership.ts";
 import { hostPath } from "../../src/system/process/host-path.ts";
 import type { KronCommand } from "../command.ts";
 import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
@@ -158,7 +158,7 @@ async function storedTimers(context: CommandContext): Promise<Candidate[]> {
 
 async function readWithDeadline({ dataDir }: CommandContext) {
   const { readDirectory } = await import("../../src/host/storage/read-directory.ts");
-  const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
+  const { nodeDisk } = await import("../../src/disk/node-disk.ts");
   const { systemClock } = await import("../../src/system/system.ts");
   const { snapshotPath, backendKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");
 

@@ -8,7 +8,7 @@ import { homedir } from "node:os";
 import { join, sep } from "node:path";
 import { hasEndpoint } from "../../src/admin/presence.ts";
 import type { Config } from "../../src/config/read-config.ts";
-import { currentUid, dataDirectory } from "../../src/journal/fs/ownership.ts";
+import { currentUid, dataDirectory } from "../../src/disk/ownership.ts";
 import { ignoreErrors } from "../../src/primitives/errors.ts";
 import { hostPath } from "../../src/system/process/host-path.ts";
 import { shellQuote } from "../../src/text/shell.ts";

@@ -1,7 +1,7 @@
 /** For commands that print secrets. A file that the shell creates for `>` is usually readable by everyone. */
 
 import { fchmodSync, fstatSync } from "node:fs";
-import { currentUid } from "../../src/journal/fs/ownership.ts";
+import { currentUid } from "../../src/disk/ownership.ts";
 import type { Output } from "./output.ts";
 
 const stdout = 1;

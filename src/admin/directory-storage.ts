@@ -5,9 +5,9 @@
 
 import { existsSync, realpathSync } from "node:fs";
 import type { State } from "../core/state/state.ts";
+import { isHolderWaitingForPeers } from "../disk/lock.ts";
 import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import type { RuntimeClient } from "../ipc/caller.ts";
-import { isHolderWaitingForPeers } from "../journal/fs/lock.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";

@@ -2,6 +2,7 @@
 
 import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { State } from "../core/state/state.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { History } from "../history/history.ts";
 import {
@@ -11,7 +12,6 @@ import {
   readDirectory,
   readFromOlderSnapshot,
 } from "../host/storage/read-directory.ts";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { Progress } from "../ports.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { closeSnapshot } from "../snapshot/read-snapshot.ts";

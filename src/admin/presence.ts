@@ -6,10 +6,10 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { State } from "../core/state/state.ts";
+import { lockName, voteName } from "../disk/files.ts";
+import { isAlive, readHolder } from "../disk/lock.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
 import { portFileName, socketFileName } from "../ipc/endpoint.ts";
-import { lockName, voteName } from "../journal/fs/files.ts";
-import { isAlive, readHolder } from "../journal/fs/lock.ts";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
 import { hostPath } from "../system/process/host-path.ts";

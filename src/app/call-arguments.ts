@@ -10,13 +10,13 @@ import {
   validateOptions,
 } from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
+import { dataDirectory } from "../disk/ownership.ts";
 import type { Registration } from "../engine/commands/registration.ts";
-import { dataDirectory } from "../journal/fs/ownership.ts";
+import type { Callback } from "../handler/callback-context.ts";
+import { moduleEnqueue } from "../handler/module-enqueue.ts";
 import { describe } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
-import type { Callback } from "../runners/callback-context.ts";
-import { moduleEnqueue } from "../runners/module/module-enqueue.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 import { findAppHome } from "../system/process/app-home.ts";
 

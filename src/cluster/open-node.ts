@@ -4,11 +4,11 @@
  */
 
 import { join } from "node:path";
+import { prepareDirectory } from "../disk/directory.ts";
+import { activeName, readSmallFile, replaceFile, syncMarkerName } from "../disk/files.ts";
+import { acquireLock } from "../disk/lock.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
 import { hex } from "../journal/format/base.ts";
-import { prepareDirectory } from "../journal/fs/directory.ts";
-import { activeName, readSmallFile, replaceFile, syncMarkerName } from "../journal/fs/files.ts";
-import { acquireLock } from "../journal/fs/lock.ts";
 import { createReplica } from "../journal/replica/replica.ts";
 import { type NodeIdentity, readVote } from "../journal/replica/vote-file.ts";
 import type { Disk } from "../ports.ts";

@@ -16,8 +16,8 @@ import {
 } from "../core/options/option-parser.ts";
 import type { Zones } from "../core/time/zone.ts";
 import { rejectZoneAbbreviation } from "../core/time/zone-abbreviations.ts";
+import { dataDirectory } from "../disk/ownership.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
-import { dataDirectory } from "../journal/fs/ownership.ts";
 import type { Clock } from "../ports.ts";
 import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";

@@ -2,9 +2,9 @@ import type { InputOf } from "../contract/operations.ts";
 import { toPlainJob } from "../contract/params.ts";
 import { BatchSize } from "../core/options/batch-size.ts";
 import type { FindTask } from "../core/options/derived-options.ts";
+import type { EngineCall } from "../handler/engine-calls.ts";
+import { applyTasks } from "../handler/steps/children/child-tasks.ts";
 import type { ContextSpec } from "../ports.ts";
-import type { EngineCall } from "../runners/engine-calls.ts";
-import { applyTasks } from "../runners/steps/children/child-tasks.ts";
 
 /** Returns the input of a handler's call to the engine, for a `Kron` or a `Worker` to send. Rejects like `enqueueMany`. */
 export async function toEngineRequest(

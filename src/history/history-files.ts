@@ -7,7 +7,7 @@
  */
 
 import { join } from "node:path";
-import { readSmallFile } from "../journal/fs/files.ts";
+import { readSmallFile } from "../disk/files.ts";
 import type { Disk } from "../ports.ts";
 import { codeOf, isKronError } from "../primitives/errors.ts";
 import { readError } from "../snapshot/errors.ts";

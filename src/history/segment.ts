@@ -7,8 +7,8 @@
  * The index is redundant. If it's missing or corrupt, we scan the blocks instead.
  */
 
+import { readFully, roundToSectors } from "../disk/files.ts";
 import { crc32 } from "../journal/format/frame.ts";
-import { readFully, roundToSectors } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { termsOf } from "./block.ts";

@@ -5,13 +5,13 @@ import type { AppService, AppServiceOptions } from "../api/workers/app-service.t
 import type { ProcessView } from "../contract/results/results.ts";
 import { logFieldsOf, subjectOf } from "../core/model/runs/attempt-info.ts";
 import { parseRunId } from "../core/model/runs/run.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
 import type { HealthOutlook } from "../engine/alerts/health-schedule.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import { findOrigin } from "../engine/events/event-origin.ts";
 import { type EventSink, emitProgress } from "../engine/events/events.ts";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
+import type { OutputSink } from "../handler/callback-context.ts";
 import type { Disk, Logger } from "../ports.ts";
-import type { OutputSink } from "../runners/callback-context.ts";
 import { lazily } from "../system/process/package-files.ts";
 import { processName } from "../system/process/process-name.ts";
 import { systemClock, toDate } from "../system/system.ts";

@@ -6,8 +6,8 @@ import { parseRunId, type Run } from "../core/model/runs/run.ts";
 import { toStoredLine } from "../core/model/runs/run-details.ts";
 import { Enqueuer } from "../engine/commands/enqueuer.ts";
 import type { Engine } from "../engine/engine.ts";
+import type { OutputSink } from "../handler/callback-context.ts";
 import type { ContextSpec } from "../ports.ts";
-import type { OutputSink } from "../runners/callback-context.ts";
 
 /**
  * Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are

@@ -9,8 +9,8 @@
 
 import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { checkPrivate, currentUid, supportsModes } from "../journal/fs/ownership.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
+import { checkPrivate, currentUid, supportsModes } from "../disk/ownership.ts";
 import type { Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 

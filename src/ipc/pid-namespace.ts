@@ -4,7 +4,7 @@
 
 import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
-import { readBootId } from "../journal/fs/lock.ts";
+import { readBootId } from "../disk/lock.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
 import { hostPath } from "../system/process/host-path.ts";
 

@@ -8,6 +8,7 @@
  */
 
 import type { Entry } from "../core/model/record.ts";
+import { roundToSectors, sectorBytes } from "../disk/files.ts";
 import { KronError } from "../primitives/errors.ts";
 import { isEntry, packValue } from "./format/codec.ts";
 import {
@@ -21,7 +22,6 @@ import {
   readFields,
   writeHeader,
 } from "./format/frame.ts";
-import { roundToSectors, sectorBytes } from "./fs/files.ts";
 
 /** The running values that go into the next frame's header. */
 export interface Stamp {

@@ -5,13 +5,13 @@
 
 import { join } from "node:path";
 import type { Entry } from "../core/model/record.ts";
+import { FileWindow } from "../disk/file-window.ts";
+import { activeName, syncMarkerName, voteName } from "../disk/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { runAtOnce, type Steps } from "../system/time-slice.ts";
 import { type Base, type Damage, foreignSnapshotError, type SkippedDamage } from "./format/base.ts";
 import { FRAME_KIND } from "./format/frame.ts";
 import type { SyncMarkerState } from "./format/sync-marker.ts";
-import { FileWindow } from "./fs/file-window.ts";
-import { activeName, syncMarkerName, voteName } from "./fs/files.ts";
 import {
   inspectJournal,
   type JournalLayout,

@@ -4,6 +4,9 @@
  */
 
 import { join } from "node:path";
+import { prepareDirectory } from "../disk/directory.ts";
+import { activeName, removeIfExists, syncMarkerName, voteName } from "../disk/files.ts";
+import { type AcquireLock, acquireLock, type DirectoryLock } from "../disk/lock.ts";
 import type { Disk } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { ignoreErrors, KronError } from "../primitives/errors.ts";
@@ -12,9 +15,6 @@ import { type Base, type JournalInfo, missingSnapshotError } from "./format/base
 import { uuidBytes } from "./format/codec.ts";
 import { toOpenError } from "./format/errors.ts";
 import { createSyncMarker } from "./format/sync-marker.ts";
-import { prepareDirectory } from "./fs/directory.ts";
-import { activeName, removeIfExists, syncMarkerName, voteName } from "./fs/files.ts";
-import { type AcquireLock, acquireLock, type DirectoryLock } from "./fs/lock.ts";
 import { readJournalInfo } from "./inspect.ts";
 import type { OnSegmentEntry } from "./journal-files.ts";
 import { type RecoveredJournal, type RecoveryContext, recover } from "./recovery.ts";

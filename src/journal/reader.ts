@@ -4,9 +4,9 @@
  */
 
 import type { Entry } from "../core/model/record.ts";
+import { activeName } from "../disk/files.ts";
 import type { Disk, Progress } from "../ports.ts";
 import type { Base, Damage, SkippedDamage } from "./format/base.ts";
-import { activeName } from "./fs/files.ts";
 import { inspectJournal, planScan } from "./inspect.ts";
 import { type JournalFiles, readJournalFiles } from "./journal-files.ts";
 

@@ -7,13 +7,7 @@
  */
 
 import { join } from "node:path";
-import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
-import type { Steps } from "../system/time-slice.ts";
-import { type Base, corruptError } from "./format/base.ts";
-import { uuidBytes } from "./format/codec.ts";
-import type { ReportNotice } from "./format/errors.ts";
-import { createSyncMarker, SyncMarker, type SyncMarkerState } from "./format/sync-marker.ts";
-import { endOfData, FileWindow } from "./fs/file-window.ts";
+import { endOfData, FileWindow } from "../disk/file-window.ts";
 import {
   activeName,
   nextName,
@@ -23,7 +17,13 @@ import {
   syncMarkerName,
   tornBytesPath,
   writeFully,
-} from "./fs/files.ts";
+} from "../disk/files.ts";
+import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
+import type { Steps } from "../system/time-slice.ts";
+import { type Base, corruptError } from "./format/base.ts";
+import { uuidBytes } from "./format/codec.ts";
+import type { ReportNotice } from "./format/errors.ts";
+import { createSyncMarker, SyncMarker, type SyncMarkerState } from "./format/sync-marker.ts";
 import type { SealedFile } from "./inspect.ts";
 import { type ActiveSegmentScan, type JournalFiles, type OnSegmentEntry, scanJournalFiles } from "./journal-files.ts";
 import type { EntryIndex } from "./replica/entry-index.ts";

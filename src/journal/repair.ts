@@ -7,12 +7,12 @@
  */
 
 import { join } from "node:path";
+import { activeName, findSealed, nextName, syncMarkerName, tornBytesPath, voteName } from "../disk/files.ts";
+import { type AcquireLock, acquireLock } from "../disk/lock.ts";
 import type { Clock, Disk } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 import type { Base, Damage, SkippedDamage } from "./format/base.ts";
 import { createSyncMarker } from "./format/sync-marker.ts";
-import { activeName, findSealed, nextName, syncMarkerName, tornBytesPath, voteName } from "./fs/files.ts";
-import { type AcquireLock, acquireLock } from "./fs/lock.ts";
 import { foreignSyncMarker, type JournalFiles, readJournalFiles } from "./journal-files.ts";
 import { clusteredError } from "./opening.ts";
 import { truncateTail } from "./recovery.ts";

@@ -8,12 +8,12 @@
  */
 
 import { join } from "node:path";
+import { nextName, roundToSectors, writeFully } from "../disk/files.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Random } from "../ports.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
 import type { ReportNotice } from "./format/errors.ts";
 import type { JournalLimits } from "./format/limits.ts";
 import { createSegmentHeader, packSegmentHeader } from "./format/segment-header.ts";
-import { nextName, roundToSectors, writeFully } from "./fs/files.ts";
 
 const sliceBytes = 256 * 1024;
 const sliceDelayMs = 1;

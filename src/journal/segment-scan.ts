@@ -6,6 +6,8 @@
 import { newerVersionError } from "../core/model/format.ts";
 import type { Entry } from "../core/model/record.ts";
 import { scanMsgpack } from "../core/values/msgpack-scan.ts";
+import { type FileWindow, findNonZero } from "../disk/file-window.ts";
+import { roundToSectors } from "../disk/files.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
 import type { Steps } from "../system/time-slice.ts";
@@ -23,8 +25,6 @@ import {
   readHeader,
 } from "./format/frame.ts";
 import { findMagic, findSalt, segmentHeaderBytes, unpackSegmentHeader } from "./format/segment-header.ts";
-import { type FileWindow, findNonZero } from "./fs/file-window.ts";
-import { roundToSectors } from "./fs/files.ts";
 import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
 
 /** Scan state that carries over from one segment to the next. */

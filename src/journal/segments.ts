@@ -4,6 +4,7 @@
  */
 
 import { join } from "node:path";
+import { activeName, nextName, removeIfExists, sealedName, syncMarkerName, writeFully } from "../disk/files.ts";
 import type { Clock, Disk, FileHandle, Logger } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { ignoreErrors, type KronError } from "../primitives/errors.ts";
@@ -12,7 +13,6 @@ import type { ReportNotice } from "./format/errors.ts";
 import type { JournalLimits } from "./format/limits.ts";
 import { segmentHeaderBytes } from "./format/segment-header.ts";
 import type { SyncMarkerWriter } from "./format/sync-marker.ts";
-import { activeName, nextName, removeIfExists, sealedName, syncMarkerName, writeFully } from "./fs/files.ts";
 import type { SealedFile } from "./inspect.ts";
 import type { ReadySegment, SegmentAllocator } from "./segment-allocator.ts";
 

@@ -6,10 +6,10 @@ import { optionError, parseBoolean, validateOptions } from "../core/options/opti
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { TimerOptions } from "../core/options/timer-options.ts";
 import type { DurationInput } from "../core/time/duration.ts";
+import type { BatchHandler, BatchOptions } from "../handler/batch.ts";
 import type { DefinedCallback, TaskDefinition } from "../handles/define-task.ts";
 import { describe } from "../primitives/describe.ts";
 import { isPlainObject } from "../primitives/guards.ts";
-import type { BatchHandler, BatchOptions } from "../runners/batch.ts";
 
 /** A decorator for a provider's or controller's method, which must be assignable to `Method`. */
 export type HandlerDecorator<Method> = (

@@ -7,8 +7,8 @@
  */
 
 import { hostname } from "node:os";
+import { identifyProcess, isStillRunning } from "../disk/lock.ts";
 import { pidNamespaceId } from "../ipc/pid-namespace.ts";
-import { identifyProcess, isStillRunning } from "../journal/fs/lock.ts";
 import type { Clock } from "../ports.ts";
 import { requirePrimarySql, throwStoreError } from "./database.ts";
 import type { Head, LogTable } from "./tables/log-table.ts";

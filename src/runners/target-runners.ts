@@ -4,6 +4,7 @@
  */
 
 import { isHandlerTarget, type TargetSpec } from "../core/model/timers/definition.ts";
+import type { OutputSink } from "../handler/callback-context.ts";
 import type { RunLogs } from "../output/run-logs.ts";
 import type {
   AttemptHandle,
@@ -24,7 +25,6 @@ import { inMicrotask } from "../primitives/microtask.ts";
 import { lazily } from "../system/process/package-files.ts";
 import type { Reaper } from "../system/process/reaper.ts";
 import { systemClock } from "../system/system.ts";
-import type { OutputSink } from "./callback-context.ts";
 import type { Heartbeats } from "./hooks.ts";
 import type { ModuleHosts } from "./module/module-hosts.ts";
 import type { RunnerDeps } from "./module/module-runner.ts";

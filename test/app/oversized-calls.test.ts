@@ -4,7 +4,7 @@ import { deepEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { Client } from "../../src/client.ts";
 import type { RunContext } from "../../src/index.ts";
 import { createTestKron } from "../../src/testing.ts";
-import { startJob } from "../runners/steps/start-job.ts";
+import { startJob } from "../handler/steps/start-job.ts";
 import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

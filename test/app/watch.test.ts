@@ -2,7 +2,7 @@ import { deepEqual, rejects, strictEqual } from "node:assert/strict";
 import { watchJob } from "../../src/handles/watch-job.ts";
 import type { JobView } from "../../src/index.ts";
 import { deferred } from "../../src/system/waiting.ts";
-import { startJob } from "../runners/steps/start-job.ts";
+import { startJob } from "../handler/steps/start-job.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("jobs.watch");

@@ -9,7 +9,7 @@ import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { InternalOptions } from "../../src/config/kron-options.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { filesUnder } from "../support/copy-directory.ts";

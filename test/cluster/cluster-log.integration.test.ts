@@ -75,7 +75,7 @@ test("a node that lost its files can't rejoin with its old ID", async () => {
   await third.stop();
   // Recreate the directory with the same node ID, but without the votes and entries that the node had persisted.
   const { createReplica } = await import("../../src/journal/replica/replica.ts");
-  const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
+  const { nodeDisk } = await import("../../src/disk/node-disk.ts");
   const wiped = join(third.directory, "wiped");
   createReplica(wiped, { disk: nodeDisk }, { ...third.journal.identity, incarnation: new Uint8Array(16).fill(9) });
   const rejoined = await TcpNode.start({ directory: wiped, address, join: [addressOf(first)] });

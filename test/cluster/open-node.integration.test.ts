@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { is } from "uvu/assert";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { openNode, prepareNode } from "../../src/cluster/open-node.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { Clock } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { timings } from "../../src/raft/log/node.ts";

@@ -8,7 +8,7 @@ import { ClusterLog } from "../../src/cluster/cluster-log.ts";
 import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import type { Entry } from "../../src/core/model/record.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { FileReplicaJournal } from "../../src/journal/replica/replica.ts";
 import type { LogSink } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";

@@ -25,7 +25,7 @@ export const excluded: readonly Exclusion[] = [
   ...["kron job show order:7", "kron job retry order:7", "kron job update order:7"].map((what) => ({
     page: "docs/guide/cli.md",
     what,
-    reason: "needs a job that died in a step; covered by test/bin/timers/job-steps.integration.test.ts",
+    reason: "needs a job that died in a step; covered by test/bin/jobs/job-steps.integration.test.ts",
   })),
   ...["kron journal compact", "kron migrate"].map((what) => ({
     page: "docs/operations/upgrading.md",

@@ -4,7 +4,7 @@
  */
 
 import { equal, is, ok, throws } from "uvu/assert";
-import { writeFully } from "../../src/journal/fs/files.ts";
+import { writeFully } from "../../src/disk/files.ts";
 import type { Disk, Durability } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { type CrashChoice, SimDisk, simSectorBytes } from "../support/sim-disk.ts";

@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
+import { FileWindow } from "../../src/disk/file-window.ts";
 import { createSyncMarker } from "../../src/journal/format/sync-marker.ts";
-import { FileWindow } from "../../src/journal/fs/file-window.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { repairJournal } from "../../src/journal/repair.ts";
 import { isKronError } from "../../src/primitives/errors.ts";

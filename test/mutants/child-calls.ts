@@ -1,12 +1,12 @@
 import type { Killer, Mutant } from "./mutant.ts";
 
-const calls = "src/runners/steps/children/child-calls.ts";
-const list = "src/runners/steps/children/child-list.ts";
-const tasks = "src/runners/steps/children/child-tasks.ts";
-const gate = "src/runners/steps/call-gate.ts";
+const calls = "src/handler/steps/children/child-calls.ts";
+const list = "src/handler/steps/children/child-list.ts";
+const tasks = "src/handler/steps/children/child-tasks.ts";
+const gate = "src/handler/steps/call-gate.ts";
 const routes = "src/server/http/timer-handlers.ts";
 const privileges = "src/core/policy/privileges.ts";
-const handler = (title: string): Killer => ["runners/steps/children", title];
+const handler = (title: string): Killer => ["handler/steps/children", title];
 const token = (title: string): Killer => ["client/invoke-tokens.integration", title];
 
 /** Bugs in a handler's side of `invoke` and `invokeMany`, and in what a token may invoke. */
@@ -48,16 +48,16 @@ export const childCalls: readonly Mutant[] = [
   },
   {
     bug: "children start without room to carry on after them",
-    file: "src/runners/steps/call-matcher.ts",
+    file: "src/handler/steps/call-matcher.ts",
     from: "this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]), 0)",
-    killedBy: ["runners/steps/call-matcher", "room to carry on"],
+    killedBy: ["handler/steps/call-matcher", "room to carry on"],
   },
   {
     bug: "copies of outcomes use up the room for steps",
-    file: "src/runners/steps/call-matcher.ts",
+    file: "src/handler/steps/call-matcher.ts",
     from: "this.#bytes < maxStepBytes / 4",
     to: "true",
-    killedBy: ["runners/steps/call-matcher", "only copied"],
+    killedBy: ["handler/steps/call-matcher", "only copied"],
   },
   {
     bug: "a list's digest leaves out its tasks",
@@ -102,27 +102,27 @@ export const childCalls: readonly Mutant[] = [
   },
   {
     bug: "a cursor moves past children without saying so",
-    file: "src/runners/steps/steps.ts",
+    file: "src/handler/steps/steps.ts",
     from: "this.#writer.takeHeld()",
     to: "[]",
     killedBy: handler("has carried on to"),
   },
   {
     bug: "a handler that throws has carried on",
-    file: "src/runners/steps/ending.ts",
+    file: "src/handler/steps/ending.ts",
     from: "writer.discardSeen()",
     killedBy: handler("throws its own error"),
   },
   {
     bug: "a handler that snoozes hasn't carried on",
-    file: "src/runners/steps/ending.ts",
+    file: "src/handler/steps/ending.ts",
     from: "if (!isSnooze(error) || gate.hold) writer",
     to: "writer",
     killedBy: handler("has carried on to"),
   },
   {
     bug: "a call has a step's name",
-    file: "src/runners/steps/call-matcher.ts",
+    file: "src/handler/steps/call-matcher.ts",
     after: "claimChildren(name: string",
     from: "this.#nextId(EntryKind.STEP, name) !== name",
     to: "false",
@@ -165,10 +165,10 @@ export const childCalls: readonly Mutant[] = [
   },
   {
     bug: "middleware swallows a module's postponed call",
-    file: "src/runners/steps/step-errors.ts",
+    file: "src/handler/steps/step-errors.ts",
     from: " || isPostponed === true",
     to: "",
-    killedBy: ["runners/steps/executors.integration", "room in the backlog"],
+    killedBy: ["handler/steps/executors.integration", "room in the backlog"],
   },
   {
     bug: "a child's span has no link",

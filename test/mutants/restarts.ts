@@ -58,7 +58,7 @@ export const restarts: readonly Mutant[] = [
   },
   {
     bug: "restart: an unfinished parallel step gets a new key",
-    file: "src/runners/steps/step-writer.ts",
+    file: "src/handler/steps/step-writer.ts",
     from: "[...started, ...entries]",
     to: "entries",
     killedBy: [api, "no error names"],

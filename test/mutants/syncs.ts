@@ -4,20 +4,20 @@ import type { Mutant } from "./mutant.ts";
 export const syncs: readonly Mutant[] = [
   {
     bug: "the real disk's asynchronous sync does nothing",
-    file: "src/journal/fs/node-disk.ts",
+    file: "src/disk/node-disk.ts",
     from: "fdatasync(file, done)",
     to: "setImmediate(done, null)",
     killedBy: ["syncs", "a new journal is synced before its first entry is acknowledged"],
   },
   {
     bug: "the real disk's blocking sync does nothing",
-    file: "src/journal/fs/node-disk.ts",
+    file: "src/disk/node-disk.ts",
     from: "fdatasyncSync(file)",
     killedBy: ["syncs", "a new journal is synced before its first entry is acknowledged"],
   },
   {
     bug: "the real disk's directory sync does nothing",
-    file: "src/journal/fs/node-disk.ts",
+    file: "src/disk/node-disk.ts",
     from: "fsyncSync(directory)",
     killedBy: ["syncs", "a new journal is synced before its first entry is acknowledged"],
   },
@@ -151,19 +151,19 @@ export const syncs: readonly Mutant[] = [
   },
   {
     bug: "a new data directory's name isn't synced",
-    file: "src/journal/fs/directory.ts",
+    file: "src/disk/directory.ts",
     from: "disk.syncDirectory(dirname(directory))",
     killedBy: ["syncs", "a new journal is synced before its first entry is acknowledged"],
   },
   {
     bug: "a replaced file isn't synced",
-    file: "src/journal/fs/files.ts",
+    file: "src/disk/files.ts",
     from: "disk.syncDataNow(file)",
     killedBy: ["syncs", "a new journal is synced before its first entry is acknowledged"],
   },
   {
     bug: "a replaced file's name isn't synced",
-    file: "src/journal/fs/files.ts",
+    file: "src/disk/files.ts",
     from: "disk.syncDirectory(dirname(path))",
     killedBy: ["syncs", "a new journal is synced before its first entry is acknowledged"],
   },

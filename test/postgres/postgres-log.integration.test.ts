@@ -8,7 +8,7 @@ import { equal, is, match, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Entry } from "../../src/core/model/record.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { Clock, PgPool, PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { PostgresJournal } from "../../src/postgres/postgres-journal.ts";

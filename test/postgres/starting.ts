@@ -1,7 +1,7 @@
 /** A process that kills itself during startup, right after acquiring the store: `starting.js <url> <schema>`. */
 
 import { parseStore } from "../../src/config/store-options.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 

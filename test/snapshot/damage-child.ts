@@ -9,7 +9,7 @@
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { SnapshotBackend } from "../../src/ports.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { pairsOf } from "./backend-contract.ts";

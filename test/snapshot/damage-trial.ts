@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { verifyLmdb } from "../../src/snapshot/backends/lmdb-verify.ts";
 import { type Content, createFile, damage, readBytes, seededRoll } from "./damage.ts";

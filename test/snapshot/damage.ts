@@ -1,8 +1,8 @@
 /** Generates real LMDB files with known contents, and damages them. */
 
 import { readFileSync } from "node:fs";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { crc32 } from "../../src/journal/format/frame.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 
 /** Returns a seeded generator of integers from 0 up to, but not including, `below`. */

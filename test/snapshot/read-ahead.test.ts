@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { ReadAhead } from "../../src/snapshot/payloads/read-ahead.ts";
 import { suite } from "../support/suite.ts";
 

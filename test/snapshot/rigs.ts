@@ -3,7 +3,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { systemClock } from "../../src/system/system.ts";

@@ -7,7 +7,7 @@
  *   throw    Throw an uncaught error after afterMs, mid-write
  */
 
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 
 const [path = "", exitMode = "", afterMs = "0"] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { Disk, FileHandle } from "../../src/ports.ts";
 
 /** The real disk, with faults that only affect payload files. */

@@ -7,9 +7,9 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { Kron, type KronOptions, type TenantKron } from "../../src/index.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { codeOf } from "../../src/primitives/errors.ts";
 import { listPayloadFiles, parsePayloadFileName } from "../../src/snapshot/payloads/payload-paths.ts";
 import { systemClock } from "../../src/system/system.ts";

@@ -5,11 +5,11 @@
 import { createServiceMethods } from "../../src/api/service.ts";
 import type { ServedRuntime } from "../../src/api/shared/served-runtime.ts";
 import { defaultRetention } from "../../src/core/model/runs/history.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { EventHub } from "../../src/engine/events/event-hub.ts";
 import { History } from "../../src/history/history.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";
 import { packValue, unpackValue } from "../../src/journal/format/codec.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { EngineRig, type RigOptions } from "./engine-rig.ts";

@@ -3,7 +3,7 @@
  * It never reports success for something it didn't do.
  */
 
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import type { Disk, FileHandle } from "../../src/ports.ts";
 import type { Seeded } from "../support/seeded.ts";
 

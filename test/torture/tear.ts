@@ -18,11 +18,11 @@
 
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
+import { FileWindow } from "../../src/disk/file-window.ts";
+import { activeName, findSealed, sectorBytes, syncMarkerName } from "../../src/disk/files.ts";
+import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { slotBytes } from "../../src/journal/format/frame.ts";
 import { readSyncMarker } from "../../src/journal/format/sync-marker.ts";
-import { FileWindow } from "../../src/journal/fs/file-window.ts";
-import { activeName, findSealed, sectorBytes, syncMarkerName } from "../../src/journal/fs/files.ts";
-import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readJournalFiles } from "../../src/journal/journal-files.ts";
 import { findDurableEvidence } from "../../src/journal/segment-scan.ts";
 import type { Seeded } from "../support/seeded.ts";

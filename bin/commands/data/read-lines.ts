@@ -3,7 +3,7 @@
 import { createReadStream } from "node:fs";
 import { maxLineBytes } from "../../../src/admin/export/export-format.ts";
 import type { NumberedLine } from "../../../src/admin/import/import-parser.ts";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import type { Progress } from "../../../src/ports.ts";
 import { ignoreErrors } from "../../../src/primitives/errors.ts";
 import { createDecoder, undecodable } from "../../../src/system/decode-text.ts";

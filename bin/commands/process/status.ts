@@ -10,7 +10,7 @@ import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printTable } from "../../format/table.ts";
 import { reportPauses } from "../../format/times.ts";
-import { queuesTable } from "../timers/queues.ts";
+import { queuesTable } from "../queues/queues.ts";
 import { measureHealth, printIssues } from "./health.ts";
 import { listProcesses, processesTable } from "./processes.ts";
 

@@ -11,7 +11,7 @@ import { connect } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { displayZone } from "../../format/times.ts";
-import { LiveSource } from "./tui-source.ts";
+import { LiveSource } from "../../tui/live-source.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** On a busy machine, the runtime should get the CPU before the dashboard does. See nice(2). */

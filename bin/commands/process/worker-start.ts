@@ -14,13 +14,13 @@ import {
   parseWorkerLease,
   toNumberIfNumeric,
 } from "../../../src/core/options/option-parser.ts";
+import type { Callback } from "../../../src/handler/callback-context.ts";
+import type { Middleware } from "../../../src/handler/middleware.ts";
 import { clusterTokenName, httpFileName } from "../../../src/host/storage/service-files.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { describe } from "../../../src/primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../../../src/primitives/errors.ts";
 import { isPlainObject } from "../../../src/primitives/guards.ts";
-import type { Callback } from "../../../src/runners/callback-context.ts";
-import type { Middleware } from "../../../src/runners/middleware.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { decodeText, undecodable } from "../../../src/system/decode-text.ts";
 import { systemClock } from "../../../src/system/system.ts";

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { waitForChange } from "../../../src/output/run-log-reader.ts";
 import type { Disk } from "../../../src/ports.ts";
 import {

@@ -15,12 +15,12 @@ import { formatElapsed } from "../../../src/text/format.ts";
 import { describeSource, type RuntimeConnection, waitForRuntime, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { parsePayloadOption } from "../../flags/payload-json.ts";
 import { formatJson } from "../../format/output.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable, truncateText } from "../../format/printable.ts";
 import { errorSummary, formatReason } from "../../format/timer-text.ts";
-import { parsePayloadOption } from "./payload-json.ts";
-import { reportDelay } from "./task-list.ts";
+import { reportDelay } from "../queues/task-list.ts";
 
 /**
  * Applies a change from the operations table and prints whether it had any effect. Works whether or not a runtime is

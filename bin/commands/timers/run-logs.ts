@@ -14,8 +14,8 @@ import { retainedFirstLines } from "../../../src/core/model/runs/run-details.ts"
 import type { TargetSpec } from "../../../src/core/model/timers/definition.ts";
 import { clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import type { SearchItem } from "../../../src/core/views/views.ts";
+import { voteName } from "../../../src/disk/files.ts";
 import { callOperation, fetchTimer, fetchTimerOrJob } from "../../../src/ipc/call-operation.ts";
-import { voteName } from "../../../src/journal/fs/files.ts";
 import { RunLogSplitter } from "../../../src/output/run-log-format.ts";
 import { runLogPath } from "../../../src/output/run-log-paths.ts";
 import { followLog, listRunLogs, readRunLog } from "../../../src/output/run-log-reader.ts";

@@ -11,10 +11,10 @@ import { callOperation, fetchTimer } from "../../../src/ipc/call-operation.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { formatBytes, formatElapsed, pluralize } from "../../../src/text/format.ts";
 import { toneOf } from "../../../src/text/palette.ts";
-import { type Provenance, type QueryResult, query } from "../../connect/connect.ts";
-import { warnNotRunning } from "../../connect/notes.ts";
+import { type QueryResult, query, warnIfNotRunning } from "../../connect/connect.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
+import { type FilterFlags, parseFilterFlags } from "../../flags/filter-flags.ts";
 import { formatJson } from "../../format/output.ts";
 import { jsonHeader, printList, printResult } from "../../format/print-result.ts";
 import { printable, truncateText } from "../../format/printable.ts";
@@ -48,7 +48,6 @@ import {
   reportHistoryGaps,
   reportPauses,
 } from "../../format/times.ts";
-import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
 
 const maxValueLength = 200;
 /** Limits the runs in `kron timer status`. `kron job list --timer` shows them all. */
@@ -269,7 +268,7 @@ export async function timerHistory(
   if (id !== undefined) return printHistory(context, "timer", id, flags);
 
   const range = parseHistoryFlags(context, flags);
-  return (await import("./search.ts")).historyOfAll(context, range);
+  return (await import("../search/search.ts")).historyOfAll(context, range);
 }
 
 type HistoryFlags = Options<"limit" | "since" | "until">;
@@ -364,14 +363,4 @@ export async function timerNext(
   reportPauses(context, provenance);
   if (runs.length > 0) warnIfNotRunning(context, provenance);
   return provenance.report();
-}
-
-/** Warns that the due times shown won't fire because no runtime is running. `detail` completes the sentence. */
-export function warnIfNotRunning(
-  context: CommandContext,
-  { runtime }: Provenance,
-  detail = "timers won't run until it starts",
-): void {
-  if (context.output.options.isJson || runtime.via === "socket" || runtime.state === "running") return;
-  warnNotRunning(context, detail);
 }

@@ -4,8 +4,8 @@
  */
 
 import { join } from "node:path";
-import { voteName } from "../../journal/fs/files.ts";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { voteName } from "../../disk/files.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 
 export interface Remedies {
   /** For a journal or snapshot that Kron can't start from. */

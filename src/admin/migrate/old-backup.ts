@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import type { Progress } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { openFileBackend } from "../../snapshot/backends/file-backend.ts";

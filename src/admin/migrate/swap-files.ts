@@ -18,7 +18,7 @@ import {
   removeIfExists,
   replaceFile,
   syncMarkerName,
-} from "../../journal/fs/files.ts";
+} from "../../disk/files.ts";
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 

@@ -10,11 +10,11 @@ import type {
 } from "../../contract/results/results.ts";
 import type { HistorySource } from "../../core/model/runs/history.ts";
 import type { ProcessName } from "../../core/model/runs/run-details.ts";
+import { activeName, findSealed } from "../../disk/files.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
-import { activeName, findSealed } from "../../journal/fs/files.ts";
 import type { Clock, Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../../snapshot/backends/snapshot-files.ts";

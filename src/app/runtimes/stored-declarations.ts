@@ -6,8 +6,8 @@
  */
 
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { Callback } from "../../handler/callback-context.ts";
 import type { LogPosition, LogTable } from "../../postgres/tables/log-table.ts";
-import type { Callback } from "../../runners/callback-context.ts";
 
 export interface StoredDeclaration {
   readonly registration: Registration;

@@ -1,6 +1,6 @@
 /**
  * Format 6's ledgers. A step's value ends in a hash of the run's cursor, instead of `seen`, and the kind that's now
- * `RECEIVED` marks the end of a cursor's round. They outlive the upgrade, so `runners/steps/older-steps.ts` finishes
+ * `RECEIVED` marks the end of a cursor's round. They outlive the upgrade, so `handler/steps/older-steps.ts` finishes
  * their jobs.
  */
 

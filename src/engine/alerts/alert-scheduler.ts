@@ -6,11 +6,11 @@
 
 import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/alerts/apply-alerts.ts";
 import type { Applied } from "../../core/apply/applied.ts";
+import { DueQueue } from "../../core/heaps/due-queue.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import { type Entry, Kind, type LogRecord, type NotifyRule, startsAttempt } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { decodeDefinition } from "../../core/model/timers/definition-codec.ts";
-import { DueQueue } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { isEqualData } from "../../core/values/plain-data.ts";
 import type { Clock, Heartbeat, Logger } from "../../ports.ts";

@@ -15,13 +15,13 @@
  */
 
 import type { ResultReport } from "../../attempts/attempt.ts";
+import { TimedSet } from "../../core/heaps/due-queue.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { AbortReason } from "../../core/model/runs/abort-reasons.ts";
 import { toLoggedError } from "../../core/model/runs/logged-error.ts";
 import type { Termination } from "../../core/model/runs/outcome.ts";
 import type { Run } from "../../core/model/runs/run.ts";
-import { TimedSet } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";

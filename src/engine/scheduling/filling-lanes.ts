@@ -1,4 +1,4 @@
-import { TimedSet } from "../../core/plan/due-queue.ts";
+import { TimedSet } from "../../core/heaps/due-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 
 /** The lanes that are closed while their batch fills, ordered by when their wait ends. */

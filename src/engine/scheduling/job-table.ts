@@ -3,8 +3,8 @@
  * integer.
  */
 
+import { PairingHeaps } from "../../core/heaps/pairing-heaps.ts";
 import type { Run } from "../../core/model/runs/run.ts";
-import { PairingHeaps } from "../../core/plan/pairing-heaps.ts";
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 

@@ -3,7 +3,7 @@
  * startup, and an individual timer gets its own when its runner goes away. Times are monotonic.
  */
 
-import { DueQueue } from "../../core/plan/due-queue.ts";
+import { DueQueue } from "../../core/heaps/due-queue.ts";
 import type { Clock } from "../../ports.ts";
 
 export class OrphanDeadlines {

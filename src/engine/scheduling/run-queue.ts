@@ -3,8 +3,8 @@
  * the same timer.
  */
 
+import { TimedSet } from "../../core/heaps/due-queue.ts";
 import type { Run } from "../../core/model/runs/run.ts";
-import { TimedSet } from "../../core/plan/due-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 
 /** A priority queue of runs, ordered by due time (the retry time, by default) and then by ID. */

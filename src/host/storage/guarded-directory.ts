@@ -6,9 +6,9 @@
 
 import { closeSync, type FSWatcher, fstatSync, lstatSync, openSync, type Stats, watch } from "node:fs";
 import { join } from "node:path";
-import { lockName } from "../../journal/fs/files.ts";
-import { acquireLock, closeLocked, type DirectoryLock, openLocked } from "../../journal/fs/lock.ts";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { lockName } from "../../disk/files.ts";
+import { acquireLock, closeLocked, type DirectoryLock, openLocked } from "../../disk/lock.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import { overrideDisk } from "../../journal/reader.ts";
 import type { Disk } from "../../ports.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";

@@ -5,8 +5,8 @@
 
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { isUnwritten } from "../../disk/files.ts";
 import type { DataOrigin } from "../../engine/alerts/inherited-hooks.ts";
-import { isUnwritten } from "../../journal/fs/files.ts";
 import { codeOf, ignoreErrors, KronError, messageOf } from "../../primitives/errors.ts";
 
 const originName = "kron.origin";

@@ -2,9 +2,9 @@
 
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { lockName, replaceFile } from "../../journal/fs/files.ts";
-import { isAlive, lockedError, readHolder } from "../../journal/fs/lock.ts";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { lockName, replaceFile } from "../../disk/files.ts";
+import { isAlive, lockedError, readHolder } from "../../disk/lock.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 
 /** The file that holds the node's HTTP address, such as `127.0.0.1:7379`. */

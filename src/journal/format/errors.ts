@@ -1,15 +1,12 @@
 /** Notices about problems that the journal handled but an operator should know about, and errors for disk failures. */
 
+import type { PermissionsNotice } from "../../disk/directory.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { SkippedDamage } from "./base.ts";
 
 /** A non-fatal problem to be logged. */
 export type JournalNotice =
-  /**
-   * The file system doesn't support owners or permissions, so other local users may be able to read and modify the
-   * directory.
-   */
-  | { readonly kind: "permissions-unsupported"; readonly directory: string }
+  | PermissionsNotice
   /**
    * A torn write at the end of the journal was moved to a separate file. None of it had been acknowledged as synced.
    */

@@ -1,6 +1,6 @@
 /** Size limits for the journal's files, queues, and buffers. */
 
-import { roundToSectors, sectorBytes } from "../fs/files.ts";
+import { roundToSectors, sectorBytes } from "../../disk/files.ts";
 
 const kibi = 1024;
 const mebi = 1024 * kibi;

@@ -5,10 +5,10 @@
  * bytes inside a payload can't be mistaken for one of this segment's frames.
  */
 
+import type { FileWindow } from "../../disk/file-window.ts";
+import { sectorBytes } from "../../disk/files.ts";
 import type { Random } from "../../ports.ts";
 import { viewOf } from "../../primitives/bytes.ts";
-import type { FileWindow } from "../fs/file-window.ts";
-import { sectorBytes } from "../fs/files.ts";
 import { packCopy, unpackUuidAndNumber } from "./codec.ts";
 import {
   bodyChecksum,

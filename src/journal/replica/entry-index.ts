@@ -4,6 +4,8 @@
  */
 
 import { join } from "node:path";
+import { FileWindow } from "../../disk/file-window.ts";
+import { activeName, roundToSectors } from "../../disk/files.ts";
 import type { Disk, FileHandle, ReplicaEntry } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
@@ -19,8 +21,6 @@ import {
   readHeader,
 } from "../format/frame.ts";
 import { findSalt, segmentHeaderBytes, unpackSegmentHeader } from "../format/segment-header.ts";
-import { FileWindow } from "../fs/file-window.ts";
-import { activeName, roundToSectors } from "../fs/files.ts";
 
 const markEveryBytes = 64 * 1024;
 

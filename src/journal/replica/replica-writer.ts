@@ -6,6 +6,7 @@
  * is fatal, as in `group-commit.ts`.
  */
 
+import { activeName, roundToSectors, sectorBytes } from "../../disk/files.ts";
 import type { CancelWait, ReplicaEntry, ReplicaState } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import type { KronError } from "../../primitives/errors.ts";
@@ -22,7 +23,6 @@ import {
   readFields,
   writeHeader,
 } from "../format/frame.ts";
-import { activeName, roundToSectors, sectorBytes } from "../fs/files.ts";
 import type { JournalDeps } from "../segments.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import type { VoteFile } from "./vote-file.ts";

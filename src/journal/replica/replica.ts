@@ -6,12 +6,12 @@
  * A standalone journal can be upgraded to a replica. Its existing entries have term 0 and are all committed.
  */
 
+import type { DirectoryLock } from "../../disk/lock.ts";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../ports.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 import type { Steps } from "../../system/time-slice.ts";
 import type { Base } from "../format/base.ts";
 import { toOpenError } from "../format/errors.ts";
-import type { DirectoryLock } from "../fs/lock.ts";
 import { type JournalOptions, type LockedFiles, openJournalDeps, type Replay, toLockedFiles } from "../journal.ts";
 import { createJournal, JournalOpening } from "../opening.ts";
 import { durableIndexOf, type RecoveredJournal } from "../recovery.ts";

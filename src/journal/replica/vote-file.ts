@@ -7,11 +7,11 @@
  */
 
 import { join } from "node:path";
+import { readSmallFile, replaceFile, voteName, writeFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { packCopy, unpackValue, uuidBytes } from "../format/codec.ts";
 import { emptyHeader, FRAME_KIND, frameBytes, readSlot, slotBytes, writeFrame } from "../format/frame.ts";
-import { readSmallFile, replaceFile, voteName, writeFully } from "../fs/files.ts";
 
 export interface NodeIdentity {
   /** The 16-byte cluster ID, which is also the ID of every node's journal. */

@@ -4,8 +4,8 @@
  */
 
 import { createHash } from "node:crypto";
+import { identifyProcess, isStillRunning } from "../../disk/lock.ts";
 import { pidNamespaceId } from "../../ipc/pid-namespace.ts";
-import { identifyProcess, isStillRunning } from "../../journal/fs/lock.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
 
 /** Hashed, because the ID is part of a channel's name, which PostgreSQL limits to 63 bytes. */

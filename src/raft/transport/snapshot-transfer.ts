@@ -4,9 +4,9 @@
  */
 
 import { createHash } from "node:crypto";
+import { syncFile, writeFully } from "../../disk/files.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
-import { syncFile, writeFully } from "../../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { yieldToEventLoop } from "../../system/system.ts";

@@ -4,11 +4,11 @@
  * remain.
  */
 
+import { plainFields, plainText } from "../../handler/callback-context.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { systemClock, yieldToEventLoop } from "../../system/system.ts";
 import { pollUntil } from "../../system/waiting.ts";
-import { plainFields, plainText } from "../callback-context.ts";
 import type { HostReport } from "./module-hosts.ts";
 import { ModulePool } from "./module-pool.ts";
 import type { PoolMessage, PoolRequest } from "./module-protocol.ts";

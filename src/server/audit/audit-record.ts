@@ -11,7 +11,7 @@ import { hash } from "node:crypto";
 import { join } from "node:path";
 import type { Role } from "../../core/state/tokens.ts";
 import { formatInstant } from "../../core/time/instant.ts";
-import { readFully } from "../../journal/fs/files.ts";
+import { readFully } from "../../disk/files.ts";
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 

@@ -7,7 +7,7 @@
  */
 
 import { join } from "node:path";
-import { readFully, writeFully } from "../../journal/fs/files.ts";
+import { readFully, writeFully } from "../../disk/files.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Logger } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { ignoreErrors, isKronError, KronError, messageOf } from "../../primitives/errors.ts";

@@ -1,7 +1,7 @@
 /** Reads and verifies an audit log, recovers its tail after a crash, and selects files to prune. */
 
 import { join } from "node:path";
-import { readFully, replaceFile, unusedPath } from "../../journal/fs/files.ts";
+import { readFully, replaceFile, unusedPath } from "../../disk/files.ts";
 import type { Disk, Progress } from "../../ports.ts";
 import { ignoreErrors, isKronError } from "../../primitives/errors.ts";
 import { pluralize } from "../../text/format.ts";

@@ -5,8 +5,8 @@
 
 import { createHash } from "node:crypto";
 import { dirname } from "node:path";
-import { removeIfExists, syncFile, writeFully } from "../../journal/fs/files.ts";
-import { isInUse } from "../../journal/fs/node-disk.ts";
+import { removeIfExists, syncFile, writeFully } from "../../disk/files.ts";
+import { isInUse } from "../../disk/node-disk.ts";
 import type { Clock, Disk, FileHandle, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 import { TimeSlice } from "../../system/time-slice.ts";

@@ -12,7 +12,7 @@
 
 import { constants as fsConstants } from "node:fs";
 import { copyFile } from "node:fs/promises";
-import { syncFile } from "../../journal/fs/files.ts";
+import { syncFile } from "../../disk/files.ts";
 import type { CancelWait, Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { ignoreErrors, isKronError, KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";

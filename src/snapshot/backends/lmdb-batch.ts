@@ -1,6 +1,6 @@
 /** Collects an LMDB write's changes for the writer thread. All but the last few megabytes wait in a temporary file. */
 
-import { removeIfExists, writeFully } from "../../journal/fs/files.ts";
+import { removeIfExists, writeFully } from "../../disk/files.ts";
 import type { Disk, FileHandle, SnapshotBatch } from "../../ports.ts";
 import { writeError } from "../errors.ts";
 import { appendPut, appendRemoval, type BatchChunk, type LmdbChanges } from "./lmdb-job.ts";

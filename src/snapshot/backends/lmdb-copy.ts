@@ -8,7 +8,7 @@
 import { constants } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import type { Disk } from "../../ports.ts";
 import { codeOf, ignoreErrors, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { scratchDirectory } from "../../system/disk-space.ts";

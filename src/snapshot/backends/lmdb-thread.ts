@@ -10,8 +10,8 @@
  */
 
 import { parentPort, workerData } from "node:worker_threads";
-import { FileWindow } from "../../journal/fs/file-window.ts";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { FileWindow } from "../../disk/file-window.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import { messageOf } from "../../primitives/errors.ts";
 import { type Database, type Lmdb, loadLmdb, maxMappedBytes, openDatabase } from "./lmdb-database.ts";
 import { type Change, changesOf, gateBusy, gateDone, gateIdle, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";

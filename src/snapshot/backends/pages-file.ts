@@ -13,7 +13,7 @@
 
 import { createHash, type Hash } from "node:crypto";
 import { newerVersionError } from "../../core/model/format.ts";
-import { removeIfExists, syncFile, writeFully } from "../../journal/fs/files.ts";
+import { removeIfExists, syncFile, writeFully } from "../../disk/files.ts";
 import type { Clock, Disk, FileHandle, SnapshotRange } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { TimeSlice } from "../../system/time-slice.ts";

@@ -10,7 +10,7 @@
  */
 
 import { dirname, join } from "node:path";
-import { readFully, removeIfExists, unusedPath } from "../../journal/fs/files.ts";
+import { readFully, removeIfExists, unusedPath } from "../../disk/files.ts";
 import type { Disk, FileHandle, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 import type { TimeSlice } from "../../system/time-slice.ts";

@@ -2,7 +2,7 @@
 
 import { crc32 as extendCrc32 } from "node:zlib";
 import type { FileRange } from "../../core/state/timers/payload-files.ts";
-import { syncFile, writeFully } from "../../journal/fs/files.ts";
+import { syncFile, writeFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { codeOf, ignoreErrors } from "../../primitives/errors.ts";
 import { writeError } from "../errors.ts";

@@ -1,5 +1,5 @@
 import type { Location } from "../../core/state/timers/payload-files.ts";
-import { readFully } from "../../journal/fs/files.ts";
+import { readFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";

@@ -5,7 +5,7 @@
 
 import { join } from "node:path";
 import type { FileRange } from "../../core/state/timers/payload-files.ts";
-import { writeFully } from "../../journal/fs/files.ts";
+import { writeFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 import { fullFileBytes } from "./file-table.ts";

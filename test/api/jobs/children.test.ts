@@ -1,4 +1,4 @@
-/** The engine's side of `invoke`. test/runners/steps/children.test.ts has the handler's. */
+/** The engine's side of `invoke`. test/handler/steps/children.test.ts has the handler's. */
 
 import assert from "node:assert/strict";
 import { invokeChildren } from "../../../src/api/children/invoke-children.ts";

@@ -2,7 +2,7 @@
 
 import { is } from "uvu/assert";
 import { createAppId, createProcessProbe } from "../../../src/attach/app-processes.ts";
-import { readBootId } from "../../../src/journal/fs/lock.ts";
+import { readBootId } from "../../../src/disk/lock.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("process probe");

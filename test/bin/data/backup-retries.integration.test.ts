@@ -5,7 +5,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { backUpDirectory } from "../../../src/admin/backup.ts";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import type { Progress } from "../../../src/ports.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { Kron } from "../../support/shipped.ts";

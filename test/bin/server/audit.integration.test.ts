@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { readRecordsAfter } from "../../../bin/commands/server/audit.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import type { Disk } from "../../../src/ports.ts";
 import {
   type AuditEvent,

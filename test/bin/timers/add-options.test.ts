@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
-import { flagForOption } from "../../../bin/commands/timers/option-flags.ts";
 import { type AddOptions, parseAddOptions } from "../../../bin/commands/timers/timer-add.ts";
 import { CommandError } from "../../../bin/exit-codes.ts";
+import { flagForOption } from "../../../bin/flags/option-flags.ts";
 import { Output } from "../../../bin/format/output.ts";
 import { eventJson, formatEventLine } from "../../../bin/format/timer-text.ts";
 import { withZoneLabels } from "../../../bin/format/times.ts";

@@ -13,7 +13,7 @@ import { Kron } from "../../../src/index.ts";
 import type { PgPool } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { book, module, order } from "../../runners/steps/order-handler.ts";
+import { book, module, order } from "../../handler/steps/order-handler.ts";
 import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,4 +1,4 @@
-/** Batches across processes, leaders, and formats. `runners/batch.test.ts` covers them through the public API. */
+/** Batches across processes, leaders, and formats. `handler/batch.test.ts` covers them through the public API. */
 
 import assert from "node:assert/strict";
 import type { Claim } from "../../../src/contract/work-api.ts";

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { State } from "../../../src/core/state/state.ts";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import type { Logger } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { TokenAuthenticator } from "../../../src/server/auth/authenticator.ts";

@@ -5,7 +5,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { dirname, join } from "node:path";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import type { Disk, SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";

@@ -4,7 +4,7 @@ import { ok, strictEqual } from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { suite } from "../../support/suite.ts";
 import { seededRoll } from "../damage.ts";

@@ -5,7 +5,7 @@ import { spawnSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import type { SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { openFileBackend } from "../../../src/snapshot/backends/file-backend.ts";
@@ -252,7 +252,7 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
     });
     writeFileSync(join(isolatedDirectory, "package.json"), '{"type":"module"}');
     const script = `
-      import { nodeDisk } from "./src/journal/fs/node-disk.js";
+      import { nodeDisk } from "./src/disk/node-disk.js";
       import { openSnapshotBackend } from "./src/snapshot/backends/open-backend.js";
       ${clockOnly}
       const options = { disk: nodeDisk, clock: systemClock(), preference: "auto", recency: () => 1, maxPlainBytes: 0 };

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import sea from "node:sea";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { Kron } from "../../../src/kron.ts";
 import { openSnapshotBackend } from "../../../src/snapshot/backends/open-backend.ts";
 import { systemClock } from "../../../src/system/system.ts";

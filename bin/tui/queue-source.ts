@@ -1,0 +1,129 @@
+/** The part of the terminal dashboard's data source that lists, describes, and changes jobs. */
+
+import type { OperationClient } from "../../src/admin/offline-client.ts";
+import type { JobDetails } from "../../src/contract/results/job-views.ts";
+import {
+  confirmJobAction,
+  describeJobResult,
+  jobActions,
+  minCountForTypedConfirmation,
+  warnOfDependents,
+} from "../../src/contract/text/job-text.ts";
+import { currentRunOf, describeSkippedRetries, followUpNote } from "../../src/contract/text/step-text.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
+import { userName } from "../../src/system/process/process-name.ts";
+import { sentence, sentences } from "../../src/text/prose.ts";
+import type { Action, Confirmation, JobsQuery, QueryResult } from "../../src/tui/source.ts";
+import { formatJson } from "../format/output.ts";
+import { printable, truncateText } from "../format/printable.ts";
+import { type DisplayZone, formatLocalTime } from "../format/times.ts";
+
+const jobsPerPage = 100;
+const maxValueLength = 2_000;
+/** A bulk change may have to get through a million jobs. */
+const deadlineMs = 3_600_000;
+
+/**
+ * Fetches a page of a queue's jobs. An invalid filter is part of the result, so that it's shown in place of the list.
+ */
+export async function fetchJobs(
+  client: OperationClient,
+  { query, ...filter }: JobsQuery,
+  zone: DisplayZone,
+  signal: AbortSignal,
+): Promise<Omit<QueryResult<"jobs">, "scanMs">> {
+  try {
+    const input = { ...filter, query: query || undefined, timezone: zone.name, limit: jobsPerPage };
+    return { page: await client.call("job.table", input, { signal }) };
+  } catch (error) {
+    if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
+    return { error: printable(error.message) };
+  }
+}
+
+/** Returns the labeled lines in a job's Details section. */
+export function jobDetailRows(details: JobDetails, zone: DisplayZone): (readonly [name: string, value: string])[] {
+  const { job, payload, followUp, tags, idempotencyKey, history, snoozeCount } = details;
+  const json = (value: unknown): string | false =>
+    value !== undefined && value !== null && truncateText(formatJson(value), maxValueLength);
+  const placement = [job.queue && `queue ${job.queue}`, job.group && `group ${job.group}`, `priority ${job.priority}`];
+
+  const facts = {
+    parent: job.parentId,
+    timer: job.timerId,
+    task: job.task && `${job.task} (${placement.filter(Boolean).join(", ")})`,
+    cost: job.cost?.toString(),
+    payload: json(payload),
+    "follow-up": followUp && `${json(followUp.payload) || "no payload"} (${followUpNote})`,
+    result: job.state === "completed" && json(history[0]?.result),
+    progress: json(job.progress),
+    cursor: json(currentRunOf(details)?.cursor),
+    attempts: `${job.attempt} of ${job.maxAttempts}${snoozeCount === 0 ? "" : `, snoozes: ${snoozeCount}`}`,
+    enqueued: formatLocalTime(job.createdAtMs, zone),
+    tags: tags.join(", "),
+    key: idempotencyKey,
+  };
+  return Object.entries(facts).flatMap(([name, value]) => (value ? [[name, printable(value)] as const] : []));
+}
+
+/** Changes one job, unless it has left the state that the user saw it in. */
+export async function changeJob(
+  client: OperationClient,
+  { action, state, id, version }: Extract<Action, { readonly kind: "job.change" }>,
+): Promise<string> {
+  const input = { ...jobActions[action].change, ids: [id], state: [state], version, allTenants: true, by: userName() };
+  return describeJobResult(action, state, id, await client.call("job.change", input));
+}
+
+/** Returns the confirmation for cancelling a job, with a warning if others would die of that. */
+export async function previewCancel(
+  client: OperationClient,
+  { id, confirmation }: Extract<Action, { readonly kind: "job.previewCancel" }>,
+): Promise<Confirmation> {
+  const input = { ...jobActions.cancel.change, ids: [id], allTenants: true, dryRun: true };
+  const warning = warnOfDependents(await client.call("job.change", input));
+  return { ...confirmation, details: [...(confirmation.details ?? []), warning].filter(Boolean) };
+}
+
+/**
+ * Returns a confirmation with the exact count. Once that's confirmed, changes the jobs that were counted and are still
+ * in that state.
+ */
+export async function changeJobs(
+  client: OperationClient,
+  change: Extract<Action, { readonly kind: "jobs.change" }>,
+  zone: DisplayZone,
+): Promise<string | Confirmation> {
+  const { action, state, jobs, confirmedCount } = change;
+  const { queue, query, tenant, asOfMs: asOf } = jobs;
+  const selection = {
+    queue,
+    tenant,
+    asOf,
+    query: query || undefined,
+    timezone: zone.name,
+    state: [state],
+    allTenants: true,
+  };
+
+  const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
+  const result = await client.call("job.change", input, { deadlineMs });
+  if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, result);
+
+  const { changedCount, skippedCount, items } = result;
+  const needsChoices = items.some(({ details }) => details !== undefined);
+  const skipped = needsChoices
+    ? [describeSkippedRetries(skippedCount, items, changedCount === 0 ? "Skipped" : "Skips")]
+    : [];
+  if (changedCount === 0) return skipped[0] ?? sentences(`No ${state} jobs to change.`, sentence(items[0]?.reason));
+
+  const { title, description } = confirmJobAction(action, state, changedCount);
+  const where = queue ?? "all queues";
+  const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;
+  return {
+    prompt: title,
+    details: [scope, description, ...skipped, warnOfDependents(result)].filter(Boolean),
+    ...(action === "cancel" && changedCount >= minCountForTypedConfirmation && { textToType: where }),
+    action: { ...change, confirmedCount: changedCount },
+  };
+}

@@ -1,0 +1,68 @@
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { EntryKind, keyOf, type LedgerEntry } from "../../../src/core/model/runs/ledger.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
+import { OlderSteps } from "../../../src/handler/steps/older-steps.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("steps from format 6");
+const mistake = { code: "KRON_OPTION_INVALID" };
+
+const hashOf = (page: number): number => createHash("sha256").update(encodeTrusted(page)).digest().readUInt32BE();
+const stepAt = (name: string, last: number | null): LedgerEntry => [EntryKind.STEP, name, encodeTrusted([null, last])];
+const roundAt = (name: string, page: number): LedgerEntry => [EntryKind.RECEIVED, name, encodeTrusted(hashOf(page))];
+
+function resume(page: number | undefined, ...entries: LedgerEntry[]): OlderSteps {
+  const older = OlderSteps.of(
+    { cursor: page === undefined ? undefined : encodeTrusted(page), entries },
+    () => undefined,
+  );
+  assert.ok(older);
+  return older;
+}
+
+test("a job whose first step is from a later format has today's rules", () => {
+  for (const entries of [[], [stepAt("charge", 0)]])
+    assert.strictEqual(
+      OlderSteps.of({ cursor: undefined, entries }, () => undefined),
+      undefined,
+    );
+});
+
+test("a name's uses get their own keys, apart from a name that looks like one", () => {
+  const older = resume(undefined, stepAt("a", null));
+  const keys = ["a", "a", "a#2"].map((name) => older.keySuffixOf(older.nameStep(name)));
+  assert.deepEqual(keys, ["a", "a#2", "a##2"]);
+});
+
+test("a name can't repeat once the job has a cursor", () => {
+  const older = resume(1, stepAt("send", hashOf(1)));
+  older.nameStep("send");
+  assert.throws(() => older.nameStep("send"), mistake);
+});
+
+test("a loop that snoozes doesn't get an earlier round's step", () => {
+  assert.throws(() => resume(2, stepAt("send", hashOf(1)), roundAt("", 2)).nameStep("send"), mistake);
+});
+
+test("an earlier cursor's step is only setup if the handler comes back to its wait", () => {
+  const replayStep = (): OlderSteps => {
+    const older = resume(1, stepAt("open", null), roundAt(keyOf(EntryKind.SLEEP, "rest"), 1));
+    older.nameStep("open");
+    older.requireNoSkippedStep(encodeTrusted(1));
+    return older;
+  };
+  assert.throws(() => replayStep().requireNoSkippedStep(encodeTrusted(2)), mistake);
+  assert.throws(() => replayStep().requireNoSkippedStep(), mistake);
+
+  const older = replayStep();
+  older.onWait({ key: [EntryKind.SLEEP, "rest"], isRepeat: false, stored: undefined, signal: undefined });
+  assert.doesNotThrow(() => older.requireNoSkippedStep());
+});
+
+test("a loop can't repeat a wait's name beside its cursor", () => {
+  const repeat = { key: [EntryKind.SLEEP, "rest"], isRepeat: true, stored: undefined, signal: undefined } as const;
+  assert.throws(() => resume(1, stepAt("open", null)).onWait(repeat), mistake);
+});
+
+test.run();
