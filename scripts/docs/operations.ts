@@ -29,7 +29,7 @@ export function routesPage(): string {
 export function methodsPage(): string {
   return blocks(
     "# Socket methods",
-    "See [the socket guide](../internals/ipc-methods.md) for the conventions that all methods share.",
+    "See [the IPC protocol](../internals/ipc-protocol.md#methods) for the conventions that all methods share.",
     ...methodNames.map((name) => resolvePageLinks(renderMethod(name, operations[name]))),
   );
 }

@@ -1,6 +1,6 @@
 /**
  * The `events` stream on the socket: feeds a cursor on the event ring to the client as fast as it grants credit. See
- * docs/internals/ipc-methods.md.
+ * docs/internals/ipc-protocol.md#event-stream.
  */
 
 import { endOfEntry, nextPosition } from "../../contract/events/event-position.ts";

@@ -185,7 +185,7 @@ export const timerOperations = {
       maxPayloadSize,
     }),
     output: typed<TimerDetails | null>(
-      "`{ id, definition, anchorMs, timer, pauses }`, see [Views](docs/internals/ipc-methods.md#views)",
+      "`{ id, definition, anchorMs, timer, pauses }`, see [Views](docs/internals/ipc-protocol.md#views)",
     ),
     http: "GET /v1/timers/:id",
   },
