@@ -122,6 +122,7 @@ test("a follower's dashboard shows the cluster and forwards changes", async () =
       dead: 0,
       running: 0,
       paused: 0,
+      cancelled: 0,
     });
     await page.call("timer.pause", { id: "report" });
     equal(await timersAt(leader), [["report", "paused"]]);
