@@ -89,7 +89,7 @@ test("only the listed files use Node.js internals", () => {
     // Bun has no public clock that its threads share.
     "src/system/system.ts",
     // The virtual clock has to tell whether a callback is waiting for real I/O. It only runs in tests.
-    "src/testing.ts",
+    "src/testing/real-work-tracker.ts",
   ]);
 });
 

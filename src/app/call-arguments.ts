@@ -12,8 +12,8 @@ import {
 import type { DurationInput } from "../core/time/duration.ts";
 import { dataDirectory } from "../disk/ownership.ts";
 import type { Registration } from "../engine/commands/registration.ts";
-import type { Callback } from "../handler/callback-context.ts";
 import { moduleEnqueue } from "../handler/module-enqueue.ts";
+import type { Callback } from "../handler/run-context.ts";
 import { describe } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";

@@ -15,7 +15,8 @@ import { describe } from "../primitives/describe.ts";
 import { isPlainObject } from "../primitives/guards.ts";
 import { getOrCreate } from "../primitives/maps.ts";
 import { withCallerStack } from "../system/caller-stack.ts";
-import { type Callback, CallbackContext, type RunContext } from "./callback-context.ts";
+import { CallbackContext } from "./callback-context.ts";
+import { type Callback, type RunContext } from "./run-context.ts";
 
 /** The options for `batch`. */
 export interface BatchOptions {

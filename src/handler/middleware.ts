@@ -1,7 +1,8 @@
 import { optionError, rejectGeneratorFunction } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
-import { type Callback, CallbackContext, type RunContext } from "./callback-context.ts";
+import { CallbackContext } from "./callback-context.ts";
 import { currentAttempt } from "./current-attempt.ts";
+import { type Callback, type RunContext } from "./run-context.ts";
 
 /**
  * Wraps every attempt of a task or callback. Call `next()` to run the handler, and return its result. Whatever the

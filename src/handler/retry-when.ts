@@ -15,8 +15,9 @@ import { optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/timer-options.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
-import { type Callback, CallbackContext, type RunContext } from "./callback-context.ts";
+import { CallbackContext } from "./callback-context.ts";
 import { simplePropertiesOf } from "./error-properties.ts";
+import { type Callback, type RunContext } from "./run-context.ts";
 
 /**
  * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's

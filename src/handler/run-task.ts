@@ -8,8 +8,10 @@ import { decodeValue, encodeValue } from "../core/values/encoded-value.ts";
 import { describe } from "../primitives/describe.ts";
 import { omitUndefined } from "../primitives/omit-undefined.ts";
 import { systemClock, toDate } from "../system/system.ts";
-import { asRunContext, type Callback, CallbackContext, type OutputSink, type RunContext } from "./callback-context.ts";
+import { CallbackContext, type OutputSink } from "./callback-context.ts";
+import { asRunContext } from "./context-proxy.ts";
 import type { EngineCaller } from "./engine-calls.ts";
+import { type Callback, type RunContext } from "./run-context.ts";
 
 /**
  * A handler with its schema and middleware. It omits `retry.when`, which would replace the errors that a test expects.

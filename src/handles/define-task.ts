@@ -12,8 +12,8 @@ import { validateOptions } from "../core/options/option-parser.ts";
 import type { Checked } from "../core/options/storable.ts";
 import { parseTaskName } from "../core/options/target-options.ts";
 import type { ScheduleOptions } from "../core/options/timer-options.ts";
-import type { Callback } from "../handler/callback-context.ts";
 import type { Received } from "../handler/received.ts";
+import type { Callback } from "../handler/run-context.ts";
 import { withCallerStack } from "../system/caller-stack.ts";
 import type { EnqueuedJob } from "./finished.ts";
 

@@ -10,7 +10,8 @@ import { hostname } from "node:os";
 import { identifyProcess, isStillRunning } from "../disk/lock.ts";
 import { pidNamespaceId } from "../ipc/pid-namespace.ts";
 import type { Clock } from "../ports.ts";
-import { requirePrimarySql, throwStoreError } from "./database.ts";
+import { requirePrimarySql } from "./database.ts";
+import { throwStoreError } from "./store-error.ts";
 import type { Head, LogTable } from "./tables/log-table.ts";
 
 /** The contents of `head.address`. */

@@ -1,6 +1,6 @@
 /** A seeded mix of everything that jobs can be in the middle of, on a virtual clock. */
 
-import type { RunContext } from "../../src/handler/callback-context.ts";
+import type { RunContext } from "../../src/handler/run-context.ts";
 import { Kron, SnoozeError } from "../../src/index.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import type { VirtualClock } from "../../src/testing.ts";

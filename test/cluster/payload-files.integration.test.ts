@@ -9,7 +9,7 @@ import { examine } from "../../src/admin/doctor/doctor.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import { fetchState, isBehind, markBehind, markForRepair, replaceState } from "../../src/cluster/replace-state.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
-import type { Callback } from "../../src/handler/callback-context.ts";
+import type { Callback } from "../../src/handler/run-context.ts";
 import { readVote } from "../../src/journal/replica/vote-file.ts";
 import type { Disk } from "../../src/ports.ts";
 import { codeOf } from "../../src/primitives/errors.ts";

@@ -12,7 +12,7 @@ import { digest } from "../../src/core/state/digest.ts";
 import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
-import type { Callback } from "../../src/handler/callback-context.ts";
+import type { Callback } from "../../src/handler/run-context.ts";
 import { EngineHost } from "../../src/host/engine-host.ts";
 import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";

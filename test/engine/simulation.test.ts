@@ -13,7 +13,7 @@ import { encodeResult } from "../../src/core/model/payload.ts";
 import { Kind } from "../../src/core/model/record.ts";
 import { overlapPolicies } from "../../src/core/model/timers/definition.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
-import type { RunContext } from "../../src/handler/callback-context.ts";
+import type { RunContext } from "../../src/handler/run-context.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { verifyAgainstReference } from "../support/reference-verifier.ts";

@@ -45,7 +45,7 @@ export const requestData: readonly Mutant[] = [
   },
   {
     bug: "a tenant's handle schedules a command",
-    file: "src/kron.ts",
+    file: "src/app/scoped/tenant-api.ts",
     from: 'requireAllowedOptions("tenant", options)',
     killedBy: ["app/request-data", "only a definition can choose"],
   },

@@ -2,7 +2,7 @@ import { inspect } from "node:util";
 import * as assert from "uvu/assert";
 import { encodePayload } from "../../src/core/model/payload.ts";
 import { decodeValue } from "../../src/core/values/encoded-value.ts";
-import type { RunContext } from "../../src/handler/callback-context.ts";
+import type { RunContext } from "../../src/handler/run-context.ts";
 import type { AttemptResult, AttemptSpec } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";

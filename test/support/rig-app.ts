@@ -10,7 +10,7 @@ import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
 import type { App } from "../../src/engine/apps/app.ts";
 import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import { FromApp, type Message } from "../../src/engine/apps/app-protocol.ts";
-import type { Callback } from "../../src/handler/callback-context.ts";
+import type { Callback } from "../../src/handler/run-context.ts";
 import type { Link } from "../../src/ports.ts";
 import type { EngineRig } from "./engine-rig.ts";
 

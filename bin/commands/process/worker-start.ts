@@ -14,8 +14,8 @@ import {
   parseWorkerLease,
   toNumberIfNumeric,
 } from "../../../src/core/options/option-parser.ts";
-import type { Callback } from "../../../src/handler/callback-context.ts";
 import type { Middleware } from "../../../src/handler/middleware.ts";
+import type { Callback } from "../../../src/handler/run-context.ts";
 import { clusterTokenName, httpFileName } from "../../../src/host/storage/service-files.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { describe } from "../../../src/primitives/describe.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { Registration } from "../../engine/commands/registration.ts";
-import type { Callback } from "../../handler/callback-context.ts";
+import type { Callback } from "../../handler/run-context.ts";
 import type { LogPosition, LogTable } from "../../postgres/tables/log-table.ts";
 
 export interface StoredDeclaration {

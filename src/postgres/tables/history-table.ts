@@ -22,7 +22,8 @@ import {
 } from "../../history/summary.ts";
 import type { PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { type Query, throwStoreError } from "../database.ts";
+import { type Query } from "../database.ts";
+import { throwStoreError } from "../store-error.ts";
 import { type LogTable, notLeaderError } from "./log-table.ts";
 
 /** A search starts with a small page, since it may need only one block. */

@@ -1,7 +1,7 @@
 import type { Clock, PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
-import { throwStoreError } from "../database.ts";
+import { throwStoreError } from "../store-error.ts";
 import { type LogTable, notLeaderError } from "./log-table.ts";
 
 const releaseTimeoutMs = 2_000;

@@ -4,7 +4,7 @@
  * remain.
  */
 
-import { plainFields, plainText } from "../../handler/callback-context.ts";
+import { plainFields, plainText } from "../../handler/log-fields.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { systemClock, yieldToEventLoop } from "../../system/system.ts";

@@ -6,7 +6,7 @@ import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts
 import type { QueueDeclaration } from "../../../src/core/policy/queue.ts";
 import { encodeLimits } from "../../../src/core/policy/queue-limits.ts";
 import { BatchCollector, batch } from "../../../src/handler/batch.ts";
-import type { Callback } from "../../../src/handler/callback-context.ts";
+import type { Callback } from "../../../src/handler/run-context.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";

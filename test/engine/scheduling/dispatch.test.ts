@@ -6,7 +6,7 @@ import type { Claim } from "../../../src/contract/work-api.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
-import type { Callback } from "../../../src/handler/callback-context.ts";
+import type { Callback } from "../../../src/handler/run-context.ts";
 import { lendSlotUntil } from "../../../src/runners/callback.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { fc } from "../../support/fast-check.ts";

@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
-import type { Callback } from "../../../src/handler/callback-context.ts";
+import type { Callback } from "../../../src/handler/run-context.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";

@@ -9,7 +9,7 @@ import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
-import type { Callback } from "../../../src/handler/callback-context.ts";
+import type { Callback } from "../../../src/handler/run-context.ts";
 import { choose } from "../../lifecycle/sequence.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";

@@ -5,7 +5,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
 import { SnoozeError } from "../../../src/core/model/timers/retry.ts";
-import type { RunContext } from "../../../src/handler/callback-context.ts";
+import type { RunContext } from "../../../src/handler/run-context.ts";
 
 export const module = new URL(import.meta.url);
 
