@@ -1,8 +1,7 @@
 /** The spans of history rows that `EvictedCounts` has counted for one state, and their totals. */
 
-import { queueKey } from "../../core/policy/queue.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
-import type { JobOwner } from "./job-index.ts";
+import { type JobOwner, ownerKeyOf } from "./job-index.ts";
 
 /** The rows with sequence numbers in (above, through]. */
 export interface RowSpan {
@@ -48,7 +47,7 @@ export class SpanDraft {
 
   /** Adds an owner's jobs, and returns its cell. */
   add({ task, tenant, isRecurring = false }: JobOwner, count: number): { seenCount: number } {
-    const key = queueKey(tenant, task ?? "") + (isRecurring ? "\n" : "");
+    const key = ownerKeyOf({ task, tenant, isRecurring });
     const cell = getOrCreate(this.cells, key, () => ({ key, task, tenant, isRecurring, count: 0, seenCount: 0 }));
     cell.count += count;
     this.size += count;
@@ -65,6 +64,11 @@ export class CountedSpans {
   #spans: CountedSpan[] = [];
   readonly #totals = new Map<string, OwnerCount>();
   readonly #watchers = new Set<ChangedRows>();
+  /** How many rows the spans cover. */
+  #rowCount = 0;
+  /** No span expires during this period. */
+  #validFromMs = 0;
+  #validThroughMs = Number.POSITIVE_INFINITY;
 
   totals(): Iterable<Readonly<OwnerCount>> {
     return this.#totals.values();
@@ -73,13 +77,16 @@ export class CountedSpans {
   /** Returns what the spans leave out of the first `rowCount` rows, newest first. */
   findGaps(rowCount: number): RowSpan[] {
     const gaps: RowSpan[] = [];
-    let above = 0;
-    for (const span of this.#spans) {
-      if (span.above > above) gaps.push({ above, through: span.above });
-      above = span.through;
+    let through = rowCount;
+    // The gaps are usually among the newest spans, so this stops once it has found them all.
+    for (let at = this.#spans.length - 1, left = rowCount - this.#rowCount; left > 0; at--) {
+      const span = this.#spans[at];
+      const above = span?.through ?? 0;
+      if (above < through) gaps.push({ above, through });
+      left -= through - above;
+      through = span?.above ?? 0;
     }
-    if (rowCount > above) gaps.push({ above, through: rowCount });
-    return gaps.reverse();
+    return gaps;
   }
 
   /** Call before a read, and pass the result to `add`, and finally to `unwatch`. */
@@ -106,6 +113,8 @@ export class CountedSpans {
     });
     const counts = Array.from(cells.values(), ({ count }) => count);
     this.#spans.splice(at, 0, { above, through, size, countedAtMs: nowMs, keptThroughMs, owners, counts });
+    this.#rowCount += through - above;
+    this.#narrowValidity(nowMs, keptThroughMs);
 
     this.#mergeWithNext(at);
     this.#mergeWithNext(at - 1);
@@ -132,7 +141,17 @@ export class CountedSpans {
 
   /** If the clock has been set back, jobs that had expired may be listed again. */
   forgetExpired(nowMs: number): void {
+    if (nowMs >= this.#validFromMs && nowMs <= this.#validThroughMs) return;
     this.#drop(({ countedAtMs, keptThroughMs }) => nowMs < countedAtMs || nowMs > keptThroughMs);
+
+    this.#validFromMs = 0;
+    this.#validThroughMs = Number.POSITIVE_INFINITY;
+    for (const { countedAtMs, keptThroughMs } of this.#spans) this.#narrowValidity(countedAtMs, keptThroughMs);
+  }
+
+  #narrowValidity(fromMs: number, throughMs: number): void {
+    this.#validFromMs = Math.max(this.#validFromMs, fromMs);
+    this.#validThroughMs = Math.min(this.#validThroughMs, throughMs);
   }
 
   #drop(isOutdated: (span: CountedSpan) => boolean): void {
@@ -143,7 +162,8 @@ export class CountedSpans {
     for (const span of outdated) this.#subtract(span);
   }
 
-  #subtract({ owners, counts }: CountedSpan): void {
+  #subtract({ above, through, owners, counts }: CountedSpan): void {
+    this.#rowCount -= through - above;
     for (const [at, total] of owners.entries()) {
       total.count -= counts[at] as number;
       if (total.count === 0) this.#totals.delete(total.key);

@@ -1,21 +1,30 @@
 /**
  * Finds and counts the jobs in memory without looking at each one, at five bytes a job.
  *
- * A job's state, and its owner (its task and tenant), are kept in columns beside the timer table. A *zone* summarizes 512
- * adjacent timers: for each state, the range of positions that its jobs have in a list. Jobs that are enqueued together
- * sit together, so a page at any depth opens a zone or two. At worst, it reads the columns from end to end.
+ * A job's state, and its owner (its task and tenant), are kept in columns beside the timer table. A *zone* summarizes
+ * adjacent timers: for each state, the range of positions that its jobs have in a list. The zones form a tree. Jobs that are
+ * enqueued together sit together, so a page at any depth opens a leaf or two. At worst, it reads the columns from end to end.
  *
- * A change only erases a timer's entry and its zone. The next query makes them again, so it pays for what has changed
+ * A change only erases a timer's entry and its zones. The next query makes them again, so it pays for what has changed
  * since the last one, and the scheduler pays for neither. Whatever the log alone can't place stays *unindexed*, and is a
- * candidate for every query: running jobs, which may only be prefetched, and recurring timers that have a job.
+ * candidate for every query: running jobs, which may only be prefetched, and a recurring timer's jobs, unless it has just
+ * the one run.
  */
 
 import { type JobState, jobStates } from "../../contract/results/job-views.ts";
 import type { Tenant } from "../../core/model/ids.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { byteColumn, floatColumn, wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
-import { isFinishedState, statusOf, type TimerStatus } from "../../core/views/timer-status.ts";
+import {
+  isFinishedState,
+  isOccurrenceOpen,
+  runStatusOf,
+  statusOf,
+  type TimerStatus,
+} from "../../core/views/timer-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { stableHash } from "../../primitives/hash.ts";
@@ -23,6 +32,7 @@ import { getOrCreate } from "../../primitives/maps.ts";
 import type { Steps } from "../../system/time-slice.ts";
 import { comparePositions, finishedPosition, mixedPosition, type Position, placeMsOf } from "./job-position.ts";
 import { type Bounds, type JobRange, Zone, zoneSize } from "./job-zone.ts";
+import { type CreateLeaf, descend, walkInOrder, ZoneTree } from "./zone-tree.ts";
 
 /** What counts are kept by, besides the state. */
 export interface JobOwner {
@@ -87,6 +97,11 @@ export function jobIndexOf(state: State): JobIndex {
   return getOrCreate(instances, state, () => new JobIndex(state));
 }
 
+export function ownerKeyOf({ task, tenant, isRecurring }: JobOwner): string {
+  const key = queueKey(tenant, task ?? "");
+  return isRecurring ? `${key}\n` : key;
+}
+
 /** The generators yield timer indexes, or undefined after work that found none. The state may change at any `yield`. */
 export class JobIndex {
   /** Takes the place of `Changes.observer`, which the index uses. */
@@ -99,27 +114,28 @@ export class JobIndex {
   readonly #owners: (Owner | undefined)[] = [];
   readonly #ownersByKey = new Map<string, Owner>();
   readonly #freeNumbers: number[] = [];
-  #zones: (Zone | undefined)[] = [];
+  readonly #zones: ZoneTree;
   /** What the zones' priorities came from. */
   #priorities: { readonly defaults: Engine["taskDefaults"]; readonly changeCount: number } | undefined;
 
   constructor(state: State) {
     this.#state = state;
+    this.#zones = new ZoneTree(state.timers);
     state.changes.observer = (timerIndex) => {
       this.#delete(timerIndex);
       this.onChange?.(timerIndex);
     };
   }
 
-  /** Indexes a one-time job, unless it has to stay unindexed. Queries do this as needed, so calling it is optional. */
-  add(timerIndex: number, { task, tenant }: JobOwner, status: TimerStatus): void {
+  /** Indexes a timer's only job, unless it has to stay unindexed. Queries do this as needed, so calling it is optional. */
+  add(timerIndex: number, { task, tenant, isRecurring = false }: JobOwner, status: TimerStatus): void {
     const { timers } = this.#state;
     const [state] = status;
     this.#delete(timerIndex);
     if (state === "running" || timers.liveRuns.get(timerIndex) > 1) return;
 
-    const key = queueKey(tenant, task ?? "");
-    const owner = this.#ownersByKey.get(key) ?? this.#addOwner(key, task, tenant);
+    const key = ownerKeyOf({ task, tenant, isRecurring });
+    const owner = this.#ownersByKey.get(key) ?? this.#addOwner(key, { task, tenant, isRecurring });
     const code = stateCodes[state];
     (owner.counts[0] as number) += 1;
     (owner.counts[code] as number) += 1;
@@ -133,18 +149,19 @@ export class JobIndex {
   /** Yields every timer that may be or have a selected job, in ascending order. */
   *find(engine: Engine, selection: JobSelection): Generator<number | undefined, void> {
     yield* this.refresh(engine) as Generator<undefined, void>;
+    const root = this.#rootAt(engine, engine.clock.nowMs());
     const sieve = this.#sieveOf(selection, selection.states);
+    const isWanted = ({ ranges }: Zone): boolean => ranges.some(sieve.wants);
 
-    for (let number = 0; number < this.#zoneCount; number++) {
+    for (const zone of descend(root, isWanted)) {
       const nowMs = engine.clock.nowMs();
-      const zone = this.#zoneAt(engine, number, nowMs);
-      if (!zone.ranges.some(sieve.wants) || !this.#mayHaveTags(zone, selection)) {
+      if (!isWanted(zone) || !this.#mayHaveTags(zone, selection)) {
         yield* zone.unindexed;
         if (selection.tags.length > 0) yield undefined;
         continue;
       }
 
-      for (let timerIndex = zone.from; timerIndex < zone.from + zoneSize; timerIndex++) {
+      for (let timerIndex = zone.from; timerIndex < zone.to; timerIndex++) {
         const isIndexed = this.#stateCodes.get(timerIndex) !== unindexed;
         if (isIndexed ? sieve.has(timerIndex) : this.#hasJobFromMs(timerIndex) <= nowMs) yield timerIndex;
       }
@@ -156,7 +173,7 @@ export class JobIndex {
   *findPage(engine: Engine, selection: JobSelection, page: PageWindow): Generator<number | undefined, void> {
     yield* this.refresh(engine) as Generator<undefined, void>;
     const nowMs = engine.clock.nowMs();
-    const zones = this.#zonesAt(engine, nowMs);
+    const root = this.#rootAt(engine, nowMs);
     const sieve = this.#sieveOf(selection, page.states);
 
     const { after } = page;
@@ -164,12 +181,12 @@ export class JobIndex {
     const isBehind = (position: Position): boolean =>
       after !== undefined && sign * comparePositions(position, after) <= 0;
     const isPastEnd = (position: Position): boolean => sign * comparePositions(position, page.cutoff() ?? position) > 0;
-    const ahead = sortedBoundsOf(zones, sieve, page).filter(({ last }) => !isBehind(last));
+    const selectAhead = (zone: Zone): Bounds[] => selectBounds(zone, sieve, page).filter(({ last }) => !isBehind(last));
 
-    for (const zone of zones) if (zone.unindexed.size > 0) yield* zone.unindexed;
+    yield* root.unindexed;
 
     const opened = new Set<Zone>();
-    for (const { zone, range, first } of ahead) {
+    for (const { zone, range, first } of walkInOrder(root, selectAhead, page.isReversed)) {
       if (isPastEnd(first)) return;
       if (opened.has(zone)) continue;
 
@@ -202,14 +219,8 @@ export class JobIndex {
   }
 
   /** Brings the zones up to date. The methods below do that too, but all at once. */
-  *refresh(engine: Engine): Steps<void> {
-    let nowMs = engine.clock.nowMs();
-    for (let number = 0; number < this.#zoneCount; number++) {
-      const before = this.#zones[number];
-      if (this.#zoneAt(engine, number, nowMs) === before) continue;
-      yield;
-      nowMs = engine.clock.nowMs();
-    }
+  refresh(engine: Engine): Steps<void> {
+    return this.#zones.refresh(() => engine.clock.nowMs(), this.#prepareLeaves(engine));
   }
 
   /** Reports the selected jobs that are indexed, whatever their group, and returns the timers that aren't indexed. */
@@ -227,10 +238,7 @@ export class JobIndex {
   }
 
   findUnindexed(engine: Engine): number[] {
-    const found: number[] = [];
-    for (const zone of this.#zonesAt(engine, engine.clock.nowMs()))
-      if (zone.unindexed.size > 0) found.push(...zone.unindexed);
-    return found;
+    return [...this.#rootAt(engine, engine.clock.nowMs()).unindexed];
   }
 
   /**
@@ -244,7 +252,7 @@ export class JobIndex {
     others: readonly Position[],
   ): { readonly count: number; readonly after: Position } | undefined {
     const order = { states: selection.states, isReversed: false };
-    const zones = this.#zonesAt(engine, engine.clock.nowMs());
+    const root = this.#rootAt(engine, engine.clock.nowMs());
     const sieve = this.#sieveOf(selection, selection.states);
     const positionOf = this.#createPositions(engine, order);
 
@@ -253,7 +261,7 @@ export class JobIndex {
       if (isWhole && (range.ownerBits & sieve.otherBits) === 0) return range.count;
 
       let count = 0;
-      for (let timerIndex = zone.from; timerIndex < zone.from + zoneSize; timerIndex++) {
+      for (let timerIndex = zone.from; timerIndex < zone.to; timerIndex++) {
         if (this.#stateCodes.get(timerIndex) !== stateCodes[range.state] || !sieve.has(timerIndex)) continue;
         if (
           range.state === "waiting" &&
@@ -268,7 +276,7 @@ export class JobIndex {
     // Whatever comes before a range's first position is in an earlier range.
     const passed: Bounds[] = [];
     let atMost = others.length;
-    for (const bounds of sortedBoundsOf(zones, sieve, order)) {
+    for (const bounds of walkInOrder(root, (zone) => selectBounds(zone, sieve, order), false)) {
       if (atMost > offset || isFinishedState(bounds.range.state) || passed.length === maxSkippedRanges) break;
       passed.push(bounds);
       atMost += countOf(bounds);
@@ -284,15 +292,15 @@ export class JobIndex {
   /** Yields the timers that were created or redefined after this record. */
   *findDefinedAfter(engine: Engine, record: number): Generator<number, void> {
     const { revision } = this.#state.timers;
-    for (const { from, maxRevision } of this.#zonesAt(engine, engine.clock.nowMs())) {
-      for (let timerIndex = from; maxRevision > record && timerIndex < from + zoneSize; timerIndex++)
+    const isWanted = ({ maxRevision }: Zone): boolean => maxRevision > record;
+    for (const { from, to, maxRevision } of descend(this.#rootAt(engine, engine.clock.nowMs()), isWanted)) {
+      for (let timerIndex = from; maxRevision > record && timerIndex < to; timerIndex++)
         if (revision.get(timerIndex) > record) yield timerIndex;
     }
   }
 
   #delete(timerIndex: number): void {
-    const zoneNumber = Math.floor(timerIndex / zoneSize);
-    if (zoneNumber < this.#zones.length) this.#zones[zoneNumber] = undefined;
+    this.#zones.erase(timerIndex);
 
     const code = this.#stateCodes.get(timerIndex);
     if (code === unindexed) return;
@@ -306,10 +314,10 @@ export class JobIndex {
     this.#freeNumbers.push(number);
   }
 
-  #addOwner(key: string, task: string | undefined, tenant: Tenant): Owner {
+  #addOwner(key: string, jobOwner: JobOwner): Owner {
     const number = this.#freeNumbers.pop() ?? this.#owners.length;
     const counts = new Array<number>(jobStates.length + 1).fill(0);
-    const owner = { task, tenant, key, number, bit: 1 << (stableHash(key) % 30), counts };
+    const owner = { ...jobOwner, key, number, bit: 1 << (stableHash(key) % 30), counts };
     this.#owners[number] = owner;
     this.#ownersByKey.set(key, owner);
     return owner;
@@ -328,11 +336,19 @@ export class JobIndex {
     return this.#state.timers.nextAtMs.get(timerIndex) + this.#placeOffsets.get(timerIndex);
   }
 
+  #rankOf(timerIndex: number): number {
+    const { timers, runs } = this.#state;
+    return this.#ownerOf(timerIndex).isRecurring
+      ? (runs.ofTimer(timerIndex)[0] as Run).id
+      : timers.rank.get(timerIndex);
+  }
+
   /** Returns the time from which an unindexed timer may be a job or have one. */
   #hasJobFromMs(timerIndex: number): number {
     const { timers } = this.#state;
     if (!timers.has(timerIndex)) return Number.POSITIVE_INFINITY;
     if (timers.liveRuns.get(timerIndex) > 0 || this.#state.isJob(timerIndex)) return 0;
+    if (timers.status.get(timerIndex) !== Status.ACTIVE) return Number.POSITIVE_INFINITY;
     return timers.nextAtMs.get(timerIndex) || Number.POSITIVE_INFINITY;
   }
 
@@ -341,38 +357,26 @@ export class JobIndex {
     return zone.mayHaveTags(tags, (timerIndex) => (state.timers.has(timerIndex) ? state.tagsOf(timerIndex) : []));
   }
 
-  get #zoneCount(): number {
-    return Math.ceil(this.#state.timers.indexCount / zoneSize);
+  #rootAt(engine: Engine, nowMs: number): Zone {
+    return this.#zones.rootAt(nowMs, this.#prepareLeaves(engine));
   }
 
-  #zonesAt(engine: Engine, nowMs: number): Zone[] {
-    const zones: Zone[] = [];
-    for (let number = 0; number < this.#zoneCount; number++) zones.push(this.#zoneAt(engine, number, nowMs));
-    return zones;
-  }
-
-  #zoneAt(engine: Engine, number: number, nowMs: number): Zone {
+  /** Erases the zones if the tasks' priorities have changed, and returns what makes new ones. */
+  #prepareLeaves(engine: Engine): CreateLeaf {
     const { taskDefaults: defaults } = engine;
     if (this.#priorities?.defaults !== defaults || this.#priorities.changeCount !== defaults.priorityChangeCount) {
       this.#priorities = { defaults, changeCount: defaults.priorityChangeCount };
-      this.#zones = [];
+      this.#zones.clear();
     }
-
-    const known = this.#zones[number];
-    if (known?.isValidAt(nowMs)) return known;
-
-    const zone = this.#summarize(engine, number * zoneSize, nowMs);
-    while (this.#zones.length < number) this.#zones.push(undefined);
-    this.#zones[number] = zone;
-    return zone;
+    return (from, nowMs) => this.#summarize(engine, from, nowMs);
   }
 
   #summarize(engine: Engine, from: number, nowMs: number): Zone {
     const { timers } = this.#state;
-    const zone = new Zone(from, nowMs);
+    const zone = new Zone(from, from + zoneSize, nowMs);
     const priorityOf = createPriorities(engine);
 
-    for (let timerIndex = from; timerIndex < from + zoneSize; timerIndex++) {
+    for (let timerIndex = from; timerIndex < zone.to; timerIndex++) {
       const state = this.#currentStateOf(timerIndex, nowMs);
       zone.maxRevision = Math.max(zone.maxRevision, timers.revision.get(timerIndex));
       if (state === undefined) {
@@ -383,7 +387,7 @@ export class JobIndex {
       const { bit } = this.#ownerOf(timerIndex);
       const priority = state === "waiting" ? priorityOf(timerIndex) : 0;
       if (isFinishedState(state)) zone.add(state, bit, priority, 0, timers.lastRow.get(timerIndex));
-      else zone.add(state, bit, priority, this.#placeMsOf(timerIndex), timers.rank.get(timerIndex));
+      else zone.add(state, bit, priority, this.#placeMsOf(timerIndex), this.#rankOf(timerIndex));
     }
     return zone;
   }
@@ -396,14 +400,22 @@ export class JobIndex {
       return known;
 
     const state = this.#state;
-    if (!state.timers.has(timerIndex) || !state.isJob(timerIndex)) return undefined;
+    if (!state.timers.has(timerIndex)) return undefined;
+
+    // An occurrence that's open becomes a second job without any change to its timer.
+    const isRecurring = !state.isJob(timerIndex);
+    if (isRecurring && (state.timers.liveRuns.get(timerIndex) !== 1 || isOccurrenceOpen(state, timerIndex)))
+      return undefined;
 
     const { target, notification } = state.definitionOf(timerIndex);
     const task = target.kind === "task" ? target.task : undefined;
     // Such a notification is only listed by its ID.
-    if (task === undefined && notification !== undefined) return undefined;
+    if (!isRecurring && task === undefined && notification !== undefined) return undefined;
 
-    this.add(timerIndex, { task, tenant: state.timers.tenantOf(timerIndex) }, statusOf(state, timerIndex, nowMs));
+    const status = isRecurring
+      ? runStatusOf(state.runs.ofTimer(timerIndex)[0] as Run, nowMs)
+      : statusOf(state, timerIndex, nowMs);
+    this.add(timerIndex, { task, tenant: state.timers.tenantOf(timerIndex), isRecurring }, status);
     return this.#stateOf(timerIndex);
   }
 
@@ -438,16 +450,16 @@ export class JobIndex {
 
   /** Returns a function that gives an indexed job's position. */
   #createPositions(engine: Engine, { states }: ListOrder): (timerIndex: number) => Position {
-    const { lastRow, rank } = this.#state.timers;
+    const { lastRow } = this.#state.timers;
     const priorityOf = createPriorities(engine);
 
     return (timerIndex) => {
       const state = this.#stateOf(timerIndex) as JobState;
       if (isFinishedState(state)) return finishedPosition(lastRow.get(timerIndex));
-      if (states.length > 1) return mixedPosition(rank.get(timerIndex), timerIndex);
+      if (states.length > 1) return mixedPosition(this.#rankOf(timerIndex), timerIndex);
 
       const priority = state === "waiting" ? priorityOf(timerIndex) : 0;
-      return [priority, this.#placeMsOf(timerIndex), rank.get(timerIndex), timerIndex];
+      return [priority, this.#placeMsOf(timerIndex), this.#rankOf(timerIndex), timerIndex];
     };
   }
 }
@@ -455,14 +467,8 @@ export class JobIndex {
 /** Skipping is synchronous, and may have to read each range's columns. */
 const maxSkippedRanges = 2_048;
 
-/** Returns the selected ranges, in the order that they start in a list. */
-function sortedBoundsOf(zones: readonly Zone[], sieve: Sieve, { states, isReversed }: ListOrder): Bounds[] {
-  const found: Bounds[] = [];
-  for (const zone of zones) {
-    for (const range of zone.ranges)
-      if (sieve.wants(range)) found.push(zone.boundsOf(range, states.length > 1, isReversed));
-  }
-  return found.sort((a, b) => (isReversed ? comparePositions(b.first, a.first) : comparePositions(a.first, b.first)));
+function selectBounds(zone: Zone, sieve: Sieve, { states, isReversed }: ListOrder): Bounds[] {
+  return zone.ranges.filter(sieve.wants).map((range) => zone.boundsOf(range, states.length > 1, isReversed));
 }
 
 /** Returns a memoized `priorityOf`. Don't keep it for long, because definitions' numbers are reused. */

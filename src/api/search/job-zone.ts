@@ -5,6 +5,7 @@ import { isFinishedState } from "../../core/views/timer-status.ts";
 import { stableHash } from "../../primitives/hash.ts";
 import { finishedPosition, mixedPosition, type Position } from "./job-position.ts";
 
+/** How many timers a leaf covers. */
 export const zoneSize = 512;
 /** Beyond this many ranges, the waiting jobs of any further priorities share one. */
 const maxRanges = 12;
@@ -29,6 +30,17 @@ export class JobRange {
     this.state = state;
     this.priority = priority;
   }
+
+  include(other: JobRange): void {
+    this.count += other.count;
+    this.ownerBits |= other.ownerBits;
+    this.minPriority = Math.min(this.minPriority, other.minPriority);
+    this.maxPriority = Math.max(this.maxPriority, other.maxPriority);
+    this.minPlaceMs = Math.min(this.minPlaceMs, other.minPlaceMs);
+    this.maxPlaceMs = Math.max(this.maxPlaceMs, other.maxPlaceMs);
+    this.minRank = Math.min(this.minRank, other.minRank);
+    this.maxRank = Math.max(this.maxRank, other.maxRank);
+  }
 }
 
 /** None of a range's jobs comes before `first` in a list, or after `last`. */
@@ -40,8 +52,11 @@ export interface Bounds {
 }
 
 export class Zone {
-  /** Its first timer index. */
+  /** It covers the timer indexes in [from, to). */
   readonly from: number;
+  readonly to: number;
+  /** Undefined for a leaf. */
+  readonly children: readonly Zone[] | undefined;
   readonly ranges: JobRange[] = [];
   /** The timers that are or have a job that's in none of the ranges. */
   readonly unindexed = new Set<number>();
@@ -54,9 +69,24 @@ export class Zone {
   #validFromMs = 0;
   #validUntilMs = Number.POSITIVE_INFINITY;
 
-  constructor(from: number, atMs: number) {
+  constructor(from: number, to: number, atMs: number, children?: readonly Zone[]) {
     this.from = from;
+    this.to = to;
+    this.children = children;
     this.#atMs = atMs;
+  }
+
+  /** Summarizes zones that are all valid at `atMs`. */
+  static over(children: readonly Zone[], from: number, to: number, atMs: number): Zone {
+    const zone = new Zone(from, to, atMs, children);
+    for (const child of children) {
+      for (const range of child.ranges) zone.#rangeFor(range.state, range.priority).include(range);
+      for (const timerIndex of child.unindexed) zone.unindexed.add(timerIndex);
+      zone.maxRevision = Math.max(zone.maxRevision, child.maxRevision);
+      zone.#validFromMs = Math.max(zone.#validFromMs, child.#validFromMs);
+      zone.#validUntilMs = Math.min(zone.#validUntilMs, child.#validUntilMs);
+    }
+    return zone;
   }
 
   isValidAt(nowMs: number): boolean {
@@ -67,7 +97,7 @@ export class Zone {
     if (state === "waiting") this.#validFromMs = Math.max(this.#validFromMs, placeMs);
     else if (state === "scheduled" || state === "retrying") this.#validUntilMs = Math.min(this.#validUntilMs, placeMs);
 
-    const range = this.rangeOf(state, priority) ?? this.#addRange(state, priority);
+    const range = this.#rangeFor(state, priority);
     range.count += 1;
     range.ownerBits |= ownerBit;
     range.minPriority = Math.min(range.minPriority, priority);
@@ -84,7 +114,7 @@ export class Zone {
   }
 
   /** Returns the range that has the jobs with this state and priority, if there are any. */
-  rangeOf(state: JobState, priority: number): JobRange | undefined {
+  rangeOf(state: JobState, priority: number | undefined): JobRange | undefined {
     for (const range of this.ranges)
       if (range.state === state && (range.priority ?? priority) === priority) return range;
     return undefined;
@@ -95,7 +125,7 @@ export class Zone {
     if (tags.length === 0) return true;
 
     const filter = this.#tagFilter ?? new Uint8Array(tagFilterBits / 8);
-    for (let timerIndex = this.from; filter !== this.#tagFilter && timerIndex < this.from + zoneSize; timerIndex++) {
+    for (let timerIndex = this.from; filter !== this.#tagFilter && timerIndex < this.to; timerIndex++) {
       for (const tag of tagsOf(timerIndex))
         for (const bit of bitsOf(tag)) (filter[bit >> 3] as number) |= 1 << (bit & 7);
     }
@@ -106,7 +136,7 @@ export class Zone {
   /** `isMixed` is for a list of several states. */
   boundsOf(range: JobRange, isMixed: boolean, isReversed: boolean): Bounds {
     const { state, minRank, maxRank } = range;
-    const to = this.from + zoneSize;
+    const { to } = this;
     const between = (lowest: Position, highest: Position): Bounds =>
       isReversed
         ? { zone: this, range, first: highest, last: lowest }
@@ -120,7 +150,10 @@ export class Zone {
     );
   }
 
-  #addRange(state: JobState, priority: number): JobRange {
+  #rangeFor(state: JobState, priority: number | undefined): JobRange {
+    const known = this.rangeOf(state, priority);
+    if (known !== undefined) return known;
+
     const range = new JobRange(state, this.ranges.length < maxRanges ? priority : undefined);
     this.ranges.push(range);
     return range;

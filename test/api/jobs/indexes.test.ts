@@ -25,10 +25,11 @@ import { inListOrder, type PlainJob, scanEveryJob } from "./plain-scan.ts";
 
 const test = suite("indexes and kept counts");
 
-/** No process handles `idle`, so its jobs pile up. `brief` has a short `history.age`. */
-const tasks = ["mail", "brief", "idle"] as const;
+/** No process handles `idle`, and `limited` has a rate limit, so their jobs pile up. `brief` has a short `history.age`. */
+const tasks = ["mail", "brief", "idle", "limited"] as const;
 const groups = ["acme", "globex", "initech", undefined];
 const tenants = ["", "", "blue"];
+const timerCount = 12;
 const messages = ["Mailbox 17 is full", "Mailbox 18 is full", "Upstream timed out"];
 
 type Filter = Pick<
@@ -76,6 +77,7 @@ class Lab {
     const retry = { maxAttempts: 2, base: "3m" };
     kron.task("mail", { retry, priority: this.#random.int(0, 2) }, handle);
     kron.task("brief", { retry, history: { age: "10m" } }, handle);
+    kron.task("limited", { retry, rate: "1/2m" }, handle);
     await kron.start();
     this.#kron = kron;
 
@@ -95,9 +97,14 @@ class Lab {
   readonly changes = {
     enqueue: () => this.#enqueue(Array.from({ length: this.#random.int(1, 500) }, () => `job-${++this.#jobCount}`)),
     reuseIds: () => this.#enqueue(this.#someIds().filter((id) => id.startsWith("job-"))),
-    schedule: () => {
-      const options = { every: "4m", task: this.#random.pick(tasks), payload: this.#payload() };
-      return this.#kron.schedule(`timer-${this.#random.int(1, 5)}`, options);
+    schedule: () => Promise.all(this.#someTimers().map((id) => this.#schedule(id))),
+    changeTimers: async () => {
+      const { timers } = this.#kron;
+      const action = this.#random.pick(["pause", "resume", "trigger"] as const);
+      for (const id of this.#someTimers()) {
+        await this.#schedule(id);
+        await (timers[action] as (id: string) => Promise<unknown>)(id);
+      }
     },
     changeSome: () => {
       const action = this.#random.pick(["cancel", "pause", "resume", "promote", "prioritize", "dismiss"] as const);
@@ -106,7 +113,8 @@ class Lab {
     retry: () => this.#call("job.change", { action: "retry", ids: this.#someIds("dead", "cancelled"), tenant: "" }),
     dismiss: () => this.#call("job.change", { action: "dismiss", ids: this.#someIds("dead"), tenant: "" }),
     remove: () => this.#call("job.change", { action: "remove", ids: this.#someIds(), tenant: "" }),
-    removeTimerJobs: () => this.#kron.jobs.removeMany({ timer: `timer-${this.#random.int(1, 5)}`, state: "completed" }),
+    removeTimerJobs: () =>
+      this.#kron.jobs.removeMany({ timer: `timer-${this.#random.int(1, timerCount)}`, state: "completed" }),
     evict: (chance = 0.8) => {
       const { state, logWriter } = this.#context.engine;
       const chosen = [...state.evictable.keys()].filter((at) => state.isEnqueued(at) && this.#random.chance(chance));
@@ -123,6 +131,24 @@ class Lab {
     },
     defineTask: async () => void this.#context.engine.taskDefaults.set("idle", { priority: this.#random.int(0, 3) }),
   };
+
+  /** Fills several levels of zones, with batches that overlap in every order that a list can have. */
+  async addBacklog(): Promise<void> {
+    const random = this.#random;
+    for (let left = 12; left > 0; left--) {
+      const options = {
+        task: random.pick(["idle", "idle", "limited"]),
+        ...(random.chance(0.4) && { after: random.int(1, 900) * 1_000 }),
+        ...(random.chance(0.4) && { priority: random.int(0, 3) }),
+      };
+      const jobs = Array.from({ length: random.int(600, 1_000) }, () => ({
+        ...options,
+        id: `job-${++this.#jobCount}`,
+      }));
+      await this.#call("job.enqueue", { jobs, tenant: random.pick(tenants) || undefined });
+      await this.changes.schedule();
+    }
+  }
 
   /** Compares a few random queries with the plain scan. */
   async check(): Promise<void> {
@@ -149,6 +175,7 @@ class Lab {
       deadCount,
     );
 
+    await this.#checkPages({ ...everything, state: ["waiting"] });
     for (let left = 4; left > 0; left--) {
       const filter = this.#filter();
       await this.#checkCount(filter, this.#random.pick([undefined, ...countKeys]));
@@ -231,6 +258,16 @@ class Lab {
     return enqueuing.catch((error) => assert.equal(error.code, "KRON_ID_TAKEN"));
   }
 
+  #someTimers(): string[] {
+    return [...new Set(Array.from({ length: 4 }, () => `timer-${this.#random.int(1, timerCount)}`))];
+  }
+
+  #schedule(id: string): Promise<unknown> {
+    const random = this.#random;
+    const overlap = random.pick(["skip", "allow"] as const);
+    return this.#kron.schedule(id, { every: "4m", task: random.pick(tasks), overlap, payload: this.#payload() });
+  }
+
   #payload(): Payload & { readonly padding: string } {
     const random = this.#random;
     return {
@@ -271,8 +308,14 @@ function isMatch(job: PlainJob, { state, task, group, tenant, tags, timer, error
   );
 }
 
+interface Start {
+  /** Opens the data that this format wrote. */
+  readonly format?: number;
+  readonly hasBacklog?: boolean;
+}
+
 /** Resolves to whether the history was pruned. */
-async function runSequence(seed: number, stepCount: number, format?: number): Promise<boolean> {
+async function runSequence(seed: number, stepCount: number, { format, hasBacklog }: Start = {}): Promise<boolean> {
   const random = new Seeded(seed);
   const dataDir = freshDirectory();
   if (format !== undefined) loadDirectory(join(usedStatesPath, `format-${format}`, "directory"), dataDir);
@@ -282,6 +325,7 @@ async function runSequence(seed: number, stepCount: number, format?: number): Pr
   const steps: string[] = [];
   await lab.start();
   try {
+    if (hasBacklog) await lab.addBacklog();
     await lab.check();
     while (steps.length < stepCount) {
       const name = random.pick(names) as keyof Lab["changes"];
@@ -308,9 +352,13 @@ test.slow("they agree through a long sequence that prunes the history", async ()
   assert.ok(results.includes(true));
 });
 
+test.slow("they agree on a backlog that fills several levels of zones", async () => {
+  await runSequence(seedFromEnvironment() + 1, 25, { hasBacklog: true });
+});
+
 for (const format of [3, 5, 7]) {
   test.slow(`they agree on data that format ${format} wrote`, async () => {
-    await runSequence(seedFromEnvironment() + format, 15, format);
+    await runSequence(seedFromEnvironment() + format, 15, { format });
   });
 }
 
