@@ -32,6 +32,21 @@ test("calls made during start() wait for it", async () => {
   assert.is(other.state, "stopped");
 });
 
+test("a loop that awaits unchanged timers lets the event loop turn", async () => {
+  const kron = createKron({ dataDir: freshDirectory() });
+  await kron.start();
+  const declare = () => kron.schedule("a", { every: "1h" }, noop);
+  await declare();
+
+  let hasTurned = false;
+  setImmediate(() => {
+    hasTurned = true;
+  });
+  for (let count = 0; count < 500; count++) assert.is((await declare()).action, "unchanged");
+  assert.ok(hasTurned);
+  await kron.shutdown();
+});
+
 test("validates the logger and clock options", async () => {
   assert.is(await codeOf(async () => createKron({ logger: {} as never })), "KRON_OPTION_INVALID");
   assert.is(await codeOf(async () => createKron({ clock: Date as never })), "KRON_OPTION_INVALID");
