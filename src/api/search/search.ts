@@ -15,6 +15,7 @@ import {
   type TenantScope,
   tenantOf,
 } from "../../core/model/ids.ts";
+import { maxPayloadBytes } from "../../core/model/payload.ts";
 import { fingerprintOf } from "../../core/model/runs/error-fingerprint.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/runs/history.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
@@ -42,7 +43,7 @@ import { systemZones } from "../../system/zone-source.ts";
 import { PageCollector } from "../shared/page-collector.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { RemovedJobs } from "../shared/removed-jobs.ts";
-import { scanTimers } from "../shared/scan-timers.ts";
+import { isAlive, type ScanOptions, scanTimers } from "../shared/scan-timers.ts";
 import { isDismissedRow } from "./dismissed-row.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";
 
@@ -50,6 +51,10 @@ import { containsWord, createBytePrefilter } from "./search-text.ts";
 const budgetMs = 1_000;
 /** A page ends once it reaches this size. */
 const maxPageBytes = 256 * 1024;
+/** A page reads about this much of the backlog's text, so that it takes seconds at most, even from a database. */
+const maxBacklogBytes = 128 * 1024 * 1024;
+/** Stands for an item's ID, task, and tags, which are searched too. */
+const itemOverheadBytes = 256;
 
 /** Returns one page of results. Rejects with a validation error, a history read error, or `signal.reason`. */
 export async function search(
@@ -75,7 +80,12 @@ export async function search(
   };
 
   if (below === undefined && matcher.wantsUnfinished) {
-    const unfinished = new UnfinishedSearch(context.engine, matcher, limit, after);
+    const { state } = context.engine;
+    const { timerId, run } = matcher;
+    const isScan = (timerId ?? run) === undefined;
+    const end = isScan && filter.text !== undefined ? await findPageEnd(state, after, { signal, clock }) : undefined;
+
+    const unfinished = new UnfinishedSearch(context.engine, matcher, limit, { after, end });
     const considerAll = async (candidates: readonly Candidate[]): Promise<void> => {
       for (const candidate of candidates) {
         unfinished.consider(candidate);
@@ -87,17 +97,16 @@ export async function search(
       return candidates.length > 1 ? considerAll(candidates) : candidates[0] && unfinished.consider(candidates[0]);
     };
 
-    const { state } = context.engine;
-    const { timerId, run } = matcher;
     const only = timerId === undefined ? state.runs.get(run ?? 0)?.timerIndex : state.timers.indexOf(timerId);
     if (only !== undefined) await visit(only);
-    else if ((timerId ?? run) === undefined) await scanTimers(state, visit, { signal, clock, isDescending: true });
+    else if (isScan) await scanTimers(state, visit, { signal, clock, isDescending: true });
 
     for (const [index, match] of unfinished.matches.page().entries()) {
       const item = unfinished.withPayload(match);
       const isFull = item !== undefined && addAndCheckFull(item);
-      if (isFull || index === limit - 1) return { items, next: `w${match.position.join("_")}` };
+      if (isFull || index === limit - 1) return { items, next: cursorAfter(match.position) };
     }
+    if (end !== undefined) return { items, next: cursorAfter(end) };
   }
   if (!matcher.wantsFinished) return { items };
 
@@ -141,6 +150,48 @@ export async function search(
  * The sort key for unfinished items: creation time, timer index, and run ID (0 for a scheduled occurrence or a job).
  */
 type Position = readonly [atMs: number, timerIndex: number, run: number];
+
+/** The unfinished items that a page covers: those after `after`, through `end`. */
+interface PositionRange {
+  readonly after: Position | undefined;
+  readonly end: Position | undefined;
+}
+
+/**
+ * Returns the position that's about `maxBacklogBytes` past `after`, or undefined if there's less than that left. Timers
+ * aren't stored in order, so a scan can't just stop when its time is up. To avoid sorting them, this takes a sample.
+ */
+async function findPageEnd(
+  state: State,
+  after: Position | undefined,
+  options: ScanOptions,
+): Promise<Position | undefined> {
+  const bytesPerSample = maxPayloadBytes;
+  const samples = new PageCollector(maxBacklogBytes / bytesPerSample, compare);
+  let bytes = 0;
+
+  const visit = (timerIndex: number): void => {
+    const position = timerPositionOf(state, timerIndex);
+    if (!isAlive(state, timerIndex) || (after !== undefined && compare(position, after) <= 0)) return;
+
+    bytes += itemOverheadBytes + state.timers.payloads.bytesOf(timerIndex);
+    if (bytes < bytesPerSample) return;
+    bytes -= bytesPerSample;
+    samples.add(position);
+  };
+  await scanTimers(state, visit, { ...options, isCheap: true, isDescending: true });
+
+  samples.page();
+  return samples.cutoff;
+}
+
+function timerPositionOf({ timers }: State, timerIndex: number): Position {
+  return [timers.createdAtMs.get(timerIndex), timerIndex, 0];
+}
+
+function cursorAfter(position: Position): string {
+  return `w${position.join("_")}`;
+}
 
 function parseCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
   if (cursor === undefined) return {};
@@ -332,15 +383,15 @@ interface Match {
 class UnfinishedSearch {
   readonly #engine: Engine;
   readonly #matcher: Matcher;
-  readonly #after: Position | undefined;
+  readonly #range: PositionRange;
   readonly #nowMs: number;
   readonly matches: PageCollector<Match>;
 
-  constructor(engine: Engine, matcher: Matcher, limit: number, after: Position | undefined) {
+  constructor(engine: Engine, matcher: Matcher, limit: number, range: PositionRange) {
     this.#engine = engine;
     this.#matcher = matcher;
     this.matches = new PageCollector(limit, (a, b) => compare(a.position, b.position));
-    this.#after = after;
+    this.#range = range;
     this.#nowMs = engine.clock.nowMs();
   }
 
@@ -369,10 +420,11 @@ class UnfinishedSearch {
         run.payload === null &&
         isOneShot(state.definitionOf(timerIndex)));
     const position: Position = usesTimerPosition
-      ? [state.timers.createdAtMs.get(timerIndex), timerIndex, 0]
+      ? timerPositionOf(state, timerIndex)
       : [run.dueAtMs, timerIndex, run.id];
-    if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
-    if (compare(position, this.matches.cutoff?.position ?? position) > 0) return;
+    const { after, end } = this.#range;
+    if (after !== undefined && compare(position, after) <= 0) return;
+    if (compare(position, this.matches.cutoff?.position ?? end ?? position) > 0) return;
 
     const item = this.#itemOf(candidate);
     if (item === undefined) return;

@@ -6,6 +6,7 @@ import { containsWord, createBytePrefilter } from "../../../src/api/search/searc
 import type { InputOf } from "../../../src/contract/operations.ts";
 import { fillPage } from "../../../src/contract/search-query.ts";
 import { scopeToTenant } from "../../../src/core/model/ids.ts";
+import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import type { SearchPage } from "../../../src/core/views/views.ts";
 import { SnoozeError } from "../../../src/index.ts";
@@ -306,6 +307,39 @@ test.slow("ends a page with a cursor at its time or size limit, and yields to th
   assert.equal([items.length, searchedToMs], [1, items[0]?.atMs]);
   assert.ok(pageCount > 1 && turnCount > 0);
 });
+
+test.slow(
+  "a text search reads a large backlog over several pages, and finds each match once, newest first",
+  async () => {
+    const shop = new Shop();
+    const add = (n: number) => shop.job(`j${n}`, { after: "1d", payload: { text: n % 7 === 0 ? "needle" : "hay" } });
+    for (let n = 0; n < 100; n++) await add(n);
+    // Newer jobs take the places of these, so the table isn't in order.
+    const removed = Array.from({ length: 30 }, (_, n) => `j${3 * n}`);
+    await shop.call("job.change", { action: "remove", ids: removed });
+    for (let n = 100; n < 150; n++) await add(n);
+
+    const { payloads } = shop.rig.engine.state.timers;
+    mock.method(payloads, "bytesOf", () => maxPayloadBytes);
+    const get = mock.method(payloads, "get");
+    const fetchPage = async (input: InputOf<"search">) => {
+      get.mock.resetCalls();
+      const page = await shop.page(input);
+      assert.ok(get.mock.callCount() < 50, "a page reads only part of the backlog");
+      return page;
+    };
+
+    const matches = Array.from({ length: 22 }, (_, n) => `j${7 * n}`).filter((id) => !removed.includes(id));
+    for (const limit of [3, 12, 100]) {
+      const { items } = await fillPage(fetchPage, { query: "needle", limit });
+      assert.equal(
+        items.map(({ timerId }) => timerId),
+        matches.toReversed().slice(0, limit),
+      );
+    }
+    assert.is((await shop.ids({ query: "a", limit: 1_000 })).split(" ").length, 120, "no job is lost between pages");
+  },
+);
 
 test("rejects an invalid query with a helpful message", async () => {
   const shop = new Shop();
