@@ -20,6 +20,8 @@ import type { CallOptions, IpcClient } from "./client.ts";
 /** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */
 export const compactTimeoutMs = 3_600_000;
 
+/** A count has no pages, and one with text reads every payload in the backlog and the history. */
+const textCountTimeoutMs = 600_000;
 const pageTimeoutMs = 30_000;
 const prefetchedPages = 8;
 
@@ -32,12 +34,21 @@ export async function callOperation<Name extends MethodName<"read" | "change"> |
   input: InputOf<Name>,
   { onGaps, ...options }: CallOptions & { readonly onGaps?: (gaps: HistoryGaps) => void } = {},
 ): Promise<ResponseOf<Name>> {
-  // The compiler can't resolve an operation's types while its name is generic.
-  if (!isList(name)) return (caller as Pick<IpcClient, "call">).call(name, input, options) as Promise<ResponseOf<Name>>;
+  if (!isList(name)) {
+    const withDeadline = mayCountText(name, input) ? { deadlineMs: textCountTimeoutMs, ...options } : options;
+    // The compiler can't resolve an operation's types while its name is generic.
+    return (caller as Pick<IpcClient, "call">).call(name, input, withDeadline) as Promise<ResponseOf<Name>>;
+  }
 
   const { items, gaps } = await fetchList<ListName>(caller, name, input as InputOf<ListName>, options);
   if (gaps !== undefined) onGaps?.(gaps);
   return items as ResponseOf<Name>;
+}
+
+function mayCountText(name: string, input: unknown): boolean {
+  if (name !== "job.count") return false;
+  const { text, query } = input as InputOf<"job.count">;
+  return (text ?? query) !== undefined;
 }
 
 /**

@@ -2,6 +2,7 @@
 
 import type { OutputOf } from "../../../src/contract/operations.ts";
 import { countKeys, defaultCountItems, maxCountItems } from "../../../src/contract/results/job-counts.ts";
+import { callOperation } from "../../../src/ipc/call-operation.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { query } from "../../connect/connect.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
@@ -30,7 +31,7 @@ export async function jobCount(
     count,
     items = [],
     omittedCount = 0,
-  } = await query(context, (client) => client.call("job.count", { ...filter, by, limit }));
+  } = await query(context, (client) => callOperation(client, "job.count", { ...filter, by, limit }));
 
   const fields = { runtime: provenance.runtime, count };
   if (by === undefined) printResult(context, fields, () => output.line(String(count)));
