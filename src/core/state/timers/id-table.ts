@@ -25,6 +25,7 @@ const maxIdLength = maxTimerIdBytes;
 const cacheSize = 2_048;
 /** Restored IDs are linked in partitions of 2^15 buckets. */
 const partitionShift = 15;
+const idsPerYield = 4_096;
 /** A sink for the loop that prefetches chains into the CPU cache. Without it, V8 would eliminate the loop. */
 const prefetchSink = new Uint32Array(1);
 
@@ -158,17 +159,18 @@ export class IdTable {
 
   /**
    * Builds the hash table once every ID has been restored, at indexes below `indexCount`. Returns false if there's a
-   * duplicate.
+   * duplicate. The caller can pause wherever it yields, but mustn't use the table in the meantime.
    *
    * IDs are linked in approximate bucket order, so that the working set fits in the CPU cache. That halves the time for
    * a million IDs.
    */
-  linkRestored(indexCount: number): boolean {
+  *linkRestored(indexCount: number): Generator<void, boolean, void> {
     this.#bucketCount = Math.max(minBuckets, this.#size);
     while (this.#bucketMask < this.#bucketCount - 1) this.#bucketMask = this.#bucketMask * 2 + 1;
 
     const ends = new Uint32Array((this.#bucketCount >>> partitionShift) + 2);
     for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
+      if (timerIndex % idsPerYield === 0) yield;
       if (this.has(timerIndex)) (ends[this.#partitionOf(this.#nextOf(timerIndex)) + 1] as number) += 1;
     }
     for (let part = 1; part < ends.length; part++) (ends[part] as number) += ends[part - 1] as number;
@@ -176,6 +178,7 @@ export class IdTable {
     const timerIndexes = new Uint32Array(this.#size);
     const hashes = new Uint32Array(this.#size);
     for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
+      if (timerIndex % idsPerYield === 0) yield;
       if (!this.has(timerIndex)) continue;
       const hash = this.#nextOf(timerIndex);
       const part = this.#partitionOf(hash);
@@ -186,6 +189,7 @@ export class IdTable {
     }
 
     for (let i = 0; i < timerIndexes.length; i++) {
+      if (i % idsPerYield === 0) yield;
       if (!this.#linkNew(timerIndexes[i] as number, hashes[i] as number)) return false;
     }
     return true;

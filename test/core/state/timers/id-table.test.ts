@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { IdTable, idHash } from "../../../../src/core/state/timers/id-table.ts";
 import { viewOf } from "../../../../src/primitives/bytes.ts";
+import { runAtOnce } from "../../../../src/system/time-slice.ts";
 import { codePoint } from "../../../support/code-points.ts";
 import { fc } from "../../../support/fast-check.ts";
 import { suite } from "../../../support/suite.ts";
@@ -52,7 +53,7 @@ test("reads and writes IDs as bytes", () => {
   const table = new IdTable();
   const bytes = encoder.encode("x žurnāls 📅 x");
   table.restore(2, viewOf(bytes), 2, bytes.length - 2);
-  assert.ok(table.linkRestored(3));
+  assert.ok(runAtOnce(table.linkRestored(3)));
   assert.is(table.idOf(2), "žurnāls 📅");
   assert.is(table.indexOf("žurnāls 📅"), 2);
   assert.is(table.byteLengthOf(2), bytes.length - 4);
@@ -209,7 +210,7 @@ test.slow("a restored table behaves like one built by inserts", () => {
       const bytes = encoder.encode(`id-${timerIndex}`);
       restored.restore(timerIndex, viewOf(bytes), 0, bytes.length);
     }
-    assert.ok(restored.linkRestored(2 * count));
+    assert.ok(runAtOnce(restored.linkRestored(2 * count)));
     for (const timerIndex of timerIndexes) assert.is(restored.indexOf(`id-${timerIndex}`), timerIndex);
     for (let timerIndex = 200_000; timerIndex < 200_500; timerIndex++) restored.insert(timerIndex, `id-${timerIndex}`);
     restored.remove(timerIndexes);
@@ -222,7 +223,7 @@ test("linkRestored() detects duplicate IDs but allows hash collisions", () => {
   const restore = (ids: readonly string[]): boolean => {
     const table = new IdTable();
     for (const [timerIndex, id] of ids.entries()) table.restore(timerIndex, viewOf(encoder.encode(id)), 0, id.length);
-    return table.linkRestored(ids.length);
+    return runAtOnce(table.linkRestored(ids.length));
   };
   assert.ok(!restore(["a", "b", "a"]));
   const hashes = ["id-14375", "id-39715"].map((id) => idHash(viewOf(encoder.encode(id)), 0, id.length));

@@ -2,6 +2,7 @@ import * as assert from "uvu/assert";
 import { noPayload } from "../../../../src/core/model/payload.ts";
 import { TimerTable } from "../../../../src/core/state/timers/timer-table.ts";
 import { encodeTrusted } from "../../../../src/core/values/encoded-value.ts";
+import { runAtOnce } from "../../../../src/system/time-slice.ts";
 import { fc } from "../../../support/fast-check.ts";
 import { suite } from "../../../support/suite.ts";
 
@@ -136,7 +137,7 @@ test("a table restored index by index equals the original", () => {
       }
     } else restored.restoreEmpty(timerIndex, numbers[0] ?? 0, table.freePosition(timerIndex));
   }
-  assert.ok(restored.linkRestored());
+  assert.ok(runAtOnce(restored.linkRestored()));
   restored.restoreRetries(0, table.retryNumbers(0));
   assert.equal(restored.freeIndexes, table.freeIndexes);
   assert.is(restored.freeIndexes.length, 2);
