@@ -62,7 +62,9 @@ test("another language's worker gets back its plain cursor, and can't save a sig
   const first = await post("workers/poll", worker);
   const report = (action: string, body: object) =>
     post(`runs/${first.run_id}/${action}`, { worker_id: "python", fencing_token: first.fencing_token, ...body });
-  const forged = formatLedger(encodeLedger({ entries: [[EntryKind.SIGNAL, "forged", encodeTrusted(true)]] }));
+  const forged = formatLedger(
+    encodeLedger({ entries: [{ kind: EntryKind.SIGNAL, name: "forged", value: encodeTrusted(true) }] }),
+  );
   for (const body of [{ ledger: forged }, {}]) assert.equal((await report("cursor", body)).status, 400);
 
   const cursor = [null, [[0, "check", null]]];
@@ -80,7 +82,11 @@ test("a worker is held to a handler's limits, and whatever it could save can be 
     post(`runs/${claim.run_id}/${action}`, { worker_id: "greedy", fencing_token: claim.fencing_token, ...body });
   const save = async (from: number, length: number) => {
     // These characters take the most bytes.
-    const entries = Array.from({ length }, (_, at) => [EntryKind.STEP, `${from + at}`.padEnd(96, "€"), null] as const);
+    const entries = Array.from({ length }, (_, at) => ({
+      kind: EntryKind.STEP,
+      name: `${from + at}`.padEnd(96, "€"),
+      value: null,
+    }));
     return (await report("cursor", { ledger: formatLedger(encodeLedger({ entries })) })).status;
   };
 

@@ -21,7 +21,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "keepProgress accepts every later list too",
     file: calls,
-    from: "stored?.children[3] === anyList",
+    from: "stored?.children.digest === anyList",
     to: "false",
     killedBy: handler("only once"),
   },
@@ -49,7 +49,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "children start without room to carry on after them",
     file: "src/handler/steps/call-matcher.ts",
-    from: "this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]), 0)",
+    from: "this.#reserve(bytesOfEntry({ kind: EntryKind.SEEN, name, value: null }), 0)",
     killedBy: ["handler/steps/call-matcher", "room to carry on"],
   },
   {

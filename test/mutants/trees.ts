@@ -62,7 +62,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: a save takes the room for outcomes",
     file: "src/core/apply/steps/apply-save.ts",
-    from: "children && bytesToEnd(children[2].length)",
+    from: "children && bytesToEnd(children.outcomes.length)",
     to: "0",
     killedBy: [unit, "needs room"],
   },
@@ -148,7 +148,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: a child is retried after its parent carried on",
     file: applyFile,
-    from: "findEntry(entries, EntryKind.SEEN, call[1]) !== undefined",
+    from: "findEntry(entries, EntryKind.SEEN, call.name) !== undefined",
     to: "false",
     killedBy: [unit, "needs keepProgress"],
   },
@@ -190,7 +190,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: an edit's keepProgress doesn't accept a changed list",
     file: "src/engine/commands/edited-progress.ts",
-    from: "isNewWork && chosen?.[0] === RestartMode.KEEP",
+    from: "isNewWork && chosen?.mode === RestartMode.KEEP",
     to: "false",
     killedBy: [api, "an edit with keepProgress"],
   },

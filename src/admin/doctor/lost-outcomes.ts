@@ -38,12 +38,12 @@ function findPinnedCalls(state: State): PinnedCall[] {
 
     const { entries } = decodeLedger(ledger);
     for (const entry of entries) {
-      const [, name] = entry;
+      const { name } = entry;
       const stored = childrenOf(entry);
       // A replay prefers the copy in the ledger.
-      if (stored === undefined || findEntry(entries, EntryKind.SEEN, name)?.[2]) continue;
+      if (stored === undefined || findEntry(entries, EntryKind.SEEN, name)?.value) continue;
 
-      const outcomes = (live?.[0] === name ? live : stored)[2].map(unpackOutcome);
+      const outcomes = (live?.name === name ? live : stored).outcomes.map(unpackOutcome);
       const rows = outcomes.filter(({ status, row }) => row !== 0 && status !== Status.CANCELLED).map(({ row }) => row);
       if (rows.length > 0) calls.push({ jobId: state.jobIdOf(run), name, rows });
     }

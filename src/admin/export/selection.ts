@@ -6,6 +6,7 @@
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { type RowReferrer, referencesOf } from "../../core/model/runs/row-references.ts";
+import { encodeMetadata } from "../../core/model/runs/stored-metadata.ts";
 import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
 import type { State } from "../../core/state/state.ts";
 import { jobStatusOf } from "./history-line.ts";
@@ -128,7 +129,7 @@ export class Selection {
     const ledger = timers.reopenLedgers.get(timerIndex);
     const dependent = dependencies.stored(timerIndex);
     const own = { ...(ledger && { ledger }), ...(dependent && { dependencies: dependent }) };
-    return [own, ...runs.ofTimer(timerIndex).map(({ metadata }) => ({ ...metadata }))];
+    return [own, ...runs.ofTimer(timerIndex).map(({ metadata }) => encodeMetadata(metadata ?? {}))];
   }
 
   /** Notes the rows that they refer to, and returns those jobs' IDs. */

@@ -3,6 +3,7 @@
 import { closeLedger } from "../../core/model/runs/open-ledger.ts";
 import { mapDependencies } from "../../core/model/runs/row-references.ts";
 import type { Run } from "../../core/model/runs/run.ts";
+import { encodeMetadata } from "../../core/model/runs/stored-metadata.ts";
 import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
 import type { StoredDependent } from "../../core/model/timers/dependent.ts";
 import type { ImportedRun, ImportedState } from "../../core/model/timers/imported-state.ts";
@@ -115,7 +116,7 @@ function hasRemovedFailure(state: State, timerIndex: number): boolean {
 function toImportedRun(run: Run): ImportedRun {
   const { kind, timerIndex, timer, token, worker, cancellation, finishedBy, failures, metadata, ...fields } = run;
   // A fencing token only has meaning in its own log.
-  const { lastSave, ...kept } = { ...metadata };
+  const { lastSave, ...kept } = encodeMetadata(metadata ?? {});
   return {
     ...fields,
     failures: failures?.list() ?? [],

@@ -6,6 +6,7 @@ import { parseScopedId, scopedId, splitScopedId, type Tenant } from "../../core/
 import { isUnfinished } from "../../core/model/runs/children.ts";
 import { toImportRecords } from "../../core/model/runs/exported-run.ts";
 import { parseLedger } from "../../core/model/runs/parse-ledger.ts";
+import { decodeMetadata } from "../../core/model/runs/stored-metadata.ts";
 import { isZoned } from "../../core/model/timers/definition.ts";
 import { dependentFields } from "../../core/model/timers/dependent.ts";
 import type { ImportedState } from "../../core/model/timers/imported-state.ts";
@@ -171,7 +172,7 @@ export class TimerParser {
 function awaitedIdsOf({ dependencies: dependent, runs = [] }: ImportedState): readonly string[] {
   const { phase, dependencies = [] } = { ...(dependent && dependentFields(dependent)) };
   const childIds = runs.flatMap(({ metadata }) => {
-    const [, prefix = "", outcomes = []] = metadata.children ?? [];
+    const { prefix = "", outcomes = [] } = decodeMetadata(metadata).children ?? {};
     return outcomes.flatMap((outcome, index) => (isUnfinished(outcome) ? prefix + index : []));
   });
 

@@ -14,10 +14,10 @@ import { retriedStatuses } from "./retry-children.ts";
 export function failedCallsOf(state: State, ledger: EncodedValue | undefined): FailedCall[] {
   const { entries } = decodeLedger(ledger);
   return entries.flatMap((entry) => {
-    const [prefix, , outcomes = []] = childrenOf(entry) ?? [];
+    const { prefix, outcomes = [] } = childrenOf(entry) ?? {};
     if (outcomes.every(isCompleted)) return [];
 
-    const [, name] = entry;
+    const { name } = entry;
     const counts = { retriedCount: 0, completedCount: 0, stuckCount: 0 };
     for (const [index, outcome] of outcomes.entries()) {
       const fate = isCompleted(outcome) ? undefined : fateOf(state, `${prefix}${index}`, outcome);

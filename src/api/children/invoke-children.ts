@@ -89,7 +89,7 @@ function newCall({ state }: Engine, run: Run, name: string, { jobs, digest = any
   return [Kind.RUN_INVOKED, run.id, run.token, name, prefix, jobs.length, digest];
 }
 
-function repeatedCall(run: Run, name: string, [prefix, , outcomes, digest]: Children): RunInvoked {
+function repeatedCall(run: Run, name: string, { prefix, outcomes, digest }: Children): RunInvoked {
   return [Kind.RUN_INVOKED, run.id, run.token, name, prefix, outcomes.length, digest];
 }
 

@@ -73,7 +73,7 @@ function* descendantsOf(engine: Engine, parent: Run | undefined, visited: Set<Ru
 export function unfinishedChildrenOf(state: State, parent: Run): number[] {
   if (parent.metadata?.children === undefined) return [];
 
-  const [, prefix, outcomes] = parent.metadata.children;
+  const { prefix, outcomes } = parent.metadata.children;
   return Array.from(outcomes).flatMap((outcome, index) =>
     isUnfinished(outcome) ? (childIndexOf(state, prefix + index) ?? []) : [],
   );

@@ -28,7 +28,7 @@ export const retriedStatuses: readonly number[] = [Status.DEAD, Status.CANCELLED
 export function retryChildren(
   context: QueryContext,
   line: readonly Run[],
-  [prefix, , outcomes]: Children,
+  { prefix, outcomes }: Children,
   invoked: RecordOf<"RUN_INVOKED">,
   invocable: AllowedTasks,
 ): Promise<Outcome | undefined> {

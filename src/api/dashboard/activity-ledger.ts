@@ -12,7 +12,8 @@
 import type { AttemptRecord } from "../../core/model/runs/failures.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { isBackingOff, type Run } from "../../core/model/runs/run.ts";
-import { lateMsOf, type RunMetadata } from "../../core/model/runs/run-details.ts";
+import { lateMsOf } from "../../core/model/runs/run-details.ts";
+import type { PlainMetadata } from "../../core/model/runs/stored-metadata.ts";
 import type { State } from "../../core/state/state.ts";
 import { statusOf } from "../../core/views/timer-status.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
@@ -105,7 +106,7 @@ export class Ledger {
    */
   #addAttempts(
     run: Run | FinishedRun,
-    metadata: RunMetadata | undefined,
+    metadata: PlainMetadata | undefined,
     failures: readonly AttemptRecord[],
     createdAtMs: number,
     untilMs: number,

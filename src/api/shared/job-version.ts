@@ -6,6 +6,7 @@
 import { createHash } from "node:crypto";
 import { progressOfJob, progressOfRun } from "../../core/apply/steps/apply-restart.ts";
 import { timerIdOfJob } from "../../core/model/ids.ts";
+import { encodeWaitKey } from "../../core/model/runs/ledger.ts";
 import { finishedStateOf, isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import type { Progress } from "../../core/model/runs/restart.ts";
 import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
@@ -78,7 +79,9 @@ function seenOf(engine: Engine, id: string): Seen {
 }
 
 function format({ state, lastRow, payload, group, ledger, waitKey }: Seen): string {
-  const hash = createHash("sha256").update(JSON.stringify([lastRow, group, waitKey, payload?.length ?? 0]));
+  const hash = createHash("sha256").update(
+    JSON.stringify([lastRow, group, waitKey && encodeWaitKey(waitKey), payload?.length ?? 0]),
+  );
   for (const bytes of [payload, ledger]) if (bytes !== undefined) hash.update(bytes);
   return `${state}:${hash.digest("hex").slice(0, 16)}`;
 }

@@ -33,13 +33,13 @@ export function checkChildren(state: State, problems: string[]): void {
  */
 function hasMissedWakeUp(state: State, { metadata, startedAtMs, retryAtMs }: Run): boolean {
   const snoozedAtMs = retryAtMs - maxDurationMs;
-  return metadata?.waitKey?.[0] === EntryKind.CHILDREN && snoozedAtMs >= startedAtMs && snoozedAtMs <= state.atMs;
+  return metadata?.waitKey?.kind === EntryKind.CHILDREN && snoozedAtMs >= startedAtMs && snoozedAtMs <= state.atMs;
 }
 
 function checkParent(state: State, run: Run, children: LiveChildren, problems: string[]): void {
-  const [name, prefix, outcomes, unfinishedCount] = children;
+  const { name, prefix, outcomes, unfinishedCount } = children;
   if (state.runs.following(prefix) !== run) problems.push(`run ${run.id} can't be found by its children`);
-  if (findChildren(run.metadata?.ledger, name)?.[0] !== prefix)
+  if (findChildren(run.metadata?.ledger, name)?.prefix !== prefix)
     problems.push(`run ${run.id} is following children that aren't in its ledger`);
 
   const count = outcomes.filter(isUnfinished).length;

@@ -52,6 +52,6 @@ export function withoutRounds(text: string): string {
  * other entry. About one hash in 400,000 is small enough to pass for `seen`.
  */
 export function cursorHashOf(entry: LedgerEntry): number | null | undefined {
-  const pair = isStep(entry) && decodeValue(entry[2] ?? undefined);
+  const pair = isStep(entry) && decodeValue(entry.value ?? undefined);
   return Array.isArray(pair) && (pair[1] === null || pair[1] > maxStepCount) ? pair[1] : undefined;
 }

@@ -60,11 +60,11 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
 
   const canMakeProgress = isHandlerTarget(definition.target) || hasProgress(progress);
   const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, timerIndex, request));
-  const chosen: Restart | undefined = request.restart ?? (isNewWork ? [RestartMode.NO_PROGRESS] : undefined);
+  const chosen: Restart | undefined = request.restart ?? (isNewWork ? { mode: RestartMode.NO_PROGRESS } : undefined);
   // A new payload may change the lists that its calls pass, and the caller has chosen to keep their outcomes.
-  const keepsCalls = isNewWork && chosen?.[0] === RestartMode.KEEP;
+  const keepsCalls = isNewWork && chosen?.mode === RestartMode.KEEP;
   const restart: Restart | undefined = keepsCalls
-    ? [RestartMode.KEEP_ANY_LIST]
+    ? { mode: RestartMode.KEEP_ANY_LIST }
     : chosen && planRestart(request.id, progress, chosen);
 
   const rejection = checkRestart(state, timerIndex, restart, isMove);
@@ -88,7 +88,7 @@ function withTaskChange(
     return change;
 
   if (!hasRunUnderWay(state, timerIndex))
-    return isOneShot(definition) ? change : timerUpdatedWith(change, request, [RestartMode.NO_PROGRESS]);
+    return isOneShot(definition) ? change : timerUpdatedWith(change, request, { mode: RestartMode.NO_PROGRESS });
 
   if (isDeclared && logWriter.formatToWrite() >= formerTaskSinceFormat) return change;
 

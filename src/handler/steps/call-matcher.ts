@@ -1,6 +1,6 @@
 /** Matches one attempt's calls to what earlier attempts stored. Whatever it throws is a mistake in the handler. */
 
-import { type Children, maxOutcomeBytes } from "../../core/model/runs/children.ts";
+import { type Children, decodeChildren, maxOutcomeBytes } from "../../core/model/runs/children.ts";
 import {
   bytesOfEntry,
   EntryKind,
@@ -71,12 +71,12 @@ export class CallMatcher {
   #bytes: number;
 
   constructor(entries: readonly LedgerEntry[], path = pathOf(entries)) {
-    path.forEach(({ 0: kind, 1: name, 2: value }, position) => {
+    path.forEach(({ kind, name, value }, position) => {
       tableOf(this.#stored, kind).set(name, { kind, position, value: value ?? undefined });
     });
 
     for (const entry of entries) {
-      const { 0: kind, 1: name, 2: value } = entry;
+      const { kind, name, value } = entry;
       if (kind === EntryKind.SIGNAL) this.#signals.set(name, value);
       if (kind === EntryKind.SEEN) this.#seenEntries.set(name, entry);
       if (kind === EntryKind.DIGEST) this.#digests.set(name, decodeValue(value ?? undefined) as number);
@@ -111,7 +111,7 @@ export class CallMatcher {
     const stored = this.#find(EntryKind.STEP, name) ?? this.#find(EntryKind.FAILURE, name);
     if (stored === undefined) {
       // A step mustn't run if there's no room to say that it did.
-      this.#reserve(bytesOfEntry([EntryKind.STEP, name, null]) + emptyValueBytes);
+      this.#reserve(bytesOfEntry({ kind: EntryKind.STEP, name, value: null }) + emptyValueBytes);
       return undefined;
     }
 
@@ -126,7 +126,7 @@ export class CallMatcher {
   }
 
   /** Waits run alone, so their order can tell apart the uses of a name. A signal answers the first that didn't time out. */
-  claimWait(kind: WaitKey[0], name: string): WaitClaim {
+  claimWait(kind: WaitKey["kind"], name: string): WaitClaim {
     const isSleep = kind === EntryKind.SLEEP;
     if (!isSleep && this.#receivedSignals.has(name)) throw receivedSignalError(name);
 
@@ -136,8 +136,8 @@ export class CallMatcher {
     if (signal !== undefined) this.#receivedSignals.add(name);
 
     const stored = ended ?? (signal && this.#find(EntryKind.RECEIVED, name));
-    if (stored === undefined) this.#reserve(bytesOfEntry([kind, id, null]));
-    return { key: [kind, isSleep ? id : name], isRepeat: id !== name, stored, signal };
+    if (stored === undefined) this.#reserve(bytesOfEntry({ kind, name: id, value: null }));
+    return { key: { kind, name: isSleep ? id : name }, isRepeat: id !== name, stored, signal };
   }
 
   /** A call shares the steps' names, so that `from` and `error.step` can only mean one of them. */
@@ -148,13 +148,15 @@ export class CallMatcher {
     const seen = this.#seenEntries.get(name);
 
     // Children mustn't run if there's no room for their outcomes, or to carry on after them.
-    if (stored === undefined) this.#reserve(bytesOfEntry([EntryKind.CHILDREN, name, null]) + count * maxOutcomeBytes);
-    if (seen === undefined) this.#reserve(bytesOfEntry([EntryKind.SEEN, name, null]), 0);
+    if (stored === undefined)
+      this.#reserve(bytesOfEntry({ kind: EntryKind.CHILDREN, name, value: null }) + count * maxOutcomeBytes);
+    if (seen === undefined) this.#reserve(bytesOfEntry({ kind: EntryKind.SEEN, name, value: null }), 0);
 
     if (stored === undefined) return { stored, seen };
 
-    const [prefix, endedIn, outcomes, digest] = decodeValue(stored.value) as Children;
-    return { stored: { ...stored, children: [prefix, endedIn, outcomes, this.#digests.get(name) ?? digest] }, seen };
+    const children = decodeChildren(stored.value as EncodedValue);
+    const digest = this.#digests.get(name) ?? children.digest;
+    return { stored: { ...stored, children: { ...children, digest } }, seen };
   }
 
   /** Without a copy of the outcomes, each attempt of a loop would read every earlier round from the history. */
@@ -164,7 +166,7 @@ export class CallMatcher {
     const copy = hasRoom ? ignoreErrors(() => encodeValue(outcomes, "outcomes", maxCopyBytes)) : undefined;
 
     this.#reserve(copy?.length ?? 0, 0);
-    return [EntryKind.SEEN, name, copy ?? null];
+    return { kind: EntryKind.SEEN, name, value: copy ?? null };
   }
 
   /** Returns the entry to save for a step's result or error, and its position. */
@@ -175,7 +177,7 @@ export class CallMatcher {
     durationMs: number,
   ): readonly [LedgerEntry, number] {
     this.#reserve(value?.length ?? 0, 0);
-    return [[kind, name, encodeTrusted([value, seen]), 0, durationMs], this.nextPosition()];
+    return [{ kind, name, value: encodeTrusted([value, seen]), atMs: 0, durationMs }, this.nextPosition()];
   }
 
   /** Takes the next place in the path, for an entry that this attempt adds. */

@@ -40,13 +40,13 @@ export class OlderSteps {
   }
 
   private constructor({ cursor, entries }: Ledger, savedCursor: () => EncodedValue | undefined) {
-    this.#steps = new Map(entries.filter(isStep).map((entry) => [entry[1], entry]));
+    this.#steps = new Map(entries.filter(isStep).map((entry) => [entry.name, entry]));
     this.#cursor = () => savedCursor() ?? cursor;
     this.#firstHash = hashOf(cursor);
 
     const rounds = entries.filter(isRound);
-    const [, wait, hash] = rounds.at(-1) ?? [];
-    this.#hasSnoozed = rounds.some(([, name]) => name === "");
+    const { name: wait, value: hash } = rounds.at(-1) ?? {};
+    this.#hasSnoozed = rounds.some(({ name }) => name === "");
     if (hash && decodeValue(hash) === this.#firstHash) this.#unreachedWait = wait;
   }
 
@@ -77,8 +77,8 @@ export class OlderSteps {
   onWait({ key, isRepeat, stored }: WaitClaim): void {
     const hasMoved = hashOf(this.#cursor()) !== this.#firstHash;
     if ((isRepeat && this.#cursor() !== undefined) || (stored && hasMoved))
-      throw repeatedNameError(withoutNumber(key[1]));
-    if (keyOf(...key) === this.#unreachedWait) this.#unreachedWait = undefined;
+      throw repeatedNameError(withoutNumber(key.name));
+    if (keyOf(key.kind, key.name) === this.#unreachedWait) this.#unreachedWait = undefined;
   }
 
   /**

@@ -150,8 +150,8 @@ function lengthWithoutLateSteps(path: readonly LedgerEntry[]): number {
   return path.findLastIndex((entry, at) => at === lastWait || seenBy(entry) > lastWait) + 1;
 }
 
-function nameOf([, id]: LedgerEntry): string {
-  return withoutNumber(id);
+function nameOf({ name }: LedgerEntry): string {
+  return withoutNumber(name);
 }
 
 function finishedOf(entry: LedgerEntry): Finished {
@@ -162,7 +162,7 @@ function indexUses(entries: readonly LedgerEntry[]): Map<string, Uses> {
   const byName = new Map<string, Uses>();
   let length = 0;
   for (const entry of entries) {
-    const [kind] = entry;
+    const { kind } = entry;
     // A restart went back to a step that the job had tried.
     const isTried = kind === EntryKind.STARTED || kind === EntryKind.REWIND;
     if (!isTried && !isOnPath(entry)) continue;

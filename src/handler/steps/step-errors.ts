@@ -1,6 +1,6 @@
 /** The errors that end an attempt at a wait or a mistake, and the stored form of a step's own. */
 
-import { EntryKind, type WaitKey, waitKeyOf } from "../../core/model/runs/ledger.ts";
+import { EntryKind, encodeWaitKey, type WaitKey, waitKeyOf } from "../../core/model/runs/ledger.ts";
 import {
   errorFields,
   fromLoggedError,
@@ -18,7 +18,7 @@ import { describe, quote } from "../../primitives/describe.ts";
 import { ignoreErrors, KronError } from "../../primitives/errors.ts";
 import { simplePropertiesOf } from "../error-properties.ts";
 
-const waitMessages: Readonly<Record<WaitKey[0], string>> = {
+const waitMessages: Readonly<Record<WaitKey["kind"], string>> = {
   [EntryKind.SLEEP]: "The job is sleeping",
   [EntryKind.SIGNAL]: "The job is waiting for a signal",
   [EntryKind.CHILDREN]: "The job is waiting for its children",
@@ -26,7 +26,7 @@ const waitMessages: Readonly<Record<WaitKey[0], string>> = {
 
 /** Returns a snooze with a key. */
 export function waitError(waitKey: WaitKey, delay: object): Error {
-  return snoozeError(waitMessages[waitKey[0]], { snoozeMs: 0, ...delay, waitKey });
+  return snoozeError(waitMessages[waitKey.kind], { snoozeMs: 0, ...delay, waitKey: encodeWaitKey(waitKey) });
 }
 
 /** Returns the snooze for a call whose children can't start yet. It has no key, because nothing has begun. */

@@ -35,12 +35,12 @@ export class StepWriter {
   }
 
   save(entries: readonly LedgerEntry[]): Promise<void> {
-    for (const [, name] of entries.filter(isStep)) {
+    for (const { name } of entries.filter(isStep)) {
       this.#started.delete(name);
       this.#reporter.onSaved(name);
     }
 
-    const started = Array.from(this.#started, (name): LedgerEntry => [EntryKind.STARTED, name, null]);
+    const started = Array.from(this.#started, (name): LedgerEntry => ({ kind: EntryKind.STARTED, name, value: null }));
     this.#started.clear();
 
     this.#hasSaved = true;
@@ -57,7 +57,7 @@ export class StepWriter {
   }
 
   discardSeen(): void {
-    for (const entry of this.#held) if (entry[0] === EntryKind.SEEN) this.#held.delete(entry);
+    for (const entry of this.#held) if (entry.kind === EntryKind.SEEN) this.#held.delete(entry);
   }
 
   /** Resolves once every entry that has been held is durable. Returns undefined if there has been none. */

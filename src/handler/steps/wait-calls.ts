@@ -64,7 +64,10 @@ export class WaitCalls {
     await this.#finishEarlierSteps();
     gate.requireNoHold(replay.holdForRound());
 
-    await save({ cursor, entries: [[EntryKind.ROUND, "round", encodeTrusted(matcher.round + 1)]] });
+    await save({
+      cursor,
+      entries: [{ kind: EntryKind.ROUND, name: "round", value: encodeTrusted(matcher.round + 1) }],
+    });
     throw gate.decide(nextRoundError());
   }
 
@@ -102,7 +105,7 @@ export class WaitCalls {
     gate.requireOpen();
   }
 
-  #wait(kind: WaitKey[0], rawName: unknown, delayOf: () => Delay): Pending {
+  #wait(kind: WaitKey["kind"], rawName: unknown, delayOf: () => Delay): Pending {
     const { gate, matcher, older, writer, turns, unansweredSteps } = this.#deps;
     try {
       gate.admitWait("timed");
@@ -128,7 +131,8 @@ export class WaitCalls {
     if (stored === undefined && signal === undefined) throw gate.decide(waitError(key, delay));
 
     // The signal came early, so nothing says yet where in the path it was taken.
-    if (stored === undefined) await writer.save([[EntryKind.RECEIVED, name, null, 0, 0]]);
+    if (stored === undefined)
+      await writer.save([{ kind: EntryKind.RECEIVED, name, value: null, atMs: 0, durationMs: 0 }]);
     return this.#pass(claim);
   }
 

@@ -53,8 +53,8 @@ const { STEP, CHILDREN, SEEN } = EntryKind;
 const { ACTIVE, COMPLETED, DEAD, CANCELLED, DISMISSED } = Status;
 const never = 9_000_000;
 const listDigest = 77;
-const keep: Restart = [RestartMode.KEEP];
-const seen: LedgerEntry = [SEEN, "pages", null];
+const keep: Restart = { mode: RestartMode.KEEP };
+const seen: LedgerEntry = { kind: SEEN, name: "pages", value: null };
 const once = encodeDefinition(onceOf());
 
 const failedIn = (failedStep: string, code: string, details = {}): LoggedError => [
@@ -180,7 +180,7 @@ test("the last child's record stores the outcomes and wakes the parent", () => {
     { status: CANCELLED, row: 3 },
     { status: COMPLETED, row: 1 },
   ]);
-  assert.deepEqual([callOf(run)[1], lab.history("a:2")[0]?.detail], [run.id, { parentId: "a" }]);
+  assert.deepEqual([callOf(run).endedIn, lab.history("a:2")[0]?.detail], [run.id, { parentId: "a" }]);
   assert.deepEqual([childOutcomesOf(undefined), childOutcomesOf(encodeLedger({}))], [[], []]);
 });
 
@@ -237,7 +237,11 @@ test("a stale, repeated, or malformed call creates no children", () => {
 });
 
 test("a call needs room in the ledger, and keeps it while it waits", () => {
-  const bulk = (bytes: number): LedgerEntry => [STEP, `s${bytes}`, encodeTrusted([Buffer.alloc(bytes), 0])];
+  const bulk = (bytes: number): LedgerEntry => ({
+    kind: STEP,
+    name: `s${bytes}`,
+    value: encodeTrusted([Buffer.alloc(bytes), 0]),
+  });
   const lab = new TreeLab();
   const run = lab.start("a");
   lab.do(lab.save(run, bulk(maxStepBytes - 2_000)));
@@ -246,9 +250,14 @@ test("a call needs room in the ledger, and keeps it while it waits", () => {
   lab.rejected(lab.save(run, bulk(1_200)), "KRON_LIMIT_REACHED");
 
   const other = lab.start("b");
-  lab.do(lab.save(other, ...Array.from({ length: maxStepCount - 1 }, (_, at): LedgerEntry => [STEP, `${at}`, null])));
+  lab.do(
+    lab.save(
+      other,
+      ...Array.from({ length: maxStepCount - 1 }, (_, at): LedgerEntry => ({ kind: STEP, name: `${at}`, value: null })),
+    ),
+  );
   assert.equal(lab.invoke(other, 0), "accepted");
-  assert.ok(hasRoomForWait(other.metadata?.ledger, [CHILDREN, "pages"], lab.state.format));
+  assert.ok(hasRoomForWait(other.metadata?.ledger, { kind: CHILDREN, name: "pages" }, lab.state.format));
   assert.equal(lab.invoke(other, 0, "more", "more:"), "KRON_LIMIT_REACHED");
 });
 
@@ -257,11 +266,19 @@ test("a call counts as one step once its handler has carried on, and as two in f
     const lab = new TreeLab();
     lab.state.format = format;
     const run = lab.start("a");
-    lab.do(lab.save(run, ...Array.from({ length: maxStepCount - 2 }, (_, at): LedgerEntry => [STEP, `${at}`, null])));
+    lab.do(
+      lab.save(
+        run,
+        ...Array.from(
+          { length: maxStepCount - 2 },
+          (_, at): LedgerEntry => ({ kind: STEP, name: `${at}`, value: null }),
+        ),
+      ),
+    );
     lab.invoke(run, 0);
     lab.do(lab.save(run, seen));
 
-    assert.equal(hasRoomForWait(run.metadata?.ledger, [EntryKind.SLEEP, "rest"], format), format === 8);
+    assert.equal(hasRoomForWait(run.metadata?.ledger, { kind: EntryKind.SLEEP, name: "rest" }, format), format === 8);
     assert.equal(lab.invoke(run, 0, "more", "more:"), format === 8 ? "accepted" : "KRON_LIMIT_REACHED");
   }
 });
@@ -401,7 +418,7 @@ test("a child's retry needs keepProgress once its parent may have acted on the f
   const evicted = deadTree();
   evicted.evict("a");
   const restarted = deadTree();
-  restarted.retry("a", [RestartMode.FROM, "pages"]);
+  restarted.retry("a", { mode: RestartMode.FROM, step: "pages" });
 
   for (const lab of [woken, evicted, restarted, deadTree(seen)]) {
     const refusal = { code: "KRON_TIMER_STATE", details: { needs: "keepProgress", parentId: "a" } };
@@ -439,7 +456,7 @@ test("a parent's plain retry is refused if it would die the same way", () => {
 
   for (const lab of [deadTree(seen), dismissed, removed, completed]) {
     assert.throws(() => lab.planRetry("a"), needsRestart);
-    assert.deepEqual(statusesOf(lab.retry("a", [RestartMode.FROM, "pages"])), []);
+    assert.deepEqual(statusesOf(lab.retry("a", { mode: RestartMode.FROM, step: "pages" })), []);
   }
 
   const evicted = deadTree();
@@ -484,14 +501,18 @@ test("a restart abandons the retried children of the calls that it forgets, exce
     return lab.abandoned();
   };
 
-  assert.deepEqual(abandonedBy([RestartMode.FROM, "pages"]), { "a:2": CancelMode.LET_FINISH });
-  assert.deepEqual(abandonedBy([RestartMode.START_OVER]), { "a:2": CancelMode.LET_FINISH });
-  assert.deepEqual(abandonedBy([RestartMode.FROM, "later"]), {});
-  assert.deepEqual(abandonedBy([RestartMode.START_OVER], 7), {});
+  assert.deepEqual(abandonedBy({ mode: RestartMode.FROM, step: "pages" }), { "a:2": CancelMode.LET_FINISH });
+  assert.deepEqual(abandonedBy({ mode: RestartMode.START_OVER }), { "a:2": CancelMode.LET_FINISH });
+  assert.deepEqual(abandonedBy({ mode: RestartMode.FROM, step: "later" }), {});
+  assert.deepEqual(abandonedBy({ mode: RestartMode.START_OVER }, 7), {});
 });
 
 test("a restart forgets a call with its mark, and whatever came after an earlier step", () => {
-  const step = (name: string, count: number): LedgerEntry => [STEP, name, encodeTrusted([null, count])];
+  const step = (name: string, count: number): LedgerEntry => ({
+    kind: STEP,
+    name,
+    value: encodeTrusted([null, count]),
+  });
   const kindsAfter = (from: string) => {
     const lab = new TreeLab();
     const run = lab.start("a");
@@ -501,8 +522,8 @@ test("a restart forgets a call with its mark, and whatever came after an earlier
     lab.do(lab.save(run, seen, step("after", 2)));
     lab.kill(run);
 
-    const { entries } = decodeLedger(lab.retry("a", [RestartMode.FROM, from]).metadata?.ledger);
-    return entries.map(([kind]) => kind).filter((kind) => kind === CHILDREN || kind === SEEN);
+    const { entries } = decodeLedger(lab.retry("a", { mode: RestartMode.FROM, step: from }).metadata?.ledger);
+    return entries.map(({ kind }) => kind).filter((kind) => kind === CHILDREN || kind === SEEN);
   };
   assert.deepEqual(["before", "pages", "after"].map(kindsAfter), [[], [], [CHILDREN, SEEN]]);
 });
@@ -529,9 +550,11 @@ test("an edit can accept a changed list while the parent waits", () => {
   const lab = new TreeLab();
   const edit = (id: string) =>
     lab.do(
-      timerUpdatedWith([Kind.TIMER_UPDATED, lab.reference(id), once, 0, keepDueTime, encodeTrusted("new")], {}, [
-        RestartMode.KEEP_ANY_LIST,
-      ]),
+      timerUpdatedWith(
+        [Kind.TIMER_UPDATED, lab.reference(id), once, 0, keepDueTime, encodeTrusted("new")],
+        {},
+        { mode: RestartMode.KEEP_ANY_LIST },
+      ),
     );
   const run = lab.parent("a", 1);
   edit("a");
@@ -565,7 +588,7 @@ test("a snapshot keeps the parents, the abandoned children, and a wait in progre
   assert.equal(digest(loaded), digest(lab.state));
   assert.deepEqual([children.parentIdOf(lab.timerIndex("short:0")), children.abandoned.size], [longId, 1]);
   assert.deepEqual(
-    [loaded.runs.following("a:")?.metadata?.children?.[3], children.bytes],
+    [loaded.runs.following("a:")?.metadata?.children?.unfinishedCount, children.bytes],
     [1, lab.state.timers.children.bytes],
   );
 });
@@ -587,7 +610,9 @@ test("only apply can add a call to a ledger", () => {
 });
 
 test("a step's result can't pass for a call", () => {
-  const ledger = encodeLedger({ entries: [[STEP, "a", encodeTrusted([CHILDREN, "pages", null, 1]), 1]] });
+  const ledger = encodeLedger({
+    entries: [{ kind: STEP, name: "a", value: encodeTrusted([CHILDREN, "pages", null, 1]), atMs: 1 }],
+  });
   assert.deepEqual([summarizeCalls(ledger), childOutcomesOf(ledger)], [undefined, []]);
 });
 

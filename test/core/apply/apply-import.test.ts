@@ -48,8 +48,15 @@ function importRun(lab: StateLab, id: string, run: Partial<ImportedRun>): Run {
 }
 
 function parentOf(outcomes: number[]): Partial<ImportedRun> {
-  const earlier = withChildren([[EntryKind.SLEEP, "nap", null]], "earlier", ["earlier:", waiting.id, [], 0], 1);
-  const ledger = encodeLedger({ entries: withChildren(earlier, "call", ["call:", 0, outcomes, 0], 1) });
+  const earlier = withChildren(
+    [{ kind: EntryKind.SLEEP, name: "nap", value: null }],
+    "earlier",
+    { prefix: "earlier:", endedIn: waiting.id, outcomes: [], digest: 0 },
+    1,
+  );
+  const ledger = encodeLedger({
+    entries: withChildren(earlier, "call", { prefix: "call:", endedIn: 0, outcomes, digest: 0 }, 1),
+  });
   const metadata = { ledger, waitKey: [EntryKind.CHILDREN, "call"], children: ["call", "call:", outcomes, 1] } as const;
   return { state: "retrying", retryAtMs: 2 ** 40, metadata: metadata as unknown as ImportedRun["metadata"] };
 }
@@ -127,13 +134,13 @@ test("a parent adopts its children, and wakes up if they finished before it arri
   const child = importTimer(lab, "call:1", { parentId: "parent" });
   const parent = importRun(lab, "parent", parentOf([completed, active]));
   assert.deepEqual([timers.children.parentIdOf(child), parent.retryAtMs], ["parent", 2 ** 40]);
-  assert.equal(findChildren(parent.metadata?.ledger, "earlier")?.[1], parent.id);
+  assert.equal(findChildren(parent.metadata?.ledger, "earlier")?.endedIn, parent.id);
 
   const late = new StateLab();
   late.succeed(late.due(late.state.timers.reference(importTimer(late, "call:0", { parentId: "parent" })), dueMs, 0));
   const woken = importRun(late, "parent", parentOf([active]));
   assert.deepEqual(
-    [findChildren(woken.metadata?.ledger, "call")?.[2], woken.retryAtMs],
+    [findChildren(woken.metadata?.ledger, "call")?.outcomes, woken.retryAtMs],
     [[completed], late.state.atMs],
   );
 });

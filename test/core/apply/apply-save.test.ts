@@ -18,9 +18,9 @@ import { JobLab } from "./job-lab.ts";
 
 const test = suite("apply a save");
 
-const step = (name: string): LedgerEntry => [EntryKind.STEP, name, encodeTrusted([null, 0])];
-const started = (name: string): LedgerEntry => [EntryKind.STARTED, name, null];
-const round = (number: number): LedgerEntry => [EntryKind.ROUND, "round", encodeTrusted(number)];
+const step = (name: string): LedgerEntry => ({ kind: EntryKind.STEP, name, value: encodeTrusted([null, 0]) });
+const started = (name: string): LedgerEntry => ({ kind: EntryKind.STARTED, name, value: null });
+const round = (number: number): LedgerEntry => ({ kind: EntryKind.ROUND, name: "round", value: encodeTrusted(number) });
 const save = (run: Run, ...entries: LedgerEntry[]): LogRecord => [
   Kind.RUN_LEDGER_SAVED,
   run.id,
@@ -38,8 +38,8 @@ test("appending to a ledger gives the same bytes as rewriting it, even across a 
       let expected = decodeLedger(open);
       for (const [at, [candidates, isReloaded]] of list.entries()) {
         // A handler never starts a step that has ended.
-        const ended = expected.entries.filter(isStep).map(([, name]) => name);
-        const entries = candidates.filter((entry) => isStep(entry) || !ended.includes(entry[1]));
+        const ended = expected.entries.filter(isStep).map(({ name }) => name);
+        const entries = candidates.filter((entry) => isStep(entry) || !ended.includes(entry.name));
 
         open = appendEntries(isReloaded ? (open.slice() as EncodedValue) : open, entries, at + 1) as EncodedValue;
         expected = withSave(expected, { cursor: undefined, entries }, at + 1);
@@ -58,7 +58,7 @@ test("a round's save has no effect if it's resent, and is rejected if it skips a
   lab.do(save(run, round(2)));
 
   const { entries } = decodeLedger(run.metadata?.ledger);
-  assert.deepEqual([roundOf(entries), entries.map(([, name]) => name)], [2, ["round", "b"]]);
+  assert.deepEqual([roundOf(entries), entries.map(({ name }) => name)], [2, ["round", "b"]]);
   for (const invalid of [[round(4)], [round(3), step("c")]])
     lab.rejected(save(run, ...invalid), "KRON_PAYLOAD_INVALID");
 });

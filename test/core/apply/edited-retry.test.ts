@@ -41,7 +41,7 @@ class EditLab extends JobLab {
 }
 
 test("both records apply to a dead job, and one is enough if there's nothing to edit", () => {
-  for (const restart of [undefined, [RestartMode.KEEP] as const]) {
+  for (const restart of [undefined, { mode: RestartMode.KEEP }]) {
     const lab = new EditLab();
     throws(() => lab.plan(restart), /hasn't failed/);
     lab.fail(lab.start(), 0);

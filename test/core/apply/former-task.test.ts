@@ -61,7 +61,7 @@ test("no option retries a task's job as a command", () => {
   const command = definitionOf({
     target: { kind: "command", command: ["true"], cwd: undefined, env: {}, shell: false },
   });
-  throws(() => rejectForeignProgress("job", "mail", command, [RestartMode.KEEP]), /runs something else/);
+  throws(() => rejectForeignProgress("job", "mail", command, { mode: RestartMode.KEEP }), /runs something else/);
 });
 
 test.run();

@@ -41,7 +41,7 @@ function assertDetects(message: RegExp, corrupt: (tree: ReturnType<typeof create
 }
 
 test("detects counts and outcomes that don't match the children", () => {
-  assertDetects(/unfinished child count of 2, but should have 1/, ({ children }) => children[3]++);
+  assertDetects(/unfinished child count of 2, but should have 1/, ({ children }) => children.unfinishedCount++);
 
   for (const [index, outcome] of [
     [0, packOutcome(Status.ACTIVE, 0)],
@@ -51,19 +51,19 @@ test("detects counts and outcomes that don't match the children", () => {
     [2, packOutcome(Status.COMPLETED, 1)],
   ] as const) {
     assertDetects(new RegExp(`wrong outcome for its child "${prefix}${index}"`), ({ children }) =>
-      children[2].splice(index, 1, outcome),
+      children.outcomes.splice(index, 1, outcome),
     );
   }
   assertDetects(/wrong outcome for its child/, ({ timers, last }) => timers.children.delete(last));
 });
 
 test("detects a parent that its children or its ledger don't know", () => {
-  assertDetects(/can't be found by its children/, ({ children }) => children.splice(1, 1, "other:"));
-  assertDetects(/aren't in its ledger/, ({ children }) => children.splice(0, 1, "other"));
+  assertDetects(/can't be found by its children/, ({ children }) => Object.assign(children, { prefix: "other:" }));
+  assertDetects(/aren't in its ledger/, ({ children }) => Object.assign(children, { name: "other" }));
 });
 
 test("detects a parent that nothing will wake", () => {
-  assertDetects(/children that have all finished/, ({ children }) => children[2].pop());
+  assertDetects(/children that have all finished/, ({ children }) => children.outcomes.pop());
   assertDetects(/children that have all finished/, ({ lab, parent, start }) => {
     const { retryAtMs } = parent;
     lab.succeed(start(2));

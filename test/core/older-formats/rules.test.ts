@@ -92,11 +92,14 @@ test("format 6 limits a ledger's size, but not its entries' names or number", ()
       const { lab, run } = startJob(format);
       return lab.do([Kind.RUN_LEDGER_SAVED, run.id, run.token, encodeLedger({ entries })]).kind === "rejected";
     });
-  const many = Array.from({ length: maxStepCount + 1 }, (_, at): LedgerEntry => [EntryKind.STEP, `${at}`, null]);
+  const many = Array.from(
+    { length: maxStepCount + 1 },
+    (_, at): LedgerEntry => ({ kind: EntryKind.STEP, name: `${at}`, value: null }),
+  );
 
   equal(outcomesOf(many), [false, true]);
-  equal(outcomesOf([[EntryKind.RECEIVED, "", null]]), [false, true]);
-  equal(outcomesOf([[EntryKind.STARTED, "new kind", null]]), [true, false]);
+  equal(outcomesOf([{ kind: EntryKind.RECEIVED, name: "", value: null }]), [false, true]);
+  equal(outcomesOf([{ kind: EntryKind.STARTED, name: "new kind", value: null }]), [true, false]);
 });
 
 test.run();

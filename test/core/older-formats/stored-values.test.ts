@@ -23,12 +23,12 @@ test("a run's fields have their old names only in an old format", () => {
 });
 
 test("an exported ledger loses its rounds, and nothing else", () => {
-  const step: LedgerEntry = [EntryKind.STEP, "open", encodeTrusted([null, null])];
-  const round: LedgerEntry = [EntryKind.RECEIVED, "", encodeTrusted(123_456)];
+  const step: LedgerEntry = { kind: EntryKind.STEP, name: "open", value: encodeTrusted([null, null]) };
+  const round: LedgerEntry = { kind: EntryKind.RECEIVED, name: "", value: encodeTrusted(123_456) };
   const text = withoutRounds(formatLedger(encodeLedger({ cursor: encodeTrusted(2), entries: [step, round] })));
 
   const { cursor, entries } = decodeLedger(parseLedger(text));
-  equal([decodeValue(cursor), entries.map(([, name]) => name)], [2, ["open"]]);
+  equal([decodeValue(cursor), entries.map(({ name }) => name)], [2, ["open"]]);
   for (const other of [text, "not base64!"]) is(withoutRounds(other), other);
 });
 

@@ -9,8 +9,16 @@ const test = suite("steps from format 6");
 const mistake = { code: "KRON_OPTION_INVALID" };
 
 const hashOf = (page: number): number => createHash("sha256").update(encodeTrusted(page)).digest().readUInt32BE();
-const stepAt = (name: string, last: number | null): LedgerEntry => [EntryKind.STEP, name, encodeTrusted([null, last])];
-const roundAt = (name: string, page: number): LedgerEntry => [EntryKind.RECEIVED, name, encodeTrusted(hashOf(page))];
+const stepAt = (name: string, last: number | null): LedgerEntry => ({
+  kind: EntryKind.STEP,
+  name,
+  value: encodeTrusted([null, last]),
+});
+const roundAt = (name: string, page: number): LedgerEntry => ({
+  kind: EntryKind.RECEIVED,
+  name,
+  value: encodeTrusted(hashOf(page)),
+});
 
 function resume(page: number | undefined, ...entries: LedgerEntry[]): OlderSteps {
   const older = OlderSteps.of(
@@ -56,12 +64,17 @@ test("an earlier cursor's step is only setup if the handler comes back to its wa
   assert.throws(() => replayStep().requireNoSkippedStep(), mistake);
 
   const older = replayStep();
-  older.onWait({ key: [EntryKind.SLEEP, "rest"], isRepeat: false, stored: undefined, signal: undefined });
+  older.onWait({ key: { kind: EntryKind.SLEEP, name: "rest" }, isRepeat: false, stored: undefined, signal: undefined });
   assert.doesNotThrow(() => older.requireNoSkippedStep());
 });
 
 test("a loop can't repeat a wait's name beside its cursor", () => {
-  const repeat = { key: [EntryKind.SLEEP, "rest"], isRepeat: true, stored: undefined, signal: undefined } as const;
+  const repeat = {
+    key: { kind: EntryKind.SLEEP, name: "rest" },
+    isRepeat: true,
+    stored: undefined,
+    signal: undefined,
+  } as const;
   assert.throws(() => resume(1, stepAt("open", null)).onWait(repeat), mistake);
 });
 

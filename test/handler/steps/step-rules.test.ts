@@ -272,12 +272,12 @@ test("saves that wait for another are sent as one, in order", async () => {
   await Promise.all([
     saver.save({ cursor: encodeTrusted(1), entries: [] }),
     saver.save({ cursor: encodeTrusted(2), entries: [] }),
-    ...names.map((name) => saver.save({ cursor: undefined, entries: [[EntryKind.STEP, name, null]] })),
+    ...names.map((name) => saver.save({ cursor: undefined, entries: [{ kind: EntryKind.STEP, name, value: null }] })),
   ]);
 
   const saves = sent
     .map(decodeLedger)
-    .map(({ cursor = [], entries }) => [[...cursor], entries.map(([, name]) => name)]);
+    .map(({ cursor = [], entries }) => [[...cursor], entries.map(({ name }) => name)]);
   deepEqual(saves, [
     [[1], []],
     [[2], names],

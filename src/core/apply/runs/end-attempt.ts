@@ -13,6 +13,7 @@ import {
 import { summarizeCalls } from "../../model/runs/children.ts";
 import { Failures } from "../../model/runs/failures.ts";
 import type { HistoryDetail } from "../../model/runs/history.ts";
+import { decodeWaitKey } from "../../model/runs/ledger.ts";
 import type { AttemptOutcome } from "../../model/runs/outcome.ts";
 import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../../model/runs/run.ts";
 import { hasRetryDelay, maxInterruptionsOf } from "../../model/timers/retry.ts";
@@ -138,7 +139,8 @@ export function snoozeAttempt(state: State, atMs: number, record: RunSnoozed, ap
   }
 
   // A signal or a promotion may have arrived after the handler last looked.
-  const isWoken = waitKey === undefined ? run.metadata?.isPromoted : !beginWait(state, atMs, run, waitKey);
+  const isWoken =
+    waitKey === undefined ? run.metadata?.isPromoted : !beginWait(state, atMs, run, decodeWaitKey(waitKey));
   if (waitKey !== undefined) keepTimerPayload(state, run);
   settleHold(state, run, waitKey === undefined);
   if (waitKey !== undefined || isExcusedSnooze(state, run, untilMs - atMs)) run.triedSinceMs = 0;

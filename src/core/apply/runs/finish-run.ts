@@ -8,6 +8,7 @@ import { closeLedger } from "../../model/runs/open-ledger.ts";
 import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../../model/runs/outcome.ts";
 import { type Cancellation, hasStarted, keyRunOf, type Run } from "../../model/runs/run.ts";
 import type { RunMetadata } from "../../model/runs/run-details.ts";
+import { encodeMetadata } from "../../model/runs/stored-metadata.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import { isFixedDelay, unlessEnded } from "../../plan/recurrence.ts";
 import type { State } from "../../state/state.ts";
@@ -54,7 +55,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   if (isJob && outcome !== "SUCCEEDED" && !isSuperseded)
     setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run), run.metadata?.ledger);
 
-  const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
+  const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...encodeMetadata(run.metadata) };
   const row: HistoryRow = {
     outcome,
     run: run.id,

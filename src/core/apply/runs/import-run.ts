@@ -1,6 +1,7 @@
 /** The part of `apply` that recreates an exported run, with its progress. */
 
 import { fieldsOf, previousTimer, type RunImported, RunStart } from "../../model/record.ts";
+import { decodeWaitKey } from "../../model/runs/ledger.ts";
 import { isFinishedStatus } from "../../model/runs/outcome.ts";
 import { importedKinds } from "../../model/runs/parse-ledger.ts";
 import type { Run } from "../../model/runs/run.ts";
@@ -72,7 +73,7 @@ function restoreProgress(state: State, run: Run, record: RunImported): Run {
     ...run.metadata,
     ledger: copy,
     ...(snoozeCount > 0 && { snoozeCount }),
-    ...(waitKey && { waitKey }),
+    ...(waitKey && { waitKey: decodeWaitKey(waitKey) }),
   };
   state.runs.update(run, { metadata });
   if (dueAtMs === 0) return run;

@@ -2,7 +2,7 @@
 
 import { fieldsOf, type RunReopened, RunStart, type RunTriggered } from "../../model/record.ts";
 import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
-import type { Restart } from "../../model/runs/restart.ts";
+import { decodeRestart, type Restart } from "../../model/runs/restart.ts";
 import type { Run } from "../../model/runs/run.ts";
 import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
 import type { State } from "../../state/state.ts";
@@ -73,12 +73,12 @@ export function canReopen(state: State, timerIndex: number): boolean {
 }
 
 export function reopenRun(state: State, atMs: number, record: RunReopened, applied: Applied): Run | Rejection {
-  const { timer, by: startedBy = "" } = fieldsOf(record);
+  const { timer, by: startedBy = "", restart } = fieldsOf(record);
   const timerIndex = state.timers.resolve(timer);
   if (timerIndex === undefined) return timerGone;
 
   const change = { state, atMs, timerIndex, applied };
-  const run = state.isJob(timerIndex) ? reopenJob(change, fieldsOf(record).restart) : reopenTimerJob(change, record);
+  const run = state.isJob(timerIndex) ? reopenJob(change, decodeRestart(restart)) : reopenTimerJob(change, record);
   if (run.kind === "run" && startedBy !== "") run.metadata = { ...run.metadata, startedBy };
   return run;
 }
@@ -107,7 +107,8 @@ function reopenJob(job: TimerChange, restart: Restart | undefined): Run | Reject
 
 function reopenTimerJob(timer: TimerChange, record: RunReopened): Run | Rejection {
   const { timers, tombstones } = timer.state;
-  const { payload, scheduledAtMs = 0, keyRun = 0, ledger, restart } = fieldsOf(record);
+  const { payload, scheduledAtMs = 0, keyRun = 0, ledger, restart: storedRestart } = fieldsOf(record);
+  const restart = decodeRestart(storedRestart);
   if (timers.status.get(timer.timerIndex) === Status.CANCELLED) return timerCancelled;
 
   const id = timerJobIdOf({ timerId: timers.ids.read(timer.timerIndex), keyRun, scheduledAtMs });

@@ -44,7 +44,7 @@ export function checkInvoke(state: State, record: RecordOf<"RUN_INVOKED">): Run 
     return rejected("KRON_CONFLICT", "the attempt is no longer current");
   if (!isEntryName(name) || !prefix.endsWith(":") || count > maxJobsPerEnqueue) return invalidLedger;
 
-  const [storedPrefix = prefix, endedIn] = findChildren(run.metadata?.ledger, name) ?? [];
+  const { prefix: storedPrefix = prefix, endedIn } = findChildren(run.metadata?.ledger, name) ?? {};
   const isRepeat = storedPrefix !== prefix || endedIn === id || state.runs.following(prefix) !== undefined;
   if (isRepeat) return rejected("KRON_CONFLICT", "the run already has those children");
 
@@ -52,7 +52,7 @@ export function checkInvoke(state: State, record: RecordOf<"RUN_INVOKED">): Run 
   if (findEntry(stored, EntryKind.SEEN, name))
     return rejected("KRON_CONFLICT", "the run has carried on from that call");
 
-  const entries = withChildren(stored, name, [prefix, 0, [], digest], 0);
+  const entries = withChildren(stored, name, { prefix, endedIn: 0, outcomes: [], digest }, 0);
   const hasRoom = isWithinLimits(entries, state.format, bytesToEnd(count));
   return hasRoom ? run : rejected("KRON_LIMIT_REACHED", "the run has too many steps");
 }
@@ -68,7 +68,7 @@ export function applyInvoke(state: State, atMs: number, record: RecordOf<"RUN_IN
   if (run.kind === "rejected") return run;
 
   const { name, prefix, count, digest } = fieldsOf(record);
-  const earlier = findChildren(run.metadata?.ledger, name)?.[2];
+  const earlier = findChildren(run.metadata?.ledger, name)?.outcomes;
   if (earlier === undefined)
     adoptChildren(
       state,
@@ -85,8 +85,8 @@ export function applyInvoke(state: State, atMs: number, record: RecordOf<"RUN_IN
   // After a deploy, an attempt may take another path than the one that was waiting.
   endChildren(state, atMs, run);
 
-  storeChildren(state, atMs, run, name, [prefix, 0, outcomes, digest]);
-  state.runs.update(run, { metadata: { ...run.metadata, children: [name, prefix, outcomes, unfinishedCount] } });
+  storeChildren(state, atMs, run, name, { prefix, endedIn: 0, outcomes, digest });
+  state.runs.update(run, { metadata: { ...run.metadata, children: { name, prefix, outcomes, unfinishedCount } } });
   if (unfinishedCount === 0) endChildren(state, atMs, run);
   return { kind: "accepted" };
 }
@@ -112,22 +112,22 @@ export function updateParent({ state, atMs, timerIndex, applied }: TimerChange):
   const { prefix, index } = splitChildId(id);
   const run = runs.following(prefix);
   const children = run?.metadata?.children;
-  const before = children?.[2][index];
+  const before = children?.outcomes[index];
   if (run === undefined || children === undefined || before === undefined) return;
 
   const after = outcomeOf(state, id, before);
   if (after === before) return;
 
   state.changes.touch(run.timerIndex, run);
-  children[2][index] = after;
-  children[3] += Number(isUnfinished(after)) - Number(isUnfinished(before));
-  if (children[3] === 0) wakeParent({ state, atMs, timerIndex, applied }, run);
+  children.outcomes[index] = after;
+  children.unfinishedCount += Number(isUnfinished(after)) - Number(isUnfinished(before));
+  if (children.unfinishedCount === 0) wakeParent({ state, atMs, timerIndex, applied }, run);
 }
 
 /** Call once all of a run's children have finished. */
 export function wakeParent({ state, atMs, applied }: TimerChange, run: Run): void {
   endChildren(state, atMs, run);
-  if (run.metadata?.waitKey?.[0] !== EntryKind.CHILDREN || run.retryAtMs <= atMs) return;
+  if (run.metadata?.waitKey?.kind !== EntryKind.CHILDREN || run.retryAtMs <= atMs) return;
 
   run.retryAtMs = Math.max(1, atMs);
   state.untrustedClock?.runs.add(run.id);
@@ -186,9 +186,9 @@ export function isUnwantedChild(state: State, timerIndex: number): boolean {
 /** Whether a run with this ledger has yet to settle on a call's outcomes. Without `runId`, it's a future retry. */
 function wouldReadOutcomes(ledger: EncodedValue | undefined, prefix: string, runId?: number): boolean {
   const { entries } = decodeLedger(ledger);
-  const call = entries.find((entry) => childrenOf(entry)?.[0] === prefix);
-  if (call === undefined || findEntry(entries, EntryKind.SEEN, call[1]) !== undefined) return false;
+  const call = entries.find((entry) => childrenOf(entry)?.prefix === prefix);
+  if (call === undefined || findEntry(entries, EntryKind.SEEN, call.name) !== undefined) return false;
 
-  const [, endedIn] = childrenOf(call) as Children;
+  const { endedIn } = childrenOf(call) as Children;
   return endedIn !== runId;
 }

@@ -58,7 +58,7 @@ export function checkRestart(
   restart: Restart | undefined,
   isMove = false,
 ): Rejection | undefined {
-  const isKept = restart?.[0] === RestartMode.KEEP || restart?.[0] === RestartMode.KEEP_ANY_LIST;
+  const isKept = restart?.mode === RestartMode.KEEP || restart?.mode === RestartMode.KEEP_ANY_LIST;
   if (isKept || (restart === undefined && !isMove) || hasOldRule(state, "progressIsNotTiedToPayload")) return undefined;
 
   const run = ownRunOf(state, timerIndex);
@@ -82,7 +82,7 @@ export function checkRewind(ledger: EncodedValue | undefined, restart: Restart |
 /** Call once `checkRestart` has passed. */
 export function restartJob(job: TimerChange, restart: Restart | undefined): void {
   if (isRewind(restart)) rewindJob(job, restart);
-  else if (restart?.[0] === RestartMode.KEEP_ANY_LIST) acceptChangedLists(job);
+  else if (restart?.mode === RestartMode.KEEP_ANY_LIST) acceptChangedLists(job);
 }
 
 /** Returns the ledger that a recurring timer's job is retried with. */
@@ -92,7 +92,7 @@ export function restartLedger(
   restart: Restart | undefined,
 ): EncodedValue | undefined {
   if (isRewind(restart)) return forget(state, atMs, ledger, restart);
-  return restart?.[0] === RestartMode.KEEP_ANY_LIST ? acceptAnyList(ledger) : ledger;
+  return restart?.mode === RestartMode.KEEP_ANY_LIST ? acceptAnyList(ledger) : ledger;
 }
 
 function forget(state: State, atMs: number, ledger: EncodedValue | undefined, rewind: Rewind): EncodedValue {
@@ -121,7 +121,7 @@ function rewindJob({ state, atMs, timerIndex, applied }: TimerChange, rewind: Re
   }
 
   timers.setReopenLedger(timerIndex, forget(state, atMs, timers.reopenLedgers.get(timerIndex), rewind));
-  if (rewind[0] === RestartMode.START_OVER) timers.reopenKeyRun.set(timerIndex, state.recordCount);
+  if (rewind.mode === RestartMode.START_OVER) timers.reopenKeyRun.set(timerIndex, state.recordCount);
 }
 
 /** Ends the run's wait or backoff, and gives it a fresh set of attempts. */
@@ -139,7 +139,7 @@ export function restartRun(state: State, atMs: number, run: Run, rewind: Rewind)
     ledger,
     excusedCount: run.interruptions,
     excusedFailureCount: run.attempt - run.interruptions,
-    ...(rewind[0] === RestartMode.START_OVER && { keyRun: state.recordCount }),
+    ...(rewind.mode === RestartMode.START_OVER && { keyRun: state.recordCount }),
   };
   state.runs.update(run, { metadata });
 

@@ -79,7 +79,7 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
   if (isProgress) run.progressAtMs = atMs;
 
   // An open ledger has grown since the attempt started.
-  const isBack = resumedFrom !== undefined && !isOpenLedger(ledger) && resumedFrom[0] === hashLedger(ledger);
+  const isBack = resumedFrom !== undefined && !isOpenLedger(ledger) && resumedFrom.cursorHash === hashLedger(ledger);
   if (isProgress && isBack) undoProgress(state, run, resumedFrom);
 
   keepIfReplaced(state, run);
@@ -90,7 +90,7 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
 /** Returns the run's ledger with a save added to it, and whether that has changed it. Returns undefined if it doesn't fit. */
 function addSave(state: State, atMs: number, { metadata }: Run, save: Save, bytes: EncodedValue) {
   const { ledger: stored, children } = metadata ?? {};
-  const reservedBytes = children && bytesToEnd(children[2].length);
+  const reservedBytes = children && bytesToEnd(children.outcomes.length);
   if (state.format >= traceFormat && save.cursor === undefined && canAppend(stored)) {
     const ledger = appendEntries(stored, save.entries, atMs, reservedBytes);
     return ledger && { ledger, isProgress: ledger !== stored };
@@ -109,7 +109,7 @@ function addSave(state: State, atMs: number, { metadata }: Run, save: Save, byte
 function endRound(state: State, atMs: number, run: Run, { cursor, entries, report }: Save): Accepted | Rejection {
   const before = decodeLedger(run.metadata?.ledger).entries;
   const [entry] = entries;
-  if (entries.length > 1 || entry?.[0] !== EntryKind.ROUND || roundOf(entries) > roundOf(before) + 1)
+  if (entries.length > 1 || entry?.kind !== EntryKind.ROUND || roundOf(entries) > roundOf(before) + 1)
     return invalidLedger;
   // It's a resend.
   if (roundOf(entries) <= roundOf(before)) return { kind: "accepted" };
@@ -141,11 +141,16 @@ function resumePointOf({ metadata, progressAtMs }: Run): ResumePoint {
   const { resumedFrom, ledger, excusedCount = 0, excusedFailureCount = 0 } = metadata ?? {};
   if (resumedFrom !== undefined) return resumedFrom;
 
-  return [ledger === undefined ? null : hashLedger(ledger), excusedCount, excusedFailureCount, progressAtMs];
+  return {
+    cursorHash: ledger === undefined ? null : hashLedger(ledger),
+    excusedCount,
+    excusedFailureCount,
+    progressAtMs,
+  };
 }
 
 /** An attempt that's back at the ledger that it started with has only repeated its steps, which isn't progress. */
-function undoProgress(state: State, run: Run, [, excusedCount, excusedFailureCount, progressAtMs]: ResumePoint): void {
+function undoProgress(state: State, run: Run, { excusedCount, excusedFailureCount, progressAtMs }: ResumePoint): void {
   state.runs.update(run, { metadata: { ...run.metadata, excusedCount, excusedFailureCount } });
   run.progressAtMs = progressAtMs;
 }

@@ -57,19 +57,19 @@ export function signalTargetOf(state: State, timerIndex: number, runId: number):
 /** Whether the run is snoozed until it gets this signal. */
 export function isWaitingForSignal(run: Run | undefined, name: string): boolean {
   const key = run?.metadata?.waitKey;
-  return key?.[0] === EntryKind.SIGNAL && key[1] === name;
+  return key?.kind === EntryKind.SIGNAL && key.name === name;
 }
 
 /** Whether making the run due would time out a `waitFor`. */
 export function wouldTimeOut({ metadata, retryAtMs }: Run, nowMs: number): boolean {
-  return metadata?.waitKey?.[0] === EntryKind.SIGNAL && retryAtMs > nowMs;
+  return metadata?.waitKey?.kind === EntryKind.SIGNAL && retryAtMs > nowMs;
 }
 
 export const repeatedSignal = rejected("KRON_CONFLICT", "it already has that signal");
 export const invalidLedger = rejected("KRON_PAYLOAD_INVALID", "the steps or signals are invalid");
 
 export function checkSignal({ run, ledger }: SignalTarget, signal: LedgerEntry): Rejection | undefined {
-  const [kind, name, value] = signal;
+  const { kind, name, value } = signal;
   if (!isEntryName(name) || !isValidValue(value, maxSignalBytes)) return invalidLedger;
 
   const signals = decodeLedger(ledger).entries.filter(isSignal);
@@ -111,7 +111,7 @@ export function applySignal(change: TimerChange, record: RecordOf<"TIMER_SIGNALE
 
   const { run, ledger } = target;
   // Copy it, because the record may hold a view of a buffer that's reused.
-  const entry: LedgerEntry = [EntryKind.SIGNAL, name, new Uint8Array(value) as EncodedValue];
+  const entry: LedgerEntry = { kind: EntryKind.SIGNAL, name, value: new Uint8Array(value) as EncodedValue };
   const rejection = checkSignal(target, entry);
   if (rejection !== undefined) return rejection;
 
@@ -138,8 +138,8 @@ export function beginWait(state: State, atMs: number, run: Run, waitKey: WaitKey
   // Reaching a wait is progress, like finishing a step.
   state.runs.update(run, { metadata: { ...run.metadata, ledger, waitKey, ...excusedCountsOf(run) } });
   run.progressAtMs = atMs;
-  if (waitKey[0] === EntryKind.CHILDREN) return run.metadata?.children !== undefined;
-  return findEntry(decodeLedger(ledger).entries, ...waitKey) === undefined;
+  if (waitKey.kind === EntryKind.CHILDREN) return run.metadata?.children !== undefined;
+  return findEntry(decodeLedger(ledger).entries, waitKey.kind, waitKey.name) === undefined;
 }
 
 /** Call as an attempt starts. Whatever made the run due has ended its wait. */
@@ -150,7 +150,7 @@ export function endWait(state: State, atMs: number, run: Run): void {
   // Only a worker that saves steps as it begins a wait can leave no room.
   const hasRoom = hasRoomForWait(metadata.ledger, waitKey, state.format) || hasOldRule(state, "ledgerHasNoCounts");
   const ends = (hasRoom ? endOf(metadata.ledger, waitKey) : []).filter(
-    ([kind]) => !(kind === EntryKind.RECEIVED && hasOldRule(state, "noReceivedEntries")),
+    ({ kind }) => !(kind === EntryKind.RECEIVED && hasOldRule(state, "noReceivedEntries")),
   );
 
   // `beginWait` set this time, unless an older export left it out.
@@ -160,18 +160,18 @@ export function endWait(state: State, atMs: number, run: Run): void {
 }
 
 /** A timeout doesn't use up the signal's name, so the handler can wait for it again. */
-function endOf(ledger: EncodedValue | undefined, [kind, name]: WaitKey): readonly LedgerEntry[] {
-  if (kind === EntryKind.SLEEP) return [[kind, name, null]];
+function endOf(ledger: EncodedValue | undefined, { kind, name }: WaitKey): readonly LedgerEntry[] {
+  if (kind === EntryKind.SLEEP) return [{ kind, name, value: null }];
   // Only the children can end this wait. After a promotion, the handler simply waits again.
   if (kind === EntryKind.CHILDREN) return [];
 
   const { entries } = decodeLedger(ledger);
-  const timeouts = new Set(entries.filter((entry) => entry[0] === EntryKind.TIMEOUT).map((entry) => entry[1]));
+  const timeouts = new Set(entries.filter((entry) => entry.kind === EntryKind.TIMEOUT).map((entry) => entry.name));
   let use = 1;
   while (timeouts.has(numbered(name, use))) use += 1;
   return findEntry(entries, kind, name)
-    ? [[EntryKind.RECEIVED, name, null]]
-    : [[EntryKind.TIMEOUT, numbered(name, use), null]];
+    ? [{ kind: EntryKind.RECEIVED, name, value: null }]
+    : [{ kind: EntryKind.TIMEOUT, name: numbered(name, use), value: null }];
 }
 
 /** Returns the signals that a job without a run is keeping for its next one. */

@@ -148,7 +148,7 @@ function traceTries(state: State, atMs: number, run: Run, { error, isInterrupted
 /** Copies the ledger's rows up to its last restart, so that the tries that follow aren't taken for earlier ones. */
 function copyRestarts(state: State, run: Run): void {
   const { ledger, keepsResults, trace } = run.metadata ?? {};
-  if (!decodeLedger(ledger).entries.some(([kind]) => kind === EntryKind.REWIND)) return;
+  if (!decodeLedger(ledger).entries.some(({ kind }) => kind === EntryKind.REWIND)) return;
 
   const rows = rowsOfLedger(ledger, keepsResults);
   const copiedCount = Math.max(trace?.copiedCount ?? 0, rows.findLastIndex(({ type }) => type === "restart") + 1);
@@ -159,7 +159,7 @@ function copyRestarts(state: State, run: Run): void {
 /** Lets the next attempt tell these steps from ones that a deploy has put before the stored steps. */
 function markTried(state: State, atMs: number, run: Run, tries: readonly TraceRow[]): void {
   const before = decodeLedger(run.metadata?.ledger);
-  const entries = tries.map(({ name }): LedgerEntry => [EntryKind.STARTED, name, null]);
+  const entries = tries.map(({ name }): LedgerEntry => ({ kind: EntryKind.STARTED, name, value: null }));
   const after = withSave(before, { cursor: undefined, entries }, atMs);
   if (before.entries.some(isOnPath) && isWithinLimits(after.entries))
     state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger(after) } });

@@ -1,6 +1,7 @@
 /** An edit and the retry that follows it are two records, which are applied together or not at all. */
 
 import { fieldsOf, Kind, type LogRecord, type RunReopened, type TimerUpdated } from "../../model/record.ts";
+import { decodeRestart } from "../../model/runs/restart.ts";
 import type { State } from "../../state/state.ts";
 import { type Rejection, rejected } from "../applied.ts";
 import { checkRetryCycle } from "../timers/apply-dependencies.ts";
@@ -26,5 +27,5 @@ export function checkEditedRetry(state: State, records: readonly LogRecord[]): R
   const timerIndex = state.timers.resolve(fieldsOf(edit).timer);
   if (timerIndex === undefined || !state.evictable.has(timerIndex)) return notFinished;
   if (fieldsOf(retry).restart === undefined && isUnwantedChild(state, timerIndex)) return unwantedChild;
-  return checkRetryCycle(state, timerIndex) ?? checkRestart(state, timerIndex, fieldsOf(edit).restart);
+  return checkRetryCycle(state, timerIndex) ?? checkRestart(state, timerIndex, decodeRestart(fieldsOf(edit).restart));
 }

@@ -28,13 +28,13 @@ export function endChildren(state: State, atMs: number, run: Run): void {
   if (run.metadata?.children === undefined) return;
 
   const { children, ...metadata } = run.metadata;
-  const [name, prefix, outcomes, unfinishedCount] = children;
+  const { name, prefix, outcomes, unfinishedCount } = children;
   state.runs.update(run, { metadata });
 
   // A run that has succeeded no longer has a ledger.
-  const digest = findChildren(metadata.ledger, name)?.[3];
+  const digest = findChildren(metadata.ledger, name)?.digest;
   const endedIn = unfinishedCount === 0 ? run.id : 0;
-  if (digest !== undefined) storeChildren(state, atMs, run, name, [prefix, endedIn, outcomes, digest]);
+  if (digest !== undefined) storeChildren(state, atMs, run, name, { prefix, endedIn, outcomes, digest });
 
   const mode = run.cancellation?.abort ? CancelMode.ABORT : CancelMode.LET_FINISH;
   for (const [index, outcome] of outcomes.entries()) {
@@ -54,8 +54,8 @@ export function abandonForgottenChildren(state: State, before: EncodedValue | un
   if (state.format < forgottenChildrenSinceFormat) return;
 
   const { status, children } = state.timers;
-  const kept = new Set(callsOf(after).map(([prefix]) => prefix));
-  for (const [prefix, , outcomes] of callsOf(before).filter(([prefix]) => !kept.has(prefix))) {
+  const kept = new Set(callsOf(after).map(({ prefix }) => prefix));
+  for (const { prefix, outcomes } of callsOf(before).filter(({ prefix }) => !kept.has(prefix))) {
     for (const [index, outcome] of outcomes.entries()) {
       const timerIndex = isCompleted(outcome) ? undefined : childIndexOf(state, prefix + index);
       if (timerIndex === undefined || isFinishedStatus(status.get(timerIndex))) continue;

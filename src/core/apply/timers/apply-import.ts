@@ -12,6 +12,7 @@ import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
 import { mapCalls, mapDependencies } from "../../model/runs/row-references.ts";
 import type { Run } from "../../model/runs/run.ts";
 import type { RunMetadata } from "../../model/runs/run-details.ts";
+import { decodeMetadata } from "../../model/runs/stored-metadata.ts";
 import { dependentFields, type StoredDependent } from "../../model/timers/dependent.ts";
 import type { ImportedRun, ImportedState } from "../../model/timers/imported-state.ts";
 import type { State } from "../../state/state.ts";
@@ -115,12 +116,12 @@ function restoreRun({ state, atMs, timerIndex, applied }: TimerChange, imported:
   state.recordCount += 1;
   const id = state.recordCount;
 
-  const { children, ledger, ...rest } = imported.metadata;
+  const { children, ledger, ...rest } = decodeMetadata(imported.metadata);
   const metadata: RunMetadata = {
     ...(imported.isManual && { keyRun: imported.id }),
     ...rest,
     ...(ledger && {
-      ledger: mapCalls(ledger, (call) => (call[1] === imported.id ? [call[0], id, call[2], call[3]] : call)),
+      ledger: mapCalls(ledger, (call) => (call.endedIn === imported.id ? { ...call, endedIn: id } : call)),
     }),
   };
   const run: Run = {
@@ -141,11 +142,11 @@ function restoreRun({ state, atMs, timerIndex, applied }: TimerChange, imported:
   if (run.state === "waiting") timers.waitingRuns.add(timerIndex, 1);
   applied.runs.push(run);
 
-  if (children !== undefined && state.runs.following(children[1]) === undefined)
+  if (children !== undefined && state.runs.following(children.prefix) === undefined)
     followChildren({ state, atMs, timerIndex, applied }, run, children);
 }
 
-function followChildren(change: TimerChange, run: Run, [name, prefix, known]: LiveChildren): void {
+function followChildren(change: TimerChange, run: Run, { name, prefix, outcomes: known }: LiveChildren): void {
   const { state } = change;
   adoptChildren(
     state,
@@ -161,7 +162,7 @@ function followChildren(change: TimerChange, run: Run, [name, prefix, known]: Li
   });
   const unfinishedCount = outcomes.filter(isUnfinished).length;
 
-  state.runs.update(run, { metadata: { ...run.metadata, children: [name, prefix, outcomes, unfinishedCount] } });
+  state.runs.update(run, { metadata: { ...run.metadata, children: { name, prefix, outcomes, unfinishedCount } } });
   if (unfinishedCount === 0) wakeParent(change, run);
 }
 

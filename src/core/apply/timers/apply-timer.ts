@@ -23,7 +23,7 @@ import {
 } from "../../model/record.ts";
 import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
 import { importedKinds, isValidLedger } from "../../model/runs/parse-ledger.ts";
-import { RestartMode } from "../../model/runs/restart.ts";
+import { decodeRestart, RestartMode } from "../../model/runs/restart.ts";
 import type { Run } from "../../model/runs/run.ts";
 import { noTags } from "../../model/tags.ts";
 import type { PauseChange } from "../../model/timers/pause-change.ts";
@@ -337,7 +337,8 @@ function checkUpdate(
 
 function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejection {
   const { state, atMs, timerIndex } = change;
-  const { nextAtMs, payload, tags, group, traceparent, restart } = fieldsOf(record);
+  const { nextAtMs, payload, tags, group, traceparent, restart: storedRestart } = fieldsOf(record);
+  const restart = decodeRestart(storedRestart);
   const { timers } = state;
   const definition = checkUpdate(state, atMs, timerIndex, record);
   if ("kind" in definition) return definition;
@@ -345,7 +346,7 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
   const isEdit = nextAtMs === keepDueTime;
   const wasJob = state.isJob(timerIndex);
   if (restart !== undefined && !isOneShot(definition)) {
-    if (restart[0] !== RestartMode.NO_PROGRESS || hasRunUnderWay(state, timerIndex)) return scheduleChanged;
+    if (restart.mode !== RestartMode.NO_PROGRESS || hasRunUnderWay(state, timerIndex)) return scheduleChanged;
   } else if (wasJob) {
     const isMove = !isEdit && isOneShot(definition) && intentOf(record) === JobIntent.MOVE;
     const rejection = checkRestart(state, timerIndex, restart, isMove);

@@ -1,8 +1,8 @@
 /** Turns a run's ledger, and the wait that it's in, into rows of its trace. */
 
 import { decodeValue, type EncodedValue } from "../../values/encoded-value.ts";
-import { type Children, childrenOf, progressOfCall } from "./children.ts";
-import { decodeLedger, EntryKind, entryFields, isRound, type LedgerEntry, roundOf } from "./ledger.ts";
+import { childrenOf, progressOfCall } from "./children.ts";
+import { decodeLedger, EntryKind, isRound, type LedgerEntry, roundOf } from "./ledger.ts";
 import { isLoggedError } from "./logged-error.ts";
 import { isValidValue } from "./parse-ledger.ts";
 import type { Run } from "./run.ts";
@@ -28,7 +28,7 @@ const typesByKind: Readonly<Partial<Record<EntryKind, RowType>>> = {
 export function rowsOfLedger(ledger: EncodedValue | undefined, keepsResults = false): TraceRow[] {
   const { entries } = decodeLedger(ledger);
   const round = roundOf(entries);
-  const shown = entries.filter((entry) => entry[0] in typesByKind && !isRound(entry));
+  const shown = entries.filter((entry) => entry.kind in typesByKind && !isRound(entry));
 
   let room = maxRoundResultBytes;
   const keep = (result: EncodedValue | undefined): TraceRow["result"] => {
@@ -38,7 +38,7 @@ export function rowsOfLedger(ledger: EncodedValue | undefined, keepsResults = fa
   };
 
   const toRow = (entry: LedgerEntry): TraceRow => {
-    const { kind, name, atMs, durationMs } = entryFields(entry);
+    const { kind, name, atMs = 0, durationMs } = entry;
     const call = childrenOf(entry);
     return {
       type: typesByKind[kind] as RowType,
@@ -61,32 +61,30 @@ export function currentRowsOf({ metadata, progressAtMs, retryAtMs }: Run, nowMs:
   const since = (startedAtMs: number, endMs: number) => ({ startedAtMs, durationMs: Math.max(0, endMs - startedAtMs) });
 
   if (children !== undefined) {
-    const [name, prefix, outcomes] = children;
-    const call: Children = [prefix, 0, outcomes, 0];
     return rows.map((row) =>
-      row.children && row.name === name
-        ? { ...row, ...since(row.startedAtMs, nowMs), children: progressOfCall(call) }
+      row.children && row.name === children.name
+        ? { ...row, ...since(row.startedAtMs, nowMs), children: progressOfCall(children) }
         : row,
     );
   }
-  if (waitKey === undefined || waitKey[0] === EntryKind.CHILDREN) return rows;
+  if (waitKey === undefined || waitKey.kind === EntryKind.CHILDREN) return rows;
 
   // `beginWait` set `progressAtMs`, unless an older export left it out.
-  const [kind, name] = waitKey;
+  const { kind, name } = waitKey;
   const times = since(progressAtMs || Math.min(nowMs, retryAtMs), nowMs);
   const round = roundOf(decodeLedger(ledger).entries);
   return [...rows, { type: kind === EntryKind.SLEEP ? "sleeping" : "waiting", name, round, ...times }];
 }
 
 function resultOf(entry: LedgerEntry): EncodedValue | undefined {
-  const { kind, value } = entryFields(entry);
-  if (kind === EntryKind.SIGNAL) return value;
+  const { kind, value } = entry;
+  if (kind === EntryKind.SIGNAL) return value ?? undefined;
   return kind === EntryKind.STEP ? storedValueOf(entry) : undefined;
 }
 
 /** Returns the first half of a `StepValue`. Any worker may have stored it. */
 function storedValueOf(entry: LedgerEntry): EncodedValue | undefined {
-  const pair = decodeValue(entryFields(entry).value);
+  const pair = decodeValue(entry.value ?? undefined);
   return Array.isArray(pair) && isValidValue(pair[0], Number.POSITIVE_INFINITY) ? pair[0] : undefined;
 }
 

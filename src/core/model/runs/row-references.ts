@@ -3,14 +3,22 @@
  * to bring the rows along, and an import has to renumber the references.
  */
 
-import { type EncodedValue, encodeTrusted } from "../../values/encoded-value.ts";
+import type { EncodedValue } from "../../values/encoded-value.ts";
 import { dependentFields, type StoredDependency, type StoredDependent } from "../timers/dependent.ts";
-import { type Children, childrenOf, packOutcome, unpackOutcome } from "./children.ts";
-import { decodeLedger, encodeLedger, type LedgerEntry } from "./ledger.ts";
-import type { RunMetadata } from "./run-details.ts";
+import {
+  type Children,
+  childrenOf,
+  decodeLiveChildren,
+  encodeChildren,
+  encodeLiveChildren,
+  packOutcome,
+  unpackOutcome,
+} from "./children.ts";
+import { decodeLedger, encodeLedger } from "./ledger.ts";
+import type { StoredMetadata } from "./stored-metadata.ts";
 
 /** What can refer to a row: a run's metadata, a row's detail, or a timer's imported state. */
-export type RowReferrer = Pick<RunMetadata, "ledger" | "dependencies" | "children">;
+export type RowReferrer = Pick<StoredMetadata, "ledger" | "dependencies" | "children">;
 
 export interface RowReference {
   /** The child's or dependency's ID, with its tenant. */
@@ -34,14 +42,18 @@ export function withRows<Referrer extends RowReferrer>(
   referrer: Referrer,
   rowOf: (row: number, id: string) => number,
 ): Referrer {
-  const renumber = (prefix: string, outcomes: readonly number[]): number[] =>
-    outcomes.map(unpackOutcome).map(({ status, row }, index) => packOutcome(status, rowOf(row, prefix + index)));
+  const renumber = <Call extends Pick<Children, "prefix" | "outcomes">>(call: Call): Call => ({
+    ...call,
+    outcomes: call.outcomes
+      .map(unpackOutcome)
+      .map(({ status, row }, index) => packOutcome(status, rowOf(row, call.prefix + index))),
+  });
 
   const { ledger, dependencies, children } = referrer;
   return {
     ...referrer,
-    ...(ledger && { ledger: mapCalls(ledger, (call) => [call[0], call[1], renumber(call[0], call[2]), call[3]]) }),
-    ...(children && { children: children.with(2, renumber(children[1], children[2])) }),
+    ...(ledger && { ledger: mapCalls(ledger, renumber) }),
+    ...(children && { children: encodeLiveChildren(renumber(decodeLiveChildren(children))) }),
     ...(dependencies && {
       dependencies: mapDependencies(dependencies, ([id, status, row, ...rest]) => [
         id,
@@ -58,7 +70,7 @@ export function mapCalls(ledger: EncodedValue, map: (children: Children) => Chil
   const { cursor, entries } = decodeLedger(ledger);
   const mapped = entries.map((entry) => {
     const children = childrenOf(entry);
-    return children === undefined ? entry : (entry.with(2, encodeTrusted(map(children))) as unknown as LedgerEntry);
+    return children === undefined ? entry : { ...entry, value: encodeChildren(map(children)) };
   });
   return mapped.some((entry, at) => entry !== entries[at]) ? encodeLedger({ cursor, entries: mapped }) : ledger;
 }

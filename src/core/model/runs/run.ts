@@ -189,11 +189,16 @@ export function parseRunId(text: string): number | undefined {
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
 }
 
+/** A live run, or a history row with its detail. */
+interface KeyedRun extends Pick<Run, "id" | "isManual"> {
+  readonly metadata: Pick<RunMetadata, "keyRun"> | undefined;
+}
+
 /**
  * Returns the number of the record that a run's idempotency key is derived from, or 0 if the key comes from its
  * scheduled time.
  */
-export function keyRunOf({ id, isManual, metadata }: Pick<Run, "id" | "isManual" | "metadata">): number {
+export function keyRunOf({ id, isManual, metadata }: KeyedRun): number {
   return metadata?.keyRun ?? (isManual ? id : 0);
 }
 

@@ -15,5 +15,5 @@ export function openTriesOf({ metadata }: Run): TraceRow[] {
 
 /** Steps and calls share their names. */
 export function endedNamesOf(entries: readonly LedgerEntry[]): ReadonlySet<string> {
-  return new Set(entries.filter((entry) => isStep(entry) || entry[0] === EntryKind.CHILDREN).map(([, name]) => name));
+  return new Set(entries.filter((entry) => isStep(entry) || entry.kind === EntryKind.CHILDREN).map(({ name }) => name));
 }

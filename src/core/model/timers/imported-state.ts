@@ -26,7 +26,7 @@ import { isLoggedError, type LoggedError } from "../runs/logged-error.ts";
 import { Status } from "../runs/outcome.ts";
 import { isValidValue } from "../runs/parse-ledger.ts";
 import type { Run } from "../runs/run.ts";
-import type { RunMetadata } from "../runs/run-details.ts";
+import type { StoredMetadata } from "../runs/stored-metadata.ts";
 import type { StoredDependent } from "./dependent.ts";
 import type { PauseChange } from "./pause-change.ts";
 
@@ -72,7 +72,7 @@ export interface ImportedRun
     "kind" | "timerIndex" | "timer" | "token" | "worker" | "cancellation" | "finishedBy" | "failures" | "metadata"
   > {
   readonly failures: readonly AttemptRecord[];
-  readonly metadata: RunMetadata;
+  readonly metadata: StoredMetadata;
 }
 
 const runChecks: ChecksOf<ImportedRun> = {

@@ -87,7 +87,7 @@ export class ChildCalls {
 
     const { stored, seen } = gate.check(() => matcher.claimChildren(name, list.children.length), name);
     // `keepProgress` only vouches for this list, even if its length is wrong. A later one could give an item another's outcome.
-    if (stored?.children[3] === anyList) await this.#saveDigest(name, list);
+    if (stored?.children.digest === anyList) await this.#saveDigest(name, list);
     gate.check(() => this.#requireSameList(name, list, stored), name);
 
     await waits.arrive(name, stored);
@@ -107,7 +107,7 @@ export class ChildCalls {
   #requireSameList(name: string, { method, children, digest }: ChildList, stored: ChildrenClaim["stored"]): void {
     if (stored === undefined) return;
 
-    const [, , { length }] = stored.children;
+    const { length } = stored.children.outcomes;
     if (length !== children.length) throw changedLengthError(name, length, children.length);
 
     // An `invoke`'s name identifies its child.
@@ -116,12 +116,12 @@ export class ChildCalls {
 
   async #saveDigest(name: string, { digest }: ChildList): Promise<void> {
     const { gate, writer } = this.#deps;
-    await writer.save([[EntryKind.DIGEST, name, encodeTrusted(digest)]]);
+    await writer.save([{ kind: EntryKind.DIGEST, name, value: encodeTrusted(digest) }]);
     gate.requireOpen();
   }
 
   /** A failure stands for the rest of the run that it ended in. Retrying the job starts another. */
-  #isOver([, endedIn, outcomes]: Children): boolean {
+  #isOver({ endedIn, outcomes }: Children): boolean {
     return endedIn === parseRunId(this.#deps.host.context.runId) || outcomes.every(isCompleted);
   }
 
@@ -134,11 +134,11 @@ export class ChildCalls {
     const { snoozeMs, reason } = response as InvokeResponse;
     if (reason !== undefined) host.context.log.warn(reason);
     if (snoozeMs !== undefined) return gate.decide(postponedError(snoozeMs));
-    return gate.decide(waitError([EntryKind.CHILDREN, name], { snoozeMs: maxDurationMs }));
+    return gate.decide(waitError({ kind: EntryKind.CHILDREN, name }, { snoozeMs: maxDurationMs }));
   }
 
   async #read(name: string, seen: LedgerEntry | undefined): Promise<readonly DependencyResult[]> {
-    const copy = decodeValue(seen?.[2] ?? undefined) as DependencyResult[] | undefined;
+    const copy = decodeValue(seen?.value ?? undefined) as DependencyResult[] | undefined;
     return copy ?? (await this.#await(name, readOutcomes(this.#deps.host.callEngine, name)));
   }
 
