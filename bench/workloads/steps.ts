@@ -3,6 +3,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { measureHeaps } from "../../scripts/harness/heap.ts";
 import { dbosPackage } from "../peers/peers.ts";
 import { openDbosWorkflows, openKronWorkflows, type Workflows } from "../peers/workflows.ts";
+import { callEach } from "../routes/route.ts";
 import { medianMs, repeat, type Sample, timeMs, type Workload } from "../workload.ts";
 
 const stepsPerJob = 10;
@@ -49,12 +50,12 @@ last column is that cost, for a job with 5,000. DBOS keeps a sleeping workflow i
 
 async function measureSteps(workflows: Workflows, jobCount: number): Promise<Sample> {
   const runJob = () => workflows.runSteps(stepsPerJob);
-  await repeatConcurrently(jobCount / 2, runJob);
+  await callEach(jobCount / 2, callerCount, runJob);
   const jobMs = await medianMs(11, runJob);
 
   let elapsedMs = 0;
   const cpuMs = await cpuMsOf(async () => {
-    elapsedMs = await timeMs(() => repeatConcurrently(jobCount, runJob));
+    elapsedMs = await timeMs(() => callEach(jobCount, callerCount, runJob));
   });
 
   const count = jobCount * stepsPerJob;
@@ -65,7 +66,7 @@ async function measureWaits(workflows: Workflows, jobCount: number): Promise<Sam
   const firstStep = stepCount;
   let lastId = 0;
   const heapMbAfter = async (count: number): Promise<number> => {
-    await repeatConcurrently(count, () => workflows.startWaiting(`job-${++lastId}`));
+    await callEach(count, callerCount, () => workflows.startWaiting(`job-${++lastId}`));
     await until(() => stepCount - firstStep >= lastId, "every job has taken its step");
     await sleep(settleMs);
 
@@ -109,8 +110,4 @@ async function cpuMsOf(action: () => Promise<unknown>): Promise<number> {
   await action();
   const { user, system } = process.cpuUsage(before);
   return (user + system) / 1_000;
-}
-
-function repeatConcurrently(count: number, action: () => Promise<unknown>): Promise<unknown> {
-  return Promise.all(Array.from({ length: callerCount }, () => repeat(count / callerCount, action)));
 }

@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import { startDatabaseProxy } from "../database-proxy.ts";
 import { concurrency, createPayload, type Peer } from "../peers/peer.ts";
 import { openPeer } from "../peers/peers.ts";
+import { callEach } from "../routes/route.ts";
 import { median, quantile } from "../stats.ts";
 import { type Context, repeat, type Sample, sampleCount, timeMs, type Workload } from "../workload.ts";
 
@@ -212,11 +213,7 @@ function defineMethods(peer: Peer, { scale }: Context) {
       });
     },
     async enqueue(count: number) {
-      const numbers = Array.from({ length: count }).keys();
-      const caller = async (): Promise<void> => {
-        for (const number of numbers) await peer.add(createPayload(number, 2));
-      };
-      await Promise.all(Array.from({ length: concurrency }, caller));
+      await callEach(count, concurrency, (number) => peer.add(createPayload(number, 2)));
       return Date.now();
     },
     stream: (jobsPerSecond: number) => streamWithLookups(peer, jobsPerSecond, streamMs * scale),
