@@ -2,7 +2,7 @@
  * Builders for JSON schemas that carry their TypeScript types. A single declaration provides request validation, the
  * handler's input type, and the OpenAPI entry.
  *
- * The schemas use only keywords shared by JSON Schema 2020-12 (OpenAPI 3.1) and draft 7 (the validator).
+ * They follow JSON Schema 2020-12, as OpenAPI 3.1 does. A builder may only use keywords that `findViolation` knows.
  */
 
 export type JsonSchema = Readonly<Record<string, unknown>>;
@@ -46,7 +46,7 @@ export interface LengthLimits {
   readonly max?: number | undefined;
 }
 
-/** A string. Lengths are measured in code points over HTTP, and in UTF-16 code units by `parseInput`. */
+/** A string. Its length is measured in code points. */
 export function string(description = "", { min, max }: LengthLimits = {}): Schema<string> {
   return {
     json: {

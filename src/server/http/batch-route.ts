@@ -18,7 +18,7 @@ import type { Identity } from "../auth/identity.ts";
 import { type HttpError, type OpenSession, toHttpError } from "./call.ts";
 import { admit, authorize, chargeToken } from "./gate.ts";
 import { type RouteDeps, type ServedRoute, send, sendError } from "./served-route.ts";
-import type { Check, Validator } from "./validator.ts";
+import { type Check, createBodyCheck } from "./validator.ts";
 
 export class BatchRoute {
   readonly #deps: RouteDeps;
@@ -26,10 +26,10 @@ export class BatchRoute {
   readonly #checkBody: Check;
   readonly #identities = new WeakMap<FastifyRequest, Identity>();
 
-  constructor(deps: RouteDeps, validator: Validator, routes: ReadonlyMap<HttpName, ServedRoute>) {
+  constructor(deps: RouteDeps, routes: ReadonlyMap<HttpName, ServedRoute>) {
     this.#deps = deps;
     this.#routes = routes;
-    this.#checkBody = validator.body(jsonSchemaOf(batchRequest.json));
+    this.#checkBody = createBodyCheck(jsonSchemaOf(batchRequest.json));
   }
 
   /** Registers the route with `app`. */
