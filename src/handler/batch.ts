@@ -16,7 +16,7 @@ import { isPlainObject } from "../primitives/guards.ts";
 import { getOrCreate } from "../primitives/maps.ts";
 import { withCallerStack } from "../system/caller-stack.ts";
 import { CallbackContext } from "./callback-context.ts";
-import { type Callback, type RunContext } from "./run-context.ts";
+import type { Callback, RunContext } from "./run-context.ts";
 
 /** The options for `batch`. */
 export interface BatchOptions {

@@ -2,7 +2,7 @@ import { optionError, rejectGeneratorFunction } from "../core/options/option-par
 import { describe } from "../primitives/describe.ts";
 import { CallbackContext } from "./callback-context.ts";
 import { currentAttempt } from "./current-attempt.ts";
-import { type Callback, type RunContext } from "./run-context.ts";
+import type { Callback, RunContext } from "./run-context.ts";
 
 /**
  * Wraps every attempt of a task or callback. Call `next()` to run the handler, and return its result. Whatever the

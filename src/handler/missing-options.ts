@@ -1,7 +1,7 @@
 import { type DerivedOption, type KnownTask, optionsDerivedBy } from "../core/options/derived-options.ts";
 import type { Logger } from "../ports.ts";
 import { CallbackContext } from "./callback-context.ts";
-import { type Callback } from "./run-context.ts";
+import type { Callback } from "./run-context.ts";
 
 /**
  * Warns once each about a job that lacks the `group` or `cost` that its task derives. The engine refuses a new one, so

@@ -17,7 +17,7 @@ import { isKronError } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
 import { CallbackContext } from "./callback-context.ts";
 import { simplePropertiesOf } from "./error-properties.ts";
-import { type Callback, type RunContext } from "./run-context.ts";
+import type { Callback, RunContext } from "./run-context.ts";
 
 /**
  * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's

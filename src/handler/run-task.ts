@@ -11,7 +11,7 @@ import { systemClock, toDate } from "../system/system.ts";
 import { CallbackContext, type OutputSink } from "./callback-context.ts";
 import { asRunContext } from "./context-proxy.ts";
 import type { EngineCaller } from "./engine-calls.ts";
-import { type Callback, type RunContext } from "./run-context.ts";
+import type { Callback, RunContext } from "./run-context.ts";
 
 /**
  * A handler with its schema and middleware. It omits `retry.when`, which would replace the errors that a test expects.

@@ -7,7 +7,7 @@
  */
 
 import type { CancelWait, Clock, Logger } from "../ports.ts";
-import { type Database } from "./database.ts";
+import type { Database } from "./database.ts";
 import { throwStoreError } from "./store-error.ts";
 
 /** We stop using the local clock when its skew exceeds this, and go back to it once the skew falls to half. */

@@ -1,6 +1,6 @@
 /** Inspects a store without a running app: its size, its leader, and whether the database's settings are durable. */
 
-import { type Database } from "./database.ts";
+import type { Database } from "./database.ts";
 import { formatLeader, parsePresence } from "./leader-presence.ts";
 import { throwStoreError } from "./store-error.ts";
 import { LogTable } from "./tables/log-table.ts";

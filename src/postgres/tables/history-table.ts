@@ -22,7 +22,7 @@ import {
 } from "../../history/summary.ts";
 import type { PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { type Query } from "../database.ts";
+import type { Query } from "../database.ts";
 import { throwStoreError } from "../store-error.ts";
 import { type LogTable, notLeaderError } from "./log-table.ts";
 
