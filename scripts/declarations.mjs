@@ -15,6 +15,8 @@ process.chdir(fileURLToPath(new URL("../dist", import.meta.url)));
 const input = Object.fromEntries(
   ["index", "client", "testing", "ui", "nestjs"].map((name) => [name, resolve(`src/${name}.d.ts`)]),
 );
+/** These stay with their entry, which is their only user. NestJS's `Cron` and `Task` would also clash with shared types. */
+const entryDirectories = [resolve("src/nestjs"), resolve("src/testing")];
 const compilerOptions = { allowImportingTsExtensions: true, noEmit: true, skipLibCheck: true, types: ["node"] };
 const bundle = await rollup({
   input,
@@ -27,9 +29,8 @@ const bundle = await rollup({
 const { output } = await bundle.generate({
   entryFileNames: "[name]",
   chunkFileNames: "[name]",
-  // The NestJS decorators stay with their entry, because `Cron` and `Task` would clash with shared types.
   manualChunks: (id) =>
-    Object.values(input).includes(id) || id.startsWith(resolve("src/nestjs")) ? undefined : "types",
+    Object.values(input).includes(id) || entryDirectories.some((path) => id.startsWith(path)) ? undefined : "types",
   minifyInternalExports: false,
 });
 
