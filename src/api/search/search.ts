@@ -209,8 +209,16 @@ export function parseSearchFilter(
   query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor" | "state"> & { readonly group?: string | undefined },
   nowMs: number,
 ): SearchFilter {
-  const { query: words = "", timezone = "UTC", since, until, late, ...fields } = query;
-  const timeContext: TimeContext = { nowMs, zone: systemZones().get(timezone) };
+  const { query: words = "", timezone, since, until, late, ...fields } = query;
+  // Loading a zone costs more than a count does, and few filters need one.
+  let zone = timezone === undefined ? undefined : systemZones().get(timezone);
+  const timeContext: TimeContext = {
+    nowMs,
+    get zone() {
+      zone ??= systemZones().get("UTC");
+      return zone;
+    },
+  };
 
   const parseTime = (time: string | number | undefined, label: string): number | undefined => {
     // `until` is inclusive in a query, but exclusive in a filter.
