@@ -10,7 +10,7 @@ import { optionError } from "../../core/options/option-parser.ts";
 import { lastErrorOf } from "../../core/views/timer-status.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
-import { runAtOnce, runInSlices } from "../../system/time-slice.ts";
+import { runInSlices } from "../../system/time-slice.ts";
 import { summarizeError } from "../queues/error-tally.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import { evictedCountsOf, type GapOptions } from "../search/evicted-counts.ts";
@@ -74,10 +74,8 @@ export async function countKept(
   const evicted = evictedCountsOf(context);
   await runInSlices(index.refresh(engine));
   if (matcher.states.includes("completed")) await evicted.adoptStored(clock);
-  await runInSlices(evicted.refresh(engine));
 
   // These happen in one turn, so that no job moves from one to the other in between.
-  runAtOnce(evicted.refresh(engine));
   const unindexed = index.count(engine, matcher, add);
   const gaps = evicted.count(matcher, clock.nowMs(), add);
   const countedRows = evicted.findRowsInMemory(gaps);

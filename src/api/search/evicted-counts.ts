@@ -13,13 +13,11 @@ import { type FinishedState, finishedStates } from "../../core/model/runs/outcom
 import { correctedMs } from "../../core/state/clock-corrections.ts";
 import type { State } from "../../core/state/state.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
-import type { Engine } from "../../engine/engine.ts";
 import type { Clock } from "../../ports.ts";
-import type { Steps } from "../../system/time-slice.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { CountedSpans, type RowSpan, SpanDraft } from "./counted-spans.ts";
 import { JobMatcher } from "./job-filter.ts";
-import { type AddCount, type JobOwner, type JobSelection, jobIndexOf } from "./job-index.ts";
+import type { AddCount, JobOwner, JobSelection } from "./job-index.ts";
 import { findStoredSpans } from "./stored-spans.ts";
 
 type Selection = Pick<JobSelection, "states" | "covers">;
@@ -37,8 +35,6 @@ export interface GapOptions {
 
 /** Even a call that's out of time reads this many batches, so that each one makes progress. */
 const minBatchCount = 16;
-/** Reading a row costs about as much as looking up this many timers' tombstones. */
-const lookupsPerRow = 4;
 
 const instances = new WeakMap<State, EvictedCounts>();
 
@@ -50,10 +46,7 @@ export function evictedCountsOf({ engine: { state }, history }: QueryContext): E
   return counts;
 }
 
-/**
- * Counts the dead jobs in the history for a queue's counts. Those are polled during a drain, so this doesn't `refresh`, which
- * would look up every new job.
- */
+/** Counts the dead jobs in the history, for a queue's counts. */
 export async function countEvictedDead(context: QueryContext): Promise<(JobOwner & { readonly count: number })[]> {
   const counts = evictedCountsOf(context);
   const selection = { states: ["dead"], covers: () => true } as const;
@@ -72,7 +65,6 @@ export class EvictedCounts {
   /** What the spans have been checked against. */
   #checked: Pick<HistorySource, "droppedThrough" | "prunedRanges"> &
     Pick<State, "clockCorrections"> & { ageMs: number };
-  #checkedRecord: number;
   #hasNewRemovals = false;
   #hasAdopted = false;
 
@@ -80,7 +72,6 @@ export class EvictedCounts {
     this.history = history;
     this.#state = state;
     this.#checked = this.#conditions();
-    this.#checkedRecord = state.recordCount;
 
     state.tombstones.observer = (tombstone, isRemoval) => {
       // A removal doesn't say which rows it hides.
@@ -89,7 +80,7 @@ export class EvictedCounts {
     };
   }
 
-  /** Starts from the stored counts of completed jobs, the first time it's called. Call `refresh` before the next `count`. */
+  /** Starts from the stored counts of completed jobs, the first time it's called. */
   async adoptStored(clock: Pick<Clock, "nowMs">): Promise<void> {
     if (this.#hasAdopted) return;
     // This finds out what has been pruned or lost.
@@ -99,33 +90,13 @@ export class EvictedCounts {
     this.#forgetOutdated();
 
     const stored = findStoredSpans(this.#state, this.history.intactSuccesses(), this.history.retention.ageMs);
-    const jobCount = stored.reduce((sum, { draft }) => sum + draft.size, 0);
-    if (jobCount * lookupsPerRow <= this.#state.timers.size) return;
-
     const spans = this.#spans.get("completed") as CountedSpans;
     const changes = spans.watch();
     for (const { draft, above } of stored) spans.add(draft, above, changes, clock.nowMs());
     spans.unwatch(changes);
-    // Any timer may have taken one of their IDs.
-    this.#checkedRecord = 0;
   }
 
-  /** Forgets the jobs whose IDs a new timer has taken. Their tombstones stay, so nothing else would tell us. */
-  *refresh(engine: Engine): Steps<void> {
-    const { timers, tombstones, recordCount } = this.#state;
-    const fromRecord = this.#checkedRecord;
-    const hasJobs = tombstones.size > 0 && recordCount > fromRecord;
-
-    for (const timerIndex of hasJobs ? jobIndexOf(this.#state).findDefinedAfter(engine, fromRecord) : []) {
-      const tombstone = tombstones.get(timers.ids.read(timerIndex));
-      if (tombstone !== undefined) this.#forgetJob(tombstone);
-      yield;
-    }
-    // `adoptStored` may have asked for more in the meantime.
-    if (this.#checkedRecord >= fromRecord) this.#checkedRecord = Math.max(this.#checkedRecord, recordCount);
-  }
-
-  /** Reports the selected jobs that are in a span. To be exact, finish `refresh` in the same turn. */
+  /** Reports the selected jobs that are in a span. */
   count(selection: Selection, nowMs: number, add: AddCount): Gaps {
     const { historyCount } = this.#state;
     this.#forgetOutdated();

@@ -289,16 +289,6 @@ export class JobIndex {
     return { count: passed.reduce((sum, bounds) => sum + countOf(bounds, after), otherCount), after };
   }
 
-  /** Yields the timers that were created or redefined after this record. */
-  *findDefinedAfter(engine: Engine, record: number): Generator<number, void> {
-    const { revision } = this.#state.timers;
-    const isWanted = ({ maxRevision }: Zone): boolean => maxRevision > record;
-    for (const { from, to, maxRevision } of descend(this.#rootAt(engine, engine.clock.nowMs()), isWanted)) {
-      for (let timerIndex = from; maxRevision > record && timerIndex < to; timerIndex++)
-        if (revision.get(timerIndex) > record) yield timerIndex;
-    }
-  }
-
   #delete(timerIndex: number): void {
     this.#zones.erase(timerIndex);
 
@@ -378,7 +368,6 @@ export class JobIndex {
 
     for (let timerIndex = from; timerIndex < zone.to; timerIndex++) {
       const state = this.#currentStateOf(timerIndex, nowMs);
-      zone.maxRevision = Math.max(zone.maxRevision, timers.revision.get(timerIndex));
       if (state === undefined) {
         zone.addUnindexed(timerIndex, this.#hasJobFromMs(timerIndex));
         continue;

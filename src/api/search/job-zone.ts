@@ -60,8 +60,6 @@ export class Zone {
   readonly ranges: JobRange[] = [];
   /** The timers that are or have a job that's in none of the ranges. */
   readonly unindexed = new Set<number>();
-  /** The latest record that created or redefined one of its timers. */
-  maxRevision = 0;
   readonly #atMs: number;
   /** A Bloom filter, which the first search for a tag builds. */
   #tagFilter: Uint8Array | undefined;
@@ -82,7 +80,6 @@ export class Zone {
     for (const child of children) {
       for (const range of child.ranges) zone.#rangeFor(range.state, range.priority).include(range);
       for (const timerIndex of child.unindexed) zone.unindexed.add(timerIndex);
-      zone.maxRevision = Math.max(zone.maxRevision, child.maxRevision);
       zone.#validFromMs = Math.max(zone.#validFromMs, child.#validFromMs);
       zone.#validUntilMs = Math.min(zone.#validUntilMs, child.#validUntilMs);
     }

@@ -13,8 +13,8 @@ export interface StoredSpan {
 
 /**
  * Returns a span for each range in which every success is an evicted job. A tombstone names one row, and no two name the
- * same one, so that's the case for one-time jobs when there are as many tombstones as rows. The caller still has to rule
- * out the jobs whose IDs a new timer has taken. `ageMs` is the scheduler's `history.age`.
+ * same one, so that's the case for one-time jobs when there are as many tombstones as rows. `ageMs` is the scheduler's
+ * `history.age`.
  */
 export function findStoredSpans(
   { tombstones, historyCount }: State,

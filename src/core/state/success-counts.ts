@@ -3,6 +3,7 @@
  *
  * It's a cache: snapshots carry it, but `apply` never reads it and the digest leaves it out. A *range* only says which rows
  * were added, which never changes. Whether they're still stored, and still stand for jobs, is for the reader to check.
+ * It can't cheaply tell that a new timer has taken an evicted job's ID, though, so that job's range is dropped right away.
  */
 
 import { getOrCreate } from "../../primitives/maps.ts";
@@ -75,6 +76,11 @@ export class SuccessCounts {
 
   forget(isOutdated: (range: Readonly<SuccessRange>) => boolean): void {
     this.#ranges = this.#ranges.filter((range) => !isOutdated(range));
+  }
+
+  forgetRow(seq: number): void {
+    const at = this.#ranges.findLastIndex(({ above }) => above < seq);
+    if (seq <= (this.#ranges[at]?.through ?? 0)) this.#ranges.splice(at, 1);
   }
 
   #open(above: number): void {

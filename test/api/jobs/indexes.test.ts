@@ -345,6 +345,20 @@ test("lists and counts agree with a plain scan", async () => {
   await runSequence(seedFromEnvironment(), 15);
 });
 
+test("they agree as timers' occurrences come due behind their waiting runs", async () => {
+  const lab = new Lab(new Seeded(seedFromEnvironment()), freshDirectory());
+  await lab.start();
+  try {
+    for (let left = 6; left > 0; left--) await lab.changes.schedule();
+    for (let left = 12; left > 0; left--) {
+      await lab.clock.advance("1m");
+      await lab.check();
+    }
+  } finally {
+    await lab.stop();
+  }
+});
+
 test.slow("they agree through a long sequence that prunes the history", async () => {
   const results: boolean[] = [];
   for (let round = 0; round < Number(process.env.KRON_ROUNDS ?? 1); round++)

@@ -6,11 +6,14 @@ import { join } from "node:path";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import type { QueryContext } from "../../../src/api/shared/query-context.ts";
 import { Kind } from "../../../src/core/model/record.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { rowsPerRange } from "../../../src/core/state/success-counts.ts";
 import { Kron } from "../../../src/kron.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { importedRowOf } from "../../support/imported-rows.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { Seeded } from "../../support/seeded.ts";
+import { onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 import { scanEveryJob } from "./plain-scan.ts";
 
@@ -111,6 +114,29 @@ test.slow("a job that was removed or replaced before the start only costs its ra
     assert.equal((await app.check()).count, jobCount - 2);
   }),
 );
+
+test("an evicted job isn't counted once a timer has its ID, before or after a restart", () =>
+  withHistory(async (app) => {
+    await app.restart();
+    assert.deepEqual(await app.check(), { count: 10, readCount: 0 });
+
+    // The engine usually restores the job first, but an eviction can get in between.
+    const { state, logWriter } = app.context.engine;
+    const dueMs = state.atMs + 3_600_000;
+    await logWriter.submit([Kind.TIMER_CREATED, "job-3", encodeDefinition(onceOf()), dueMs, dueMs, null]);
+    assert.equal((await app.check()).count, 9);
+    await app.restart();
+    assert.equal((await app.check()).count, 9);
+  }, 10));
+
+test("an imported job isn't counted while a timer has its ID", () =>
+  withHistory(async (app) => {
+    await app.kron.enqueue("mail", undefined, { id: "receipt", after: "1h" });
+    const { state, logWriter } = app.context.engine;
+    await logWriter.submit([Kind.HISTORY_IMPORTED, state.historyCount, [importedRowOf({ finishedAtMs: state.atMs })]]);
+    await app.restart();
+    assert.equal((await app.check()).count, 10);
+  }, 10));
 
 test("a timer's jobs are counted until they're removed", () =>
   withHistory(async (app) => {

@@ -39,6 +39,7 @@ export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">
     const isUnowned = row.detail.parentId !== undefined || row.detail.dependencies?.[0] === "rejected";
     const isIdDisposable = state.format >= reservationsSinceFormat && (isUnowned || isMadeByKron(row.timerId));
     if (tombstone !== undefined) state.tombstones.add([{ ...tombstone, isIdDisposable }], state.runtimeId);
+    if (state.timers.indexOf(row.timerId) !== undefined) state.uncountHiddenJob(row.timerId);
   }
   return { kind: "accepted", afterRow: after + shift };
 }

@@ -223,6 +223,7 @@ function create(state: State, atMs: number, record: TimerCreated, applied: Appli
   const definition = checkCreation(state, record, existing, timers.remainingCapacity);
   if ("kind" in definition) return definition;
 
+  if (existing === undefined) state.uncountHiddenJob(id);
   state.changes.touch(existing ?? timers.nextIndex);
   const timerIndex = existing ?? timers.insert(id);
   if (existing === undefined) timers.status.set(timerIndex, Status.ACTIVE);
