@@ -8,7 +8,7 @@
 
 import type { ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
 import { splitScopedId } from "../core/model/ids.ts";
-import type { LoggedError } from "../core/model/runs/logged-error.ts";
+import { errorFields, type LoggedError } from "../core/model/runs/logged-error.ts";
 import type { AttemptOutcome } from "../core/model/runs/outcome.ts";
 import { snoozeMsOf } from "../core/model/timers/retry.ts";
 import { redactErrorText } from "../core/views/redact-text.ts";
@@ -132,7 +132,7 @@ function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undef
   span.setAttribute("kron.outcome", isSnoozed ? "SNOOZED" : outcome);
 
   if (error !== undefined && outcome !== "CANCELLED" && !isSnoozed) {
-    const [rawName, rawMessage, stack, code] = error;
+    const { name: rawName, message: rawMessage, stack, code } = errorFields(error);
     const name = redactErrorText(rawName);
     const message = redactErrorText(rawMessage);
     span.recordException({ name, message, ...(stack !== null && { stack: redactErrorText(stack) }) });

@@ -9,7 +9,7 @@
 import type { ScheduleResult } from "../contract/results/change-results.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import { fingerprint, type Mark, planSync, type StoredTimer, type SyncStep } from "../core/plan/sync-plan.ts";
-import type { LoggedMark } from "../core/state/sync-marks.ts";
+import { type LoggedMark, markFields } from "../core/state/sync-marks.ts";
 import { redactedPlaceholder } from "../core/views/redact-text.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
@@ -58,7 +58,7 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   const { source, timers, prune, adopt } = request;
   const marks = new Map<string, Mark>();
   const otherMarks = new Map<string, string>();
-  for (const [id, markedBy, settled, pending] of await store.marks()) {
+  for (const { id, source: markedBy, settled, pending } of (await store.marks()).map(markFields)) {
     if (markedBy === source) marks.set(id, { settled, pending });
     else otherMarks.set(id, markedBy);
   }

@@ -82,7 +82,7 @@ async function askRetryWhen(error: unknown, when: RetryWhen, context: RunContext
       : { retryAfterMs: null, ...parseRetryDelay(decision, "the result of retry.when") };
   } catch (whenError) {
     // The history must show why the job failed, not why `when` did.
-    const [name, message] = toLoggedError(whenError);
+    const { name, message } = errorFields(toLoggedError(whenError));
     context.log.warn(`retry.when failed, so the retry policy applies: ${name}: ${message}`);
     return undefined;
   }

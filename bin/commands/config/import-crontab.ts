@@ -8,6 +8,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { parseConfigTimers } from "../../../src/config/config-timers.ts";
+import { markFields } from "../../../src/core/state/sync-marks.ts";
 import { voteName } from "../../../src/disk/files.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import type { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
@@ -108,13 +109,15 @@ async function convert(
   recurrences: Recurrences,
 ): Promise<ConvertedCrontab[]> {
   const marks = await readMarks(context);
-  const taken = new Set(marks.map(([id]) => id));
-  const importedSources = [...new Set(marks.map(([, markedBy]) => markedBy))];
+  const taken = new Set(marks.map((mark) => markFields(mark).id));
+  const importedSources = [...new Set(marks.map((mark) => markFields(mark).source))];
   const validate: ValidateTimer = (id, options) => parseRegistration(id, options, recurrences, 0);
 
   const conversions: ConvertedCrontab[] = [];
   for (const source of readCrontabSources(files, settings.user, isSystem, importedSources)) {
-    const ownIds = new Set(marks.flatMap(([id, markedBy]) => (markedBy === source.name ? [id] : [])));
+    const ownIds = new Set(
+      marks.map(markFields).flatMap(({ id, source: markedBy }) => (markedBy === source.name ? [id] : [])),
+    );
     const existing =
       ownIds.size === 0
         ? undefined

@@ -126,7 +126,7 @@ function toImportedRun(run: Run): ImportedRun {
 
 /** An import renumbers the runs, so all it can use of `earlierRun` is whether that one is still unfinished. */
 function withoutFinishedRuns(state: State, dependent: StoredDependent): StoredDependent {
-  return mapDependencies(dependent, ([id, status, row, earlierRun = 0]) =>
-    state.runs.has(earlierRun) ? [id, status, row, earlierRun] : [id, status, row],
+  return mapDependencies(dependent, (dependency) =>
+    state.runs.has(dependency.earlierRun ?? 0) ? dependency : { ...dependency, earlierRun: undefined },
   );
 }

@@ -45,7 +45,7 @@ export function parseStored(line: RawOptions): StoredFields | undefined {
       ...detail,
       ...(typeof parentId === "string" && { parentId: importedNameOf(parentId) }),
       ...(isStoredDependent(dependencies) && {
-        dependencies: mapDependencies(dependencies, ([id, ...rest]) => [importedIdOf(id), ...rest]),
+        dependencies: mapDependencies(dependencies, (each) => ({ ...each, id: importedIdOf(each.id) })),
       }),
     },
   };

@@ -8,7 +8,7 @@ import { toImportRecords } from "../../core/model/runs/exported-run.ts";
 import { parseLedger } from "../../core/model/runs/parse-ledger.ts";
 import { decodeMetadata } from "../../core/model/runs/stored-metadata.ts";
 import { isZoned } from "../../core/model/timers/definition.ts";
-import { dependentFields } from "../../core/model/timers/dependent.ts";
+import { dependencyFields, dependentFields } from "../../core/model/timers/dependent.ts";
 import type { ImportedState } from "../../core/model/timers/imported-state.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { ParsedDependsOn } from "../../core/options/depends-on.ts";
@@ -176,7 +176,8 @@ function awaitedIdsOf({ dependencies: dependent, runs = [] }: ImportedState): re
     return outcomes.flatMap((outcome, index) => (isUnfinished(outcome) ? prefix + index : []));
   });
 
-  const ids = phase === "blocked" ? childIds.concat(dependencies.map(([id]) => id)) : childIds;
+  const ids =
+    phase === "blocked" ? childIds.concat(dependencies.map((dependency) => dependencyFields(dependency).id)) : childIds;
   return ids.length > 0 ? ids : noIds;
 }
 

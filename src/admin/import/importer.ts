@@ -8,6 +8,7 @@ import { maxKeepOldMs } from "../../contract/operations/token-operations.ts";
 import type { InputOf } from "../../contract/operations.ts";
 import { roughBytes } from "../../contract/rough-bytes.ts";
 import { referencesOf } from "../../core/model/runs/row-references.ts";
+import { markFields } from "../../core/state/sync-marks.ts";
 import type { LoggedToken } from "../../core/state/tokens.ts";
 import type { Caller } from "../../ipc/caller.ts";
 import type { Progress } from "../../ports.ts";
@@ -85,7 +86,7 @@ export class Importer {
     await this.#importTokens(caller);
 
     const isOurs = (id: string): boolean => this.#options.onConflict === "replace" || !this.#isInUse(id);
-    await store.mark(settings.marks.filter(([id]) => isOurs(id)));
+    await store.mark(settings.marks.filter((mark) => isOurs(markFields(mark).id)));
     return undefined;
   }
 

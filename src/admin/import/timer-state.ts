@@ -8,7 +8,7 @@ import { Kind, previousTimer } from "../../core/model/record.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { mapDependencies, withRows } from "../../core/model/runs/row-references.ts";
 import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
-import { dependentFields } from "../../core/model/timers/dependent.ts";
+import { dependencyFields, dependentFields } from "../../core/model/timers/dependent.ts";
 import {
   findInvalidState,
   type ImportedRun,
@@ -41,7 +41,7 @@ export function stateOfLine(line: RawOptions, definition: TimerDefinition): Impo
     ...(line.nextAtMs === null && runs.length > 0 && awaitsRun && { isIdle: true }),
     ...(parentId !== undefined && { parentId: importedNameOf(parentId) }),
     ...(dependencies && {
-      dependencies: mapDependencies(dependencies, ([id, ...rest]) => [importedIdOf(id), ...rest]),
+      dependencies: mapDependencies(dependencies, (each) => ({ ...each, id: importedIdOf(each.id) })),
     }),
   };
 }
@@ -99,8 +99,11 @@ export function replacementOf(state: ImportedState, definition: TimerDefinition)
   if (dependent === undefined) return runs.length === 0 ? {} : { waitingAtMs: runs.map((run) => run.scheduledAtMs) };
 
   const { phase, on, dependencies } = dependentFields(dependent);
-  if (phase !== "blocked" || dependencies.some(([, status]) => status !== Status.ACTIVE)) return undefined;
-  return { dependsOn: { on, jobs: dependencies.map(([id]) => splitScopedId(id).name) } };
+  if (phase !== "blocked" || dependencies.some((dependency) => dependencyFields(dependency).status !== Status.ACTIVE))
+    return undefined;
+  return {
+    dependsOn: { on, jobs: dependencies.map((dependency) => splitScopedId(dependencyFields(dependency).id).name) },
+  };
 }
 
 function isWaitingOccurrence({ state, isManual, metadata }: ImportedRun): boolean {

@@ -199,7 +199,7 @@ async function loadRange(
   const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });
   // If older history is missing, start at the first whole bucket, since a partial one would look like a dip.
   const cutMs = Math.max(aggregate.sinceMs, prunedUntilMs, isComplete ? 0 : aggregate.oldestMs);
-  const [, , firstStartMs = 0, previousStopMs] = engine.state.restarts.all[0] ?? [];
+  const { atMs: firstStartMs = 0, lastMs: previousStopMs } = engine.state.restarts.all[0] ?? {};
   const coveredSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
 
   const down = downtimes(context);

@@ -6,7 +6,7 @@ import type { QueueLoad, TenantLoad } from "../../contract/results/queue-load.ts
 import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
 import { decodeTenantScope, noTenant, type Tenant, type TenantScope, tenantOf } from "../../core/model/ids.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
-import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import { errorFields, type LoggedError } from "../../core/model/runs/logged-error.ts";
 import { formatQueueLimits } from "../../core/options/queue-options.ts";
 import { currentRunOf, lastErrorOf } from "../../core/views/timer-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
@@ -90,7 +90,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
 
   const countError = (error: LoggedError | undefined, state: "retrying" | "dead"): void => {
     if (error === undefined) return;
-    const [name, message] = error;
+    const { name, message } = errorFields(error);
     const query = fingerprintTerm(fingerprintOf(error));
     const create = () => ({ name, message: summarizeMessage(message), query, retryingCount: 0, deadCount: 0 });
     getOrCreate(errors, query, create)[`${state}Count`] += 1;

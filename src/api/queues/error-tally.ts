@@ -1,5 +1,5 @@
 import { fingerprintOf, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
-import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import { errorFields, type LoggedError } from "../../core/model/runs/logged-error.ts";
 
 const maxComparedErrors = 10_000;
 const maxDistinctErrors = 1_000;
@@ -9,7 +9,8 @@ const maxErrorChars = 200;
 const fingerprints = new WeakMap<LoggedError, string>();
 
 /** Returns what an error says, on one line. */
-export function summarizeError([name, message]: LoggedError): string {
+export function summarizeError(error: LoggedError): string {
+  const { name, message } = errorFields(error);
   return summarizeMessage(message, maxErrorChars) || name;
 }
 

@@ -5,7 +5,7 @@ import { roughBytes } from "../../contract/rough-bytes.ts";
 import { Kind } from "../../core/model/record.ts";
 import { isLoggedMark } from "../../core/model/record-shape.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { maxMarkBytes } from "../../core/state/sync-marks.ts";
+import { markFields, maxMarkBytes } from "../../core/state/sync-marks.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 
@@ -15,7 +15,7 @@ export async function setMarks({ engine, call }: QueryContext, { marks }: InputO
   engine.requireWritable();
 
   const outcome = await engine.logWriter.submit([Kind.SYNC_MARKED, marks], roughBytes(marks), call?.receipt(null));
-  for (const [id] of marks) engine.declaredTimers.recheck(id);
+  for (const { id } of marks.map(markFields)) engine.declaredTimers.recheck(id);
   if (outcome.kind !== "rejected") return null;
   throw new KronError(outcome.code, `Config files declare too many timers (limit: ${maxMarkBytes} bytes of marks)`, {
     hint: "Give each config a short `name`, or create the timers with `kron import`",

@@ -48,7 +48,7 @@ export function findLosses(context: LossContext, tenant: Tenant): LostProcess[] 
 
   // A worker may last have been seen when it registered, and mustn't replace itself.
   const starts = workers.map(({ process = "", registeredAtMs }) => ({ process, atMs: registeredAtMs - 1 }));
-  if (tenant === null) starts.push(...state.restarts.all.map(([, , atMs, , process]) => ({ process, atMs })));
+  if (tenant === null) starts.push(...state.restarts.all.map(({ atMs, process }) => ({ process, atMs })));
   const unreplaced = findUnreplaced(losses, starts);
 
   return losses.toReversed().map((loss) => {
@@ -70,9 +70,9 @@ function localLosses({ engine: { state }, cluster, hasStore }: LossContext): Los
 
 /** A crash is only noticed by the next start. */
 function crashedRuntimes({ restarts }: State): Loss[] {
-  const runtimes = restarts.all.filter(([kind]) => kind !== "application");
-  return runtimes.flatMap(([kind, , atMs], at): Loss[] => {
-    const [, , , , process = ""] = runtimes[at - 1] ?? [];
+  const runtimes = restarts.all.filter(({ kind }) => kind !== "application");
+  return runtimes.flatMap(({ kind, atMs }, at): Loss[] => {
+    const { process = "" } = runtimes[at - 1] ?? {};
     return kind === "after-crash" && process !== "" ? [{ kind: "runtime", process, atMs }] : [];
   });
 }
@@ -84,8 +84,8 @@ function crashedRuntimes({ restarts }: State): Loss[] {
 export function hasDied({ restarts }: State, { isLost, tasks, process, seenAtMs, leaseMs }: RegisteredWorker): boolean {
   if (!isLost || tasks.length === 0 || process === undefined) return false;
 
-  const [, , , serverEndMs = Number.POSITIVE_INFINITY] =
-    restarts.all.find(([kind, , atMs]) => kind !== "application" && atMs > seenAtMs) ?? [];
+  const { lastMs: serverEndMs = Number.POSITIVE_INFINITY } =
+    restarts.all.find(({ kind, atMs }) => kind !== "application" && atMs > seenAtMs) ?? {};
   return serverEndMs > seenAtMs + leaseMs;
 }
 

@@ -173,7 +173,7 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: Rea
 
 /** Returns the recorded process starts, newest first. A log's very first start is omitted, since it isn't a restart. */
 export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessStart[] {
-  const starts = restarts.all.flatMap(([kind, , atMs, lastMs, process]): ProcessStart[] => {
+  const starts = restarts.all.flatMap(({ kind, atMs, lastMs, process }): ProcessStart[] => {
     const name = tenant === null ? formatProcessName(parseProcess(process)) : undefined;
     if (kind === "application") return [{ kind, atMs, name }];
     return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
@@ -195,7 +195,7 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessS
 export function downtimes(context: DashboardContext): Downtime[] {
   const { state, clock } = context.engine;
   const { all, stoppedAtMs } = state.restarts;
-  const times = all.map(([kind, , toMs, fromMs]) => ({ fromMs, toMs, isExact: kind === "after-stop" }));
+  const times = all.map(({ kind, atMs: toMs, lastMs: fromMs }) => ({ fromMs, toMs, isExact: kind === "after-stop" }));
   if (!isLive(context)) times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
   return times.filter(({ fromMs, toMs }) => fromMs > 0 && toMs - fromMs >= minDowntimeMs);
 }

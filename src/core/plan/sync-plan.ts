@@ -13,7 +13,7 @@ import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import type { ParsedScheduleOptions } from "../options/options.ts";
 import type { State } from "../state/state.ts";
-import type { LoggedMark } from "../state/sync-marks.ts";
+import { type LoggedMark, markFields } from "../state/sync-marks.ts";
 import { isEqualData } from "../values/plain-data.ts";
 import { type RedactOptions, redactDefinition, redactedOptions } from "../views/redact.ts";
 import { isOneShot, isSameRecurrence } from "./recurrence.ts";
@@ -131,7 +131,7 @@ export function fingerprint(
  */
 export function currentMarks(state: State): LoggedMark[] {
   return state.syncMarks.all.map((mark): LoggedMark => {
-    const [id, source, settled, pending] = mark;
+    const { id, source, settled, pending } = markFields(mark);
     const timerIndex = state.timers.indexOf(id);
     if (timerIndex === undefined) return mark;
 

@@ -5,11 +5,25 @@
 
 import { clockToleranceMs } from "./clock-history.ts";
 
-/**
- * The clock was set from `fromMs` to `toMs`, and had been that far behind since `sinceMs`. `record` is the number of
- * the record that said so.
- */
-export type ClockCorrection = readonly [sinceMs: number, fromMs: number, toMs: number, record: number];
+/** The clock was set from `fromMs` to `toMs`. */
+export interface ClockCorrection {
+  /** It had been that far behind since this time. */
+  readonly sinceMs: number;
+  readonly fromMs: number;
+  readonly toMs: number;
+  /** The number of the record that said so. */
+  readonly record: number;
+}
+
+export type StoredCorrection = readonly [sinceMs: number, fromMs: number, toMs: number, record: number];
+
+export function encodeCorrection({ sinceMs, fromMs, toMs, record }: ClockCorrection): StoredCorrection {
+  return [sinceMs, fromMs, toMs, record];
+}
+
+export function decodeCorrection([sinceMs, fromMs, toMs, record]: StoredCorrection): ClockCorrection {
+  return { sinceMs, fromMs, toMs, record };
+}
 
 /** Enough for a board that boots twice a day, at the default `history.age`. */
 const maxCorrections = 64;
@@ -18,13 +32,13 @@ const maxCorrections = 64;
 export function withCorrection(corrections: readonly ClockCorrection[], added: ClockCorrection): ClockCorrection[] {
   if (corrections.length < maxCorrections) return [...corrections, added];
 
-  const dropped = corrections.find(([, fromMs, toMs]) => toMs - fromMs < clockToleranceMs) ?? corrections[0];
+  const dropped = corrections.find(({ fromMs, toMs }) => toMs - fromMs < clockToleranceMs) ?? corrections[0];
   return [...corrections.filter((correction) => correction !== dropped), added];
 }
 
 /** Returns what a timestamp from the log would have been if the clock had been right. */
 export function correctedMs(corrections: readonly ClockCorrection[], loggedMs: number): number {
   let ms = loggedMs;
-  for (const [sinceMs, fromMs, toMs] of corrections) if (ms >= sinceMs && ms <= fromMs) ms += toMs - fromMs;
+  for (const { sinceMs, fromMs, toMs } of corrections) if (ms >= sinceMs && ms <= fromMs) ms += toMs - fromMs;
   return ms;
 }

@@ -3,18 +3,17 @@
  * a decision on them, so the state digest leaves them out.
  */
 
-/**
- * `id` identifies the runtime or application. `lastMs` is when the previous runtime stopped or, if it crashed, last
- * wrote; it's 0 for an application and for a log's first runtime. `process` is in the format of `formatProcess`, or
- * empty if unknown.
- */
-export type Restart = readonly [
-  kind: "after-stop" | "after-crash" | "application",
-  id: string,
-  atMs: number,
-  lastMs: number,
-  process: string,
-];
+/** The start of a runtime or an application. */
+export interface Restart {
+  readonly kind: "after-stop" | "after-crash" | "application";
+  /** The runtime's or application's ID. */
+  readonly id: string;
+  readonly atMs: number;
+  /** When the previous runtime stopped or, if it crashed, last wrote. It's 0 for an application and for a log's first runtime. */
+  readonly lastMs: number;
+  /** In the format of `formatProcess`, or empty if unknown. */
+  readonly process: string;
+}
 
 /** An application that died or hung. `isBack` means that it has since attached again. */
 export interface AppLoss {
@@ -40,7 +39,7 @@ export class Restarts {
 
   /** The latest runtime's `lastMs`, which is on its predecessor's clock. */
   get previousRuntimeMs(): number {
-    const [, , , lastMs = 0] = this.all.findLast(([kind]) => kind !== "application") ?? [];
+    const { lastMs = 0 } = this.all.findLast(({ kind }) => kind !== "application") ?? {};
     return lastMs;
   }
 
@@ -50,14 +49,16 @@ export class Restarts {
    */
   recordRuntime(id: string, process: string, atMs: number, beforeMs: number, wasRunning: boolean): void {
     this.#add(
-      wasRunning ? ["after-crash", id, atMs, beforeMs, process] : ["after-stop", id, atMs, this.stoppedAtMs, process],
+      wasRunning
+        ? { kind: "after-crash", id, atMs, lastMs: beforeMs, process }
+        : { kind: "after-stop", id, atMs, lastMs: this.stoppedAtMs, process },
     );
     this.stoppedAtMs = 0;
   }
 
   /** Reattaching doesn't count as a restart. */
   recordApplication(id: string, process: string, atMs: number): void {
-    if (!this.all.some(([, knownId]) => knownId === id)) this.#add(["application", id, atMs, 0, process]);
+    if (!this.all.some((known) => known.id === id)) this.#add({ kind: "application", id, atMs, lastMs: 0, process });
   }
 
   recordLoss(id: string, process: string, atMs: number): void {

@@ -39,6 +39,15 @@ export type CallStage = (typeof CallStage)[keyof typeof CallStage];
  */
 export type RecordedCall = readonly [sequence: number, stage: CallStage, value: string, outcomes: readonly number[]];
 
+/** Returns a call's fields by name. */
+export function recordedCallFields({ 0: sequence, 1: stage, 2: value, 3: outcomes }: RecordedCall) {
+  return { sequence, stage, value, outcomes };
+}
+
+export function stageOf(call: RecordedCall | undefined): CallStage | undefined {
+  return call && recordedCallFields(call).stage;
+}
+
 /** Marks a rejected record in a `RecordedCall`. */
 export const rejectedOutcome = -1;
 
@@ -217,7 +226,7 @@ class SessionPool {
   }
 
   #add(session: Session, call: RecordedCall): void {
-    const [sequence] = call;
+    const { sequence } = recordedCallFields(call);
     this.#resize(session, bytesOf(call) - bytesOf(session.calls.get(sequence)));
     session.calls.set(sequence, call);
   }
@@ -253,6 +262,6 @@ function isOverLimit({ clients, bytes }: TenantShare): boolean {
 
 function bytesOf(call: RecordedCall | undefined): number {
   if (call === undefined) return 0;
-  const { 2: value, 3: outcomes } = call;
+  const { value, outcomes } = recordedCallFields(call);
   return 64 + value.length + 8 * outcomes.length;
 }

@@ -11,6 +11,11 @@ import { utf8Length } from "../../primitives/bytes.ts";
  */
 export type LoggedMark = readonly [id: string, source: string, settled: string, pending: string];
 
+/** Returns a mark's fields by name. */
+export function markFields([id, source, settled, pending]: LoggedMark) {
+  return { id, source, settled, pending };
+}
+
 /** All marks share one snapshot value, whose size is limited. This is enough for about 80,000 timers. */
 export const maxMarkBytes = 8 * 1024 * 1024;
 
@@ -28,12 +33,16 @@ export class SyncMarks {
   }
 
   sourceOf(id: string): string | undefined {
-    return this.#byId.get(id)?.[1];
+    const mark = this.#byId.get(id);
+    return mark && markFields(mark).source;
   }
 
   /** Whether setting these marks would stay within `maxMarkBytes`. */
   hasRoomFor(marks: readonly LoggedMark[]): boolean {
-    const growth = marks.reduce((sum, mark) => sum + Math.max(0, bytesOf(mark) - bytesOf(this.#byId.get(mark[0]))), 0);
+    const growth = marks.reduce(
+      (sum, mark) => sum + Math.max(0, bytesOf(mark) - bytesOf(this.#byId.get(markFields(mark).id))),
+      0,
+    );
     return this.#bytes + growth <= maxMarkBytes;
   }
 
@@ -42,15 +51,16 @@ export class SyncMarks {
    * the timer.
    */
   set(mark: LoggedMark): void {
-    const [id, source] = mark;
+    const { id, source } = markFields(mark);
     const previous = this.#byId.get(id);
     if (!isRemoval(mark)) this.#byId.set(id, mark);
-    else if (previous?.[1] === source) this.#byId.delete(id);
+    else if (this.sourceOf(id) === source) this.#byId.delete(id);
     this.#bytes += bytesOf(this.#byId.get(id)) - bytesOf(previous);
   }
 }
 
-function isRemoval([, , settled, pending]: LoggedMark): boolean {
+function isRemoval(mark: LoggedMark): boolean {
+  const { settled, pending } = markFields(mark);
   return settled === "" && pending === "";
 }
 

@@ -1,6 +1,6 @@
 /** Summarizes how many of a job's dependencies are done. */
 
-import type { StoredDependent } from "../model/timers/dependent.ts";
+import { dependencyFields, dependentFields, type StoredDependent } from "../model/timers/dependent.ts";
 import type { DependencyCondition } from "../options/depends-on.ts";
 import { type Dependent, meetsCondition } from "../state/timers/dependency-table.ts";
 
@@ -18,8 +18,9 @@ export function dependencyProgressOf({ on, dependencies, doneCount }: Dependent)
 }
 
 /** Returns the progress that a history row recorded. */
-export function storedProgressOf([, on, , dependencies]: StoredDependent): DependencyProgress {
-  const done = dependencies.filter(([, status]) => meetsCondition(status, on)).length;
+export function storedProgressOf(dependent: StoredDependent): DependencyProgress {
+  const { on, dependencies } = dependentFields(dependent);
+  const done = dependencies.filter((dependency) => meetsCondition(dependencyFields(dependency).status, on)).length;
   return { on, total: dependencies.length, done };
 }
 

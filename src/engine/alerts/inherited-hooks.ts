@@ -7,7 +7,7 @@
  * backup.
  */
 
-import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
+import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../../core/model/record.ts";
 import { timerEdited } from "../../core/model/record-builders.ts";
 import { isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import { isEnvReference } from "../../core/model/timers/definition.ts";
@@ -103,7 +103,7 @@ function heartbeatRemoval(state: State, timerIndex: number): readonly [record: L
 /** The undelivered notifications, except those on channels that this process declares itself. */
 function* inheritedNotifications(state: State, ownRules: readonly NotifyRule[]): Generator<number> {
   const { timers } = state;
-  const ownChannels = new Set(ownRules.map(([definition]) => definitionKey(decodeDefinition(definition))));
+  const ownChannels = new Set(ownRules.map((rule) => definitionKey(decodeDefinition(ruleFields(rule).definition))));
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (!timers.has(timerIndex) || isFinishedStatus(timers.status.get(timerIndex))) continue;
     const definition = state.definitionOf(timerIndex);

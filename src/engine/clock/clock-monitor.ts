@@ -241,7 +241,7 @@ export class ClockMonitor {
     if (this.#lastCorrection === undefined) return 0;
 
     const { fromMs, toMs } = fieldsOf(this.#lastCorrection);
-    return this.#logWriter.state.clockCorrections.some(([, , loggedToMs]) => loggedToMs === toMs) ? 0 : toMs - fromMs;
+    return this.#logWriter.state.clockCorrections.some((logged) => logged.toMs === toMs) ? 0 : toMs - fromMs;
   }
 
   #observe(): void {

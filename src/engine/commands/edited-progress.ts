@@ -11,7 +11,14 @@ import {
   progressOfJob,
 } from "../../core/apply/steps/apply-restart.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { fieldsOf, Kind, keepDueTime, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
+import {
+  fieldsOf,
+  Kind,
+  keepDueTime,
+  type TimerCreated,
+  type TimerUpdated,
+  toRecord,
+} from "../../core/model/record.ts";
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";
 import { failedStepOf } from "../../core/model/runs/ledger.ts";
 import { hasProgress, type Progress, type Restart, RestartMode } from "../../core/model/runs/restart.ts";
@@ -125,8 +132,7 @@ function withStoredPayload(
     `${message}. To change it, update the job with from, startOver, or keepProgress`,
   );
 
-  const [kind, timer, definition, anchorMs, nextAtMs, , ...rest] = change;
-  return [kind, timer, definition, anchorMs, nextAtMs, stored, ...rest];
+  return toRecord(Kind.TIMER_UPDATED, { ...fieldsOf(change), payload: stored });
 }
 
 function needsRestartError({ id, intent }: Registration, { error }: Progress, rejection: Rejection): KronError {

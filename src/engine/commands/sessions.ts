@@ -18,7 +18,14 @@ import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record
 import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/runs/run.ts";
 import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
-import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
+import {
+  type CallId,
+  CallStage,
+  onlyCall,
+  type RecordedCall,
+  recordedCallFields,
+  stageOf,
+} from "../../core/state/session-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
@@ -228,7 +235,6 @@ const stateErrorCodes: readonly KronErrorCode[] = [
 const maxValueLength = 1024 * 1024;
 
 const identity = (value: unknown): unknown => value;
-const stageOf = (call: RecordedCall | undefined): CallStage | undefined => call?.[1];
 
 function callRecord(id: CallId, count: number, stage: CallStage, value: unknown): CallRecorded {
   const json = JSON.stringify(value ?? null);
@@ -236,7 +242,8 @@ function callRecord(id: CallId, count: number, stage: CallStage, value: unknown)
   return [Kind.CALL_RECORDED, id.client, id.sequence, id.oldestPending, count, stage, stored];
 }
 
-function decode({ 2: json, 3: outcomes }: RecordedCall): Progress {
+function decode(call: RecordedCall): Progress {
+  const { value: json, outcomes } = recordedCallFields(call);
   if (json === "") throw notRetainedError();
   return { value: JSON.parse(json), outcomes };
 }

@@ -4,6 +4,7 @@
  */
 
 import { canReopen } from "../../core/apply/runs/trigger-run.ts";
+import { fieldsOf } from "../../core/model/record.ts";
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
@@ -86,7 +87,7 @@ export class EvictedDependents {
   }
 
   #restoreJob(job: EvictedTimer): Promise<boolean> | undefined {
-    const [, id] = job.record;
+    const { id } = fieldsOf(job.record);
     return this.#deps.finishedTimers.restore(id, job);
   }
 }

@@ -5,7 +5,7 @@
 
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import { dependentFields } from "../../core/model/timers/dependent.ts";
+import { dependencyFields, dependentFields } from "../../core/model/timers/dependent.ts";
 import { floatColumn } from "../../core/state/column.ts";
 import { hashOfId, RowIndex } from "./row-index.ts";
 
@@ -48,7 +48,7 @@ export class FailedDependentIndex {
     if (phase !== "failed") return;
 
     const dependentHash = hashOfId(row.timerId);
-    for (const [id, status] of dependencies) {
+    for (const { id, status } of dependencies.map(dependencyFields)) {
       if (status !== Status.COMPLETED) this.#dependentHash.set(this.#rows.add(hashOfId(id), row.seq), dependentHash);
     }
   }

@@ -1,5 +1,5 @@
 import type { LedgerEntry } from "../../core/model/runs/ledger.ts";
-import { isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { errorFields, isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 
 /** A step's failure, of which the handler has been given a copy. */
@@ -50,7 +50,7 @@ export class ErrorSources {
 
   #quotedStep(error: unknown): string | undefined {
     // A logged message includes those of its causes.
-    const [, message] = toLoggedError(error);
+    const { message } = errorFields(toLoggedError(error));
     const isQuoted = (source: unknown) => isError(source) && source.message !== "" && message.includes(source.message);
     return [...this.#steps].findLast(([source]) => ignoreErrors(() => isQuoted(source)))?.[1];
   }

@@ -139,7 +139,10 @@ export function besideRoundError(): KronError {
  */
 export class LateFailure extends Error {
   constructor(name: string, cause: unknown) {
-    super(`The step ${quote(name)} failed after its handler had returned: ${toLoggedError(cause)[1]}`, { cause });
+    super(
+      `The step ${quote(name)} failed after its handler had returned: ${errorFields(toLoggedError(cause)).message}`,
+      { cause },
+    );
   }
 }
 

@@ -5,7 +5,7 @@
 
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
-import { toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { errorFields, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { IdleTimeout, resolvesWithin } from "../../system/waiting.ts";
@@ -184,7 +184,10 @@ export class ThreadLease {
     this.#drain();
 
     if (termination === undefined && this.#submission?.state === "loading") {
-      const crash = loadFailure(this.#submission.execution, `crashed its thread: ${toLoggedError(error)[1]}`);
+      const crash = loadFailure(
+        this.#submission.execution,
+        `crashed its thread: ${errorFields(toLoggedError(error)).message}`,
+      );
       this.#termination = Promise.resolve(crash);
     }
 
@@ -251,7 +254,7 @@ export class ThreadLease {
 }
 
 export function threadLost(error: unknown): ExecutionResult {
-  const [, reason, , code] = toLoggedError(error);
+  const { message: reason, code } = errorFields(toLoggedError(error));
   const message =
     code === "ERR_WORKER_OUT_OF_MEMORY"
       ? `The thread ran out of memory: ${code} (Raise maxHeap, or reduce the module's memory use)`

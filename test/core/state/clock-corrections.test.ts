@@ -5,7 +5,12 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("clock corrections");
 
-const correctionOf = (record: number, stepMs = clockToleranceMs): ClockCorrection => [0, 1, 1 + stepMs, record];
+const correctionOf = (record: number, stepMs = clockToleranceMs): ClockCorrection => ({
+  sinceMs: 0,
+  fromMs: 1,
+  toMs: 1 + stepMs,
+  record,
+});
 
 test("a full list drops its oldest small correction, or else its oldest", () => {
   const large = Array.from({ length: 63 }, (_, record) => correctionOf(record));

@@ -31,9 +31,9 @@ test("each start records when the previous runtime stopped or last wrote, and su
     [7, [Kind.RUNTIME_STOPPED]],
   ]);
   assert.equal(state.restarts.all, [
-    ["after-stop", "a", 1, 0, ""],
-    ["after-stop", "b", 4, 2, "shop@web-1:7"],
-    ["after-crash", "c", 6, 5, ""],
+    { kind: "after-stop", id: "a", atMs: 1, lastMs: 0, process: "" },
+    { kind: "after-stop", id: "b", atMs: 4, lastMs: 2, process: "shop@web-1:7" },
+    { kind: "after-crash", id: "c", atMs: 6, lastMs: 5, process: "" },
   ]);
   const restored = createState();
   restoreAuxiliaryState(
@@ -53,14 +53,14 @@ test("an app that reattaches counts as a single start", () => {
     [4, attach],
     [5, [Kind.WORKER_REGISTERED, "worker", [], 1_000]],
   ]);
-  assert.equal(restarts.all, [["application", `${appIdPrefix}web`, 1, 0, ""]]);
+  assert.equal(restarts.all, [{ kind: "application", id: `${appIdPrefix}web`, atMs: 1, lastMs: 0, process: "" }]);
   const named = stateAfter([[1, [Kind.WORKER_REGISTERED, `${appIdPrefix}web`, [], 1_000, [], "shop@web-1:7"]]]);
-  assert.is(named.restarts.all[0]?.[4], "shop@web-1:7");
+  assert.is(named.restarts.all[0]?.process, "shop@web-1:7");
 });
 
 test("retains the latest 100 starts", () => {
   const { restarts } = stateAfter(Array.from({ length: 101 }, (_, n) => [n + 1, [Kind.RUNTIME_STARTED, `r${n}`]]));
-  assert.equal([restarts.all.length, restarts.all[0]?.[1]], [100, "r1"]);
+  assert.equal([restarts.all.length, restarts.all[0]?.id], [100, "r1"]);
 });
 
 test.run();

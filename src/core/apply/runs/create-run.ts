@@ -1,6 +1,7 @@
 /** The part of `apply` that creates runs, and turns due times into them. */
 
 import { type RunDue, RunStart } from "../../model/record.ts";
+import { runDueFields } from "../../model/record-readers.ts";
 import { Status } from "../../model/runs/outcome.ts";
 import type { Run } from "../../model/runs/run.ts";
 import { isOneShot } from "../../plan/recurrence.ts";
@@ -21,7 +22,7 @@ import { adjustRunningCount, countRuns } from "./finish-run.ts";
 import { checkCanStart, leaseToWorker, recordStart, wrongTargetKind } from "./start-attempt.ts";
 
 export function createDueRun(state: State, atMs: number, record: RunDue, applied: Applied): Run | Rejection {
-  const { 1: timer, 2: scheduledAtMs, 3: nextAtMs, 4: missedCount, 5: start, 6: worker = 0, 7: waitedFor = 0 } = record;
+  const { timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0, waitedFor = 0 } = runDueFields(record);
   const { timers } = state;
 
   const timerIndex = resolveTimer(state, timer, applied);

@@ -10,6 +10,7 @@ import {
   type RunSnoozed,
   type RunSucceeded,
 } from "../../model/record.ts";
+import { runSucceededFields } from "../../model/record-readers.ts";
 import { summarizeCalls } from "../../model/runs/children.ts";
 import { Failures } from "../../model/runs/failures.ts";
 import type { HistoryDetail } from "../../model/runs/history.ts";
@@ -30,7 +31,7 @@ import { absorbCoalescedRun, inheritWait } from "../timers/apply-job.ts";
 import { endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
 export function succeedAttempt(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Rejection {
-  const { 1: id, 2: token, 3: durationUs, 4: nextAtMs, 5: result, 6: resultOmittedReason } = record;
+  const { run: id, token, durationUs, nextAtMs, result, resultOmittedReason } = runSucceededFields(record);
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
 

@@ -2,6 +2,7 @@
 
 import { assert } from "../../../primitives/assert.ts";
 import type { RunStarted } from "../../model/record.ts";
+import { runStartedFields } from "../../model/record-readers.ts";
 import type { Run } from "../../model/runs/run.ts";
 import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
 import { jitterOf } from "../../plan/recurrence.ts";
@@ -12,7 +13,7 @@ import { adjustRunningCount, catchesUpAfter } from "./finish-run.ts";
 import { forgetFormerTask, hasForeignProgress } from "./former-task.ts";
 
 export function startRun(state: State, atMs: number, record: RunStarted): Run | Rejection {
-  const { 1: id, 2: attempt, 3: prefetched, 4: waitedFor } = record;
+  const { run: id, attempt, prefetched, waitedFor } = runStartedFields(record);
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   if (state.definitionOf(run.timerIndex).target.kind === "task") return wrongTargetKind();

@@ -14,14 +14,18 @@ import { splitScopedId } from "../../model/ids.ts";
 import { fieldsOf, Kind, type LogRecord, type TimerBlocked } from "../../model/record.ts";
 import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../model/runs/outcome.ts";
-import type { StoredDependent } from "../../model/timers/dependent.ts";
+import {
+  dependencyFields,
+  dependentFields,
+  encodeDependency,
+  type StoredDependent,
+} from "../../model/timers/dependent.ts";
 import { type DependencyCondition, maxDependencies, maxDependencyIdBytes } from "../../options/depends-on.ts";
 import type { State } from "../../state/state.ts";
 import {
   type Dependency,
   type Dependent,
   meetsCondition,
-  toStored,
   uniteDependencies,
 } from "../../state/timers/dependency-table.ts";
 import { type Applied, type Rejection, rejected, type TimerChange, type TimerOutcome } from "../applied.ts";
@@ -203,8 +207,8 @@ export function applyBlock(
   state.changes.touch(timerIndex);
   const wasBlocked = dependencies.isBlocked(timerIndex);
   const on = conditionOf(record);
-  const requested = ids.map((other) => toStored(requestedDependency(state, other)));
-  const current = uniteDependencies(pendingDependencies(state, id, on).map(toStored), requested);
+  const requested = ids.map((other) => encodeDependency(requestedDependency(state, other)));
+  const current = uniteDependencies(pendingDependencies(state, id, on).map(encodeDependency), requested);
   const dependent = dependencies.set(timerIndex, ["blocked", on, 0, current]);
 
   if (wasBlocked) releaseIfReady({ state, atMs, timerIndex, applied }, dependent);
@@ -215,16 +219,17 @@ export function applyBlock(
 }
 
 /** Gives a restored job the dependencies from its last history row. */
-export function restoreDependent(state: State, timerIndex: number, [phase, on, dueMs, stored]: StoredDependent): void {
+export function restoreDependent(state: State, timerIndex: number, restored: StoredDependent): void {
+  const { phase, on, dueMs, dependencies: stored } = dependentFields(restored);
   if (phase === "released" || phase === "rejected") {
     state.dependencies.set(timerIndex, [phase === "released" ? "finished" : phase, on, 0, stored]);
     return;
   }
 
-  const current = stored.map(([id, status, row]) =>
-    status === Status.COMPLETED ? { id, status, row } : currentDependency(state, id),
-  );
-  const dependent = state.dependencies.set(timerIndex, ["withdrawn", on, 0, current.map(toStored)]);
+  const current = stored
+    .map(dependencyFields)
+    .map(({ id, status, row }) => (status === Status.COMPLETED ? { id, status, row } : currentDependency(state, id)));
+  const dependent = state.dependencies.set(timerIndex, ["withdrawn", on, 0, current.map(encodeDependency)]);
 
   // While it was evicted, nothing kept a reused ID from closing a cycle through it.
   const isStillFailed = phase === "failed" && state.timers.status.get(timerIndex) === Status.DEAD;

@@ -16,7 +16,6 @@ import { decodeMetadata } from "../../model/runs/stored-metadata.ts";
 import { dependentFields, type StoredDependent } from "../../model/timers/dependent.ts";
 import type { ImportedRun, ImportedState } from "../../model/timers/imported-state.ts";
 import type { State } from "../../state/state.ts";
-import { toStored } from "../../state/timers/dependency-table.ts";
 import { exportedColumnsOf } from "../../state/timers/exported-columns.ts";
 import { setPauseHistory } from "../../state/timers/pause-history.ts";
 import { decodeValue, type EncodedValue } from "../../values/encoded-value.ts";
@@ -170,9 +169,9 @@ function restoreDependencies(change: TimerChange, stored: StoredDependent): void
   const { state, timerIndex } = change;
   const isBlocked = dependentFields(stored).phase === "blocked";
   const current = mapDependencies(stored, (dependency) => {
-    const [id, status, , earlierRun] = dependency;
+    const { id, status, earlierRun } = dependency;
     if (!isBlocked || isFinishedStatus(status)) return dependency;
-    return toStored(earlierRun === undefined ? currentDependency(state, id) : requestedDependency(state, id));
+    return earlierRun === undefined ? currentDependency(state, id) : requestedDependency(state, id);
   });
 
   releaseIfReady(change, state.dependencies.set(timerIndex, current));

@@ -16,7 +16,7 @@ import { noPayload } from "../../model/payload.ts";
 import type { CancelReason } from "../../model/record.ts";
 import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
 import { hasStarted, type Run } from "../../model/runs/run.ts";
-import { dependentFields } from "../../model/timers/dependent.ts";
+import { dependencyFields, dependentFields } from "../../model/timers/dependent.ts";
 import { hasRetryDelay } from "../../model/timers/retry.ts";
 import { hasOwnDelay } from "../../model/timers/timer-definition.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
@@ -161,8 +161,10 @@ export function absorbCoalescedRun({ timers, runs, dependencies }: State, run: R
   const own = run.metadata?.dependencies;
   const merged = dependencies.stored(timerIndex);
   if (own !== undefined && merged !== undefined) {
-    const [phase, on, dueMs, requested] = merged;
-    const met = dependentFields(own).dependencies.filter(([, status]) => meetsCondition(status, on));
+    const { phase, on, dueMs, dependencies: requested } = dependentFields(merged);
+    const met = dependentFields(own).dependencies.filter((dependency) =>
+      meetsCondition(dependencyFields(dependency).status, on),
+    );
     dependencies.set(timerIndex, [phase, on, dueMs, uniteDependencies(met, requested)]);
   }
   runs.update(run, { payload: null });

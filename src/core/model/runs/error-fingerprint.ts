@@ -9,7 +9,7 @@
 
 import { stableHash } from "../../../primitives/hash.ts";
 import { truncateWithEllipsis } from "../../../text/prose.ts";
-import type { LoggedError } from "./logged-error.ts";
+import { errorFields, type LoggedError } from "./logged-error.ts";
 
 /**
  * How much of a pattern counts, for both a message and its cause. The end of a longer one depends on where it was
@@ -18,7 +18,8 @@ import type { LoggedError } from "./logged-error.ts";
 const maxComparedChars = 500;
 
 /** Returns 12 hex digits, which are equal for errors that differ only in values such as IDs, numbers, and addresses. */
-export function fingerprintOf([name, message, , code]: LoggedError): string {
+export function fingerprintOf(error: LoggedError): string {
+  const { name, message, code } = errorFields(error);
   // Ignoring punctuation makes a list of IDs match one of any length.
   const words = splitCause(message).map((part) =>
     maskValues(part)

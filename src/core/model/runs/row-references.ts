@@ -4,7 +4,13 @@
  */
 
 import type { EncodedValue } from "../../values/encoded-value.ts";
-import { dependentFields, type StoredDependency, type StoredDependent } from "../timers/dependent.ts";
+import {
+  type DependencyFields,
+  dependencyFields,
+  dependentFields,
+  encodeDependency,
+  type StoredDependent,
+} from "../timers/dependent.ts";
 import {
   type Children,
   childrenOf,
@@ -55,12 +61,7 @@ export function withRows<Referrer extends RowReferrer>(
     ...(ledger && { ledger: mapCalls(ledger, renumber) }),
     ...(children && { children: encodeLiveChildren(renumber(decodeLiveChildren(children))) }),
     ...(dependencies && {
-      dependencies: mapDependencies(dependencies, ([id, status, row, ...rest]) => [
-        id,
-        status,
-        rowOf(row, id),
-        ...rest,
-      ]),
+      dependencies: mapDependencies(dependencies, (each) => ({ ...each, row: rowOf(each.row, each.id) })),
     }),
   };
 }
@@ -77,8 +78,8 @@ export function mapCalls(ledger: EncodedValue, map: (children: Children) => Chil
 
 export function mapDependencies(
   dependent: StoredDependent,
-  map: (dependency: StoredDependency) => StoredDependency,
+  map: (dependency: DependencyFields) => DependencyFields,
 ): StoredDependent {
   const { phase, on, dueMs, dependencies } = dependentFields(dependent);
-  return [phase, on, dueMs, dependencies.map(map)];
+  return [phase, on, dueMs, dependencies.map((stored) => encodeDependency(map(dependencyFields(stored))))];
 }
