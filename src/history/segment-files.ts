@@ -20,7 +20,7 @@ import { codeOf, ignoreErrors } from "../primitives/errors.ts";
 import { readError } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import type { Archive, ScannedBlock } from "./archive.ts";
+import type { Archive, ScannedBlock, ThinnedBlock } from "./archive.ts";
 import { type Block, termsOf } from "./block.ts";
 import {
   historyPath,
@@ -32,13 +32,15 @@ import {
   readHistoryFile,
   segmentName,
 } from "./history-files.ts";
-import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
+import { buildIndex, maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
 import {
   type BlockFilter,
   type Header,
   hasOnlySuccesses,
+  isThinned,
   mayMatch,
   mergeSummaries,
+  readHeader,
   type Series,
   type Summary,
 } from "./summary.ts";
@@ -131,10 +133,23 @@ export class SegmentFiles implements Archive {
 
     for (const { header, at } of blocks?.reverse() ?? []) {
       const bytes = this.#read(path, (reader) => reader.read(at, header.bytes));
-      if (bytes !== undefined) yield { firstSeq: header.firstSeq, minMs: header.minMs, bytes };
+      if (bytes === undefined) continue;
+
+      // The file may have been thinned since we chose its blocks, here or by the lock holder.
+      const trailer = readHeader(bytes)?.checksum === header.checksum ? undefined : this.#newTrailerOf(path, summary);
+      if (trailer !== undefined) {
+        const below = Math.min(filter.below, header.lastSeq + 1);
+        return yield* this.#findIn({ path, summary: trailer, index: trailer }, { ...filter, below });
+      }
+      yield { firstSeq: header.firstSeq, minMs: header.minMs, bytes };
     }
 
     yield { firstSeq: summary.firstSeq, minMs: summary.minMs };
+  }
+
+  #newTrailerOf(path: string, { rows }: Summary): Header | undefined {
+    const trailer = this.#read(path, (reader) => reader.trailer());
+    return trailer !== undefined && isThinned(trailer) && trailer.rows !== rows ? trailer : undefined;
   }
 
   async append(block: Block): Promise<void> {
@@ -203,6 +218,33 @@ export class SegmentFiles implements Archive {
     this.#release(segment);
     removeIfExists(this.#deps.disk, segment.path);
     this.#segments = this.#segments.filter((candidate) => candidate !== segment);
+  }
+
+  /** The file keeps its name, so one rename replaces it, and a node that's fetching it gets either version. */
+  thin(summary: Summary, blocks: readonly ThinnedBlock[]): void {
+    const segment = this.#segments.find((candidate) => candidate.summary === summary);
+    if (segment?.index === undefined) return;
+
+    const stored: StoredBlock[] = [];
+    let at = 0;
+    for (const { block } of blocks) {
+      stored.push({ header: block.header, at });
+      at += block.bytes.length;
+    }
+    const terms = blocks.map(({ block }) => termsOf(block.bytes, block.header));
+    const merged = stored.map(({ header }): Summary => header).reduce(mergeSummaries);
+    const { index, trailer } = buildIndex(stored, terms, merged);
+
+    try {
+      replaceFile(this.#deps.disk, segment.path, Buffer.concat([...blocks.map(({ block }) => block.bytes), index]));
+    } finally {
+      // An error can come after the rename.
+      if (this.#read(segment.path, (reader) => reader.trailer())?.checksum === trailer.checksum) {
+        this.#release(segment);
+        segment.summary = trailer;
+        segment.index = trailer;
+      }
+    }
   }
 
   readPruneRecordJson(): string | undefined {
@@ -323,6 +365,7 @@ export class SegmentFiles implements Archive {
     const keptMs = retentionMsOf(hasOnlySuccesses(summary), undefined, ageMs);
     return (
       blocks.length < maxBlocksPerSegment &&
+      isThinned(summary) === isThinned(next) &&
       summary.bytes + next.bytes <= Math.min(maxBytes, bytes * sizeFraction) &&
       next.maxMs - summary.minMs <= Math.min(keptMs, defaultRetention.ageMs) * ageFraction &&
       blocks.reduce((sum, { header }) => sum + header.count, next.count) <= maxTerms
@@ -352,7 +395,8 @@ export class SegmentFiles implements Archive {
     const file = this.#openForWrite(segment, at);
 
     const reader = new SegmentReader(disk, file, rethrow);
-    const { index, trailer } = reader.seal(blocks, { ...segment.summary, bytes: at });
+    const terms = blocks.map((block) => reader.termsOf(block));
+    const { index, trailer } = buildIndex(blocks, terms, { ...segment.summary, bytes: at });
     writeFully(disk, file, index, at);
     // An earlier failed write may have left extra bytes.
     disk.truncate(file, trailer.bytes);

@@ -174,39 +174,42 @@ export class SegmentReader {
     }
     return numbers;
   }
+}
 
-  /** Builds the index and trailer that seal a segment. Write them at offset `summary.bytes`. */
-  seal(blocks: readonly StoredBlock[], summary: Summary): { readonly index: Buffer; readonly trailer: Header } {
-    const terms = blocks.map((block) => this.termsOf(block));
-    const termCount = terms.reduce((sum, { length }) => sum + length, 0);
-    const count = Math.ceil((termCount + 1) / entriesPerBucket);
+/** Builds the index and trailer that seal a segment, given each block's terms. Write them at offset `summary.bytes`. */
+export function buildIndex(
+  blocks: readonly StoredBlock[],
+  terms: readonly Int32Array[],
+  summary: Summary,
+): { readonly index: Buffer; readonly trailer: Header } {
+  const termCount = terms.reduce((sum, { length }) => sum + length, 0);
+  const count = Math.ceil((termCount + 1) / entriesPerBucket);
 
-    const bucketsAt = 4 * termCount;
-    const tableAt = bucketsAt + count * bucketBytes;
-    const trailerAt = tableAt + blocks.length * tableRowBytes;
-    const index = Buffer.alloc(trailerAt + headerBytes);
+  const bucketsAt = 4 * termCount;
+  const tableAt = bucketsAt + count * bucketBytes;
+  const trailerAt = tableAt + blocks.length * tableRowBytes;
+  const index = Buffer.alloc(trailerAt + headerBytes);
 
-    const ends = writeEntries(terms, count, new DataView(index.buffer, index.byteOffset, bucketsAt));
-    for (const [bucket, end] of ends.entries()) {
-      const from = ends[bucket - 1] ?? 0;
-      const at = bucketsAt + bucket * bucketBytes;
-      index.writeUInt32LE(summary.bytes + from, at);
-      index.writeUInt32LE(end - from, at + 4);
-      index.writeInt32LE(checksumOf(index.subarray(from, end)), at + 8);
-    }
-
-    for (const [number, { header, at }] of blocks.entries()) {
-      writeHeader(header, index, tableAt + number * tableRowBytes);
-      index.writeUInt32LE(at, tableAt + number * tableRowBytes + headerBytes);
-    }
-
-    const checksum = crc32(index, tableAt, trailerAt);
-    const offset = summary.bytes + tableAt;
-    const bytes = summary.bytes + index.length;
-    const trailer: Header = { ...summary, kind: "segment", checksum, count, offset, bytes };
-    writeHeader(trailer, index, trailerAt);
-    return { index, trailer };
+  const ends = writeEntries(terms, count, new DataView(index.buffer, index.byteOffset, bucketsAt));
+  for (const [bucket, end] of ends.entries()) {
+    const from = ends[bucket - 1] ?? 0;
+    const at = bucketsAt + bucket * bucketBytes;
+    index.writeUInt32LE(summary.bytes + from, at);
+    index.writeUInt32LE(end - from, at + 4);
+    index.writeInt32LE(checksumOf(index.subarray(from, end)), at + 8);
   }
+
+  for (const [number, { header, at }] of blocks.entries()) {
+    writeHeader(header, index, tableAt + number * tableRowBytes);
+    index.writeUInt32LE(at, tableAt + number * tableRowBytes + headerBytes);
+  }
+
+  const checksum = crc32(index, tableAt, trailerAt);
+  const offset = summary.bytes + tableAt;
+  const bytes = summary.bytes + index.length;
+  const trailer: Header = { ...summary, kind: "segment", checksum, count, offset, bytes };
+  writeHeader(trailer, index, trailerAt);
+  return { index, trailer };
 }
 
 function bucketOf(term: number, count: number): number {

@@ -20,7 +20,7 @@ export type Series = (typeof seriesNames)[number];
 export interface Summary {
   readonly series: Series;
   readonly rows: number;
-  /** A bit for each outcome code that's present, plus `overlapBit` and `newerTermsBit`. */
+  /** A bit for each outcome code that's present, plus `overlapBit`, `newerTermsBit`, and `thinnedBit`. */
   readonly outcomes: number;
   readonly firstSeq: number;
   readonly lastSeq: number;
@@ -42,7 +42,13 @@ export interface Summary {
 export const overlapBit = 1 << 8;
 /** Set in a block's `outcomes` if it has terms for groups and errors, which blocks from before format 8 lack. */
 export const newerTermsBit = 1 << 9;
+/** Set in a block's `outcomes` if pruning has only left its inputs. See `thinning.ts`. */
+export const thinnedBit = 1 << 10;
 const allOutcomes = 0xff;
+
+export function isThinned({ outcomes }: Summary): boolean {
+  return (outcomes & thinnedBit) !== 0;
+}
 
 /** Whether every row with this summary is a success. */
 export function hasOnlySuccesses({ outcomes }: Summary): boolean {

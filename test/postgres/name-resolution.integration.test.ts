@@ -116,7 +116,7 @@ async function runWorkload(server: PostgresServer, url: string): Promise<void> {
     // No leader has epoch 0, so these change nothing.
     const history = new HistoryTable(table, 0);
     await history.writePruneRecordJson("{}");
-    for (const segment of await history.segments()) await history.drop(segment);
+    for (const segment of await history.segments()) await history.drop(segment, 0);
   } finally {
     await Promise.all([producer.shutdown(), follower.shutdown(), leader.shutdown(), database.close()]);
   }

@@ -10,7 +10,7 @@
  * starts.
  */
 
-import type { Archive, ScannedBlock } from "../../history/archive.ts";
+import type { Archive, ScannedBlock, ThinnedBlock } from "../../history/archive.ts";
 import { type Block, termsOf } from "../../history/block.ts";
 import {
   type BlockFilter,
@@ -19,6 +19,7 @@ import {
   type Series,
   type Summary,
   seriesNames,
+  thinnedBit,
 } from "../../history/summary.ts";
 import type { PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -31,11 +32,13 @@ const firstPageBlocks = 2;
 const maxPageBlocks = 64;
 /** Searches share the pool with the log's writes, so a long queue of them would cost the leader its lease. */
 const maxConcurrentSearches = 4;
-/** Each series is divided into this many groups of blocks, which are pruned one at a time. */
+/** A series' whole blocks are divided into this many groups, which are pruned one at a time. So are its thinned ones. */
 const pruneGroupCount = 32;
 /** These parameters give a false positive rate of about 1 in 800. */
 const bitsPerTerm = 14;
 const probes = [0, 1, 2, 3, 4, 5, 6, 7];
+const columnsSql =
+  "series, first_seq, last_seq, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block";
 
 /** The history blocks, as the leader reads and writes them. */
 export class HistoryTable implements Archive {
@@ -78,22 +81,18 @@ export class HistoryTable implements Archive {
 
   /** Rejects with `KRON_NOT_LEADER` if the block is refused, so that the caller keeps its rows readable in memory. */
   async append(block: Block): Promise<void> {
-    const { header, bytes } = block;
     const { schema, confirmedSeq } = this.#table;
-    const { series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
+    const { series, lastSeq } = block.header;
     const hasHistory = this.#table.hasHistorySql(this.#epoch);
     // After a database failover, the new primary may be missing the entries that these rows came from, or an earlier
     // block. No replay would fill a gap before this one.
-    const text = `insert into "${schema}".history
-        (series, first_seq, last_seq, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
+    const text = `insert into "${schema}".history (${columnsSql})
       select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
       where ${this.#isLeaderSql} and not exists (select ${this.#fromSql} where series = $1 and last_seq >= $3)
         and (select last from "${schema}".log order by position desc limit 1) >= $13 and ${hasHistory}
       on conflict do nothing`;
 
-    const terms = bloomFilterOf(termsOf(bytes, header));
-    const summary = [series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
-    const { rowCount } = await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
+    const { rowCount } = await this.#query(text, [...columnsOf(block), confirmedSeq]);
 
     const storedSql = `select last_seq ${this.#fromSql} where series = $1 and last_seq >= $2 limit 1`;
     const isStored = rowCount === 1 || (await this.#query(storedSql, [series, lastSeq])).rows.length > 0;
@@ -110,6 +109,7 @@ export class HistoryTable implements Archive {
   }
 
   async segments(): Promise<readonly Summary[]> {
+    // A group is a range of rows, so it ends wherever whole and thinned blocks meet. That's where `stretch` changes.
     const text = `select series, pg_catalog.sum(rows) as rows, pg_catalog.bit_or(outcomes) as outcomes,
         pg_catalog.min(first_seq) as "firstSeq", pg_catalog.max(last_seq) as "lastSeq",
         pg_catalog.min(min_ms) as "minMs", pg_catalog.max(max_ms) as "maxMs",
@@ -117,9 +117,11 @@ export class HistoryTable implements Archive {
         pg_catalog.max(age_ms) as "ageMs", pg_catalog.sum(bytes) as bytes
       from (select series, rows, first_seq, last_seq, min_ms, max_ms, min_run, max_run, age_ms, pg_catalog.length(block) as bytes,
         outcomes | case when first_seq <= pg_catalog.lag(last_seq) over ordered then ${overlapBit} else 0 end as outcomes,
-        pg_catalog.ntile(${pruneGroupCount}) over ordered as part
-        ${this.#fromSql} window ordered as (partition by series order by last_seq)) blocks
-      group by series, part order by series, part`;
+        pg_catalog.ntile(${pruneGroupCount}) over alike as part, outcomes & ${thinnedBit} as kind,
+        pg_catalog.row_number() over ordered - pg_catalog.row_number() over alike as stretch
+        ${this.#fromSql} window ordered as (partition by series order by last_seq),
+          alike as (partition by series, outcomes & ${thinnedBit} order by last_seq)) blocks
+      group by series, kind, stretch, part order by series, "lastSeq"`;
 
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
       const fields = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
@@ -127,10 +129,24 @@ export class HistoryTable implements Archive {
     });
   }
 
-  async drop({ series, firstSeq, lastSeq }: Summary): Promise<void> {
+  async drop({ series, firstSeq, lastSeq }: Summary, above: number): Promise<void> {
     this.#table.forgetHistory(this.#epoch, series, lastSeq);
-    const text = `delete ${this.#fromSql} where series = $1 and first_seq >= $2 and last_seq <= $3 and ${this.#isLeaderSql}`;
-    await this.#query(text, [series, firstSeq, lastSeq]);
+    const text = `delete ${this.#fromSql} where series = $1 and first_seq >= $2 and last_seq <= $3 and last_seq > $4
+      and ${this.#isLeaderSql}`;
+    await this.#query(text, [series, firstSeq, lastSeq, above]);
+  }
+
+  /** Each statement leaves the inputs readable, and a later pruning takes whatever an interruption has left. */
+  async thin({ series, firstSeq, lastSeq }: Summary, blocks: readonly ThinnedBlock[], above: number): Promise<void> {
+    const update = `update "${this.#table.schema}".history set (${columnsSql}) = ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+      where series = $1 and last_seq = $13 and ${this.#isLeaderSql}`;
+    for (const { block, formerLastSeq } of blocks) await this.#query(update, [...columnsOf(block), formerLastSeq]);
+
+    // A database failover may have lost an update, so its original is spared too.
+    const kept = blocks.flatMap(({ block, formerLastSeq }) => [block.header.lastSeq, formerLastSeq]);
+    const text = `delete ${this.#fromSql} where series = $1 and last_seq > $2 and last_seq <= $3
+      and last_seq <> all ($4::bigint[]) and ${this.#isLeaderSql}`;
+    await this.#query(text, [series, Math.max(above, firstSeq - 1), lastSeq, `{${kept.join()}}`]);
   }
 
   async readPruneRecordJson(): Promise<string | undefined> {
@@ -184,6 +200,13 @@ export async function readLastSeqs(table: LogTable): Promise<ReadonlyMap<Series,
   );
   const [row] = (await table.database.query(`select ${subqueries.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
+}
+
+/** Returns the values for `columnsSql`. */
+function columnsOf({ header, bytes }: Block): unknown[] {
+  const { series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
+  const terms = bloomFilterOf(termsOf(bytes, header));
+  return [series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs, terms, bytes];
 }
 
 function bloomFilterOf(terms: Int32Array): Buffer {

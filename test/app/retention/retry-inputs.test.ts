@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { readdirSync, statSync } from "node:fs";
+import { cpSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { openOffline } from "../../../src/admin/offline.ts";
+import { inspectHistory } from "../../../src/history/archive.ts";
 import { RetryInputs } from "../../../src/history/retry-inputs.ts";
 import type { Summary } from "../../../src/history/summary.ts";
 import { type Kron, NonRetriableError, type RunContext } from "../../../src/index.ts";
-import { noop } from "../../support/runtimes.ts";
+import { readAll } from "../../history/history-lab.ts";
+import { freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { FullHistory, historyBytes } from "./full-history.ts";
 
@@ -26,6 +28,13 @@ function createApp(padding = new Uint8Array()) {
     kron.task("count", ({ payload: { value } }: RunContext<{ value: number }>) => counted.push(value) && value);
     kron.task("dependent", async ({ dependencies }) => add(await dependencies()));
     kron.task("parent", async ({ invokeMany }) => add(await invokeMany("parts", "count", parts)));
+    kron.task("waiter", async ({ invokeMany }) => {
+      const outcomes = await invokeMany("parts", "count", [
+        { payload: { value: 10 }, after: "1m", tags: ["late"] },
+        ...parts.slice(1),
+      ]);
+      return add(outcomes);
+    });
     kron.task("grandparent", ({ invoke }) => invoke("parent", "parent"));
   });
 
@@ -34,6 +43,12 @@ function createApp(padding = new Uint8Array()) {
     if (task === "timer") {
       await kron.schedule(id, { task: "parent", every: "365d" });
       return (await kron.timers.trigger(id)).id;
+    }
+    if (task === "waiter") {
+      await kron.enqueue(task, null, { id });
+      await app.clock.advance("1s");
+      await kron.jobs.cancelMany({ tags: ["late"] });
+      return id;
     }
     if (task === "parent" || task === "grandparent") return (await kron.enqueue(task, null, { id })).id;
 
@@ -48,6 +63,18 @@ function createApp(padding = new Uint8Array()) {
 function storedBytesOf({ dataDir }: FullHistory): number {
   const directory = join(dataDir, "history");
   return readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
+}
+
+function openStored(app: FullHistory) {
+  return openOffline({ dataDir: app.dataDir, progress: { begin: noop, add: noop }, nowMs: () => app.clock.nowMs() });
+}
+
+async function countStoredRows(app: FullHistory, task: string): Promise<number> {
+  await app.kron.shutdown();
+  const { history, close } = await openStored(app);
+  const rows = await readAll(history, { task }).finally(close);
+  await app.restart();
+  return rows.length;
 }
 
 for (const evicts of [false, true]) {
@@ -67,6 +94,38 @@ for (const evicts of [false, true]) {
         await app.settle();
         const job = await app.kron.jobs.get(id);
         assert.deepEqual([job?.state, job?.result, counted], ["completed", 30, [10, 20]]);
+      });
+    });
+  }
+
+  for (const task of ["dependent", "parent", "waiter"]) {
+    test.slow(`don't keep the jobs around them, so every dead ${task} that's ${where} can be retried`, () => {
+      const { app, counted, status, enqueue } = createApp();
+      return app.run(evicts, async () => {
+        const ids = Array.from({ length: 14 }, (_, at) => `total:${at}`);
+        for (const id of ids) {
+          if (evicts) await app.restart();
+          await enqueue(task, id);
+          // The inputs then share a block with a large result.
+          await app.clock.advance("1s");
+          await app.fill(1);
+        }
+        await app.restart();
+        await app.fill();
+        await app.settle("2m");
+        assert.ok(storedBytesOf(app) <= historyBytes);
+        assert.strictEqual(await app.kron.jobs.count({ task, state: "dead" }), ids.length);
+        assert.ok((await app.kron.jobs.count({ task: "filler" })) >= 5);
+
+        status.isBroken = false;
+        await app.kron.jobs.retryMany({ task });
+        await app.settle("2m");
+        const { items: retried } = await app.kron.jobs.list({ task });
+        assert.deepEqual([retried.map(({ result }) => result), counted.length], [ids.map(() => 30), 2 * ids.length]);
+        assert.deepEqual(
+          app.warnings.filter(({ kind }) => kind?.match(/^(history|dead-runs)-/)),
+          [],
+        );
       });
     });
   }
@@ -120,12 +179,59 @@ test.slow("are pruned once their job has been repaired", () => {
   return app.run(true, async () => {
     await enqueue("parent", "total");
     await app.fill();
-    assert.strictEqual(await app.kron.jobs.count({ task: "count" }), 2);
+    assert.strictEqual(await countStoredRows(app, "count"), 2);
 
     status.isBroken = false;
     await app.kron.jobs.retry("total");
     await app.fill();
-    assert.strictEqual(await app.kron.jobs.count({ task: "count" }), 0);
+    assert.strictEqual(await countStoredRows(app, "count"), 0);
+  });
+});
+
+test.slow("survive a crash between recording a thinning and making it, and no row is counted twice", () => {
+  const { app, status, enqueue } = createApp();
+  return app.run(true, async () => {
+    await enqueue("waiter", "total");
+    await app.fill(3);
+    const [directory, whole] = [join(app.dataDir, "history"), freshDirectory()];
+    cpSync(directory, whole, { recursive: true });
+
+    await app.fill();
+    await app.kron.shutdown();
+    cpSync(whole, directory, { recursive: true, filter: (path) => !/dropped|dead-/.test(path) });
+    await app.restart();
+    await app.fill();
+    assert.ok(storedBytesOf(app) <= historyBytes);
+
+    status.isBroken = false;
+    await app.kron.jobs.retry("total");
+    await app.settle("2m");
+    assert.strictEqual((await app.kron.jobs.get("total"))?.result, 30);
+
+    await app.kron.shutdown();
+    const { history, close } = await openStored(app);
+    assert.ok(history.archive !== undefined);
+    const { retained, dropped } = await inspectHistory(history.archive, history.count).finally(close);
+    assert.strictEqual(
+      [...retained, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
+      history.count,
+    );
+  });
+});
+
+test.slow("make room for a dead job's once the jobs that shared their file have been removed", () => {
+  const { app, enqueue } = createApp(randomBytes(historyBytes / 10));
+  return app.run(false, async () => {
+    const ids = Array.from({ length: 12 }, (_, at) => `total:${at}`);
+    for (const id of ids) {
+      await app.kron.enqueue("dependent", null, { id, dependsOn: [await app.kron.enqueue("count", { value: 1 })] });
+      await app.clock.advance("1s");
+      await enqueue("dependent", `large:${id}`);
+      await app.fill(8);
+      await app.kron.jobs.remove(`large:${id}`);
+    }
+    await app.settle("2m");
+    assert.strictEqual(await app.kron.jobs.count({ task: "dependent", state: "dead" }), ids.length);
   });
 });
 
@@ -140,11 +246,7 @@ test("are still found after the archive has regrouped its blocks, as PostgreSQL 
     await app.kron.shutdown();
 
     const nowMs = () => app.clock.nowMs();
-    const { state, history, close } = await openOffline({
-      dataDir: app.dataDir,
-      progress: { begin: noop, add: noop },
-      nowMs,
-    });
+    const { state, history, close } = await openStored(app);
     const inputs = new RetryInputs(state, history);
     const findHeld = async (...ranges: [number, number][]): Promise<number[]> => {
       const segments = ranges.map(([firstSeq, lastSeq]) => ({ series: "jobs", firstSeq, lastSeq }) as Summary);

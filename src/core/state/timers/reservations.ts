@@ -4,6 +4,7 @@
  */
 
 import { increment } from "../../../primitives/maps.ts";
+import { partitionPoint } from "../../../primitives/partition-point.ts";
 import { Status } from "../../model/runs/outcome.ts";
 import { minuteMs } from "../../time/units.ts";
 import { type ClockCorrection, correctedMs } from "../clock-corrections.ts";
@@ -20,7 +21,7 @@ export interface Reservation {
 
 /** The rows that one series of the history no longer has. */
 export interface PrunedSeries {
-  /** The first and last row of each range, in pairs. */
+  /** The first and last row of each range, in pairs, and in ascending order. */
   readonly ranges: readonly number[];
   /** When the newest of them finished. */
   readonly untilMs: number;
@@ -50,10 +51,8 @@ export function withCorrectedTimes({ jobs, dead }: PrunedRows, corrections: read
 }
 
 export function isInRanges(ranges: readonly number[], row: number): boolean {
-  for (let at = 0; at < ranges.length; at += 2) {
-    if ((ranges[at] as number) <= row && row <= (ranges[at + 1] as number)) return true;
-  }
-  return false;
+  const pair = partitionPoint(ranges.length >>> 1, (index) => (ranges[2 * index + 1] as number) < row);
+  return (ranges[2 * pair] ?? Number.POSITIVE_INFINITY) <= row;
 }
 
 /** Snapshots group reservations by their time, and `ReservationCounts` has an entry for each, so there mustn't be many. */

@@ -328,8 +328,8 @@ export class Tombstones {
       this.#completedThrough,
       this.#deadThrough,
       timersThrough,
-      ...(jobs?.ranges ?? []),
-      ...(dead?.ranges ?? []),
+      jobs?.ranges.at(-1) ?? 0,
+      dead?.ranges.at(-1) ?? 0,
     );
     const isDropped = (part: Entries, at: number): boolean => {
       if (part.isReservationAt(at))
