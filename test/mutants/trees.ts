@@ -162,7 +162,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: a parent is retried only to die again",
     file: planFile,
-    from: "!canRepairCall(state, progress, call)",
+    from: "!canRepairCall(stateOf, progress, call)",
     to: "false",
     killedBy: [unit, "die the same way"],
   },

@@ -34,5 +34,5 @@ function fateOf(state: State, id: string, outcome: number) {
   if (status === undefined) return "stuckCount";
   if (!isFinishedStatus(status)) return undefined;
   if (status === Status.COMPLETED) return "completedCount";
-  return retriedStatuses.includes(status) && canRepairChild(state, id, outcome) ? "retriedCount" : "stuckCount";
+  return retriedStatuses.includes(status) && canRepairChild(() => state, id, outcome) ? "retriedCount" : "stuckCount";
 }

@@ -55,6 +55,8 @@ export interface TimerRequest extends ParsedScheduleOptions {
 /** The state to plan against, and the time of the change. */
 export interface PlanContext {
   readonly state: State;
+  /** Finds the state that has a job's parent or child. That's `state`, except in a dry run on evicted jobs. */
+  readonly stateOf?: (id: string) => State;
   readonly recurrences: { readonly create: RecurrenceOf; of(state: State, timerIndex: number): Recurrence };
   readonly nowMs: number;
 }

@@ -168,18 +168,25 @@ export function parentRunOf({ timers, runs }: State, timerIndex: number): Run | 
   return runs.following(splitChildId(timers.ids.read(timerIndex)).prefix);
 }
 
-/** Whether a job is a child whose parent may have made up for its failure, as with a refund, or was cancelled. */
-export function isUnwantedChild(state: State, timerIndex: number): boolean {
-  const { timers, runs } = state;
-  const parentId = timers.children.parentIdOf(timerIndex);
-  if (parentId === undefined || parentRunOf(state, timerIndex) !== undefined) return false;
+/**
+ * Whether a job is a child whose parent may have made up for its failure, as with a refund, or was cancelled. For
+ * `stateOf`, see `PlanContext`.
+ */
+export function isUnwantedChild(state: State, timerIndex: number, stateOf = (_id: string) => state): boolean {
+  const parentId = state.timers.children.parentIdOf(timerIndex);
+  if (parentId === undefined) return false;
 
-  const parent = timers.indexOf(lookupId(timers.tenantOf(timerIndex), timerIdOfJob(parentId) ?? parentId) as string);
+  const parentTimerId = lookupId(state.timers.tenantOf(timerIndex), timerIdOfJob(parentId) ?? parentId) as string;
+  const parentState = stateOf(parentTimerId);
+  const { timers, runs } = parentState;
+  const { prefix } = splitChildId(state.timers.ids.read(timerIndex));
+  if (runs.following(prefix) !== undefined) return false;
+
+  const parent = timers.indexOf(parentTimerId);
   if (parent === undefined || timers.status.get(parent) === Status.CANCELLED) return true;
 
-  const { prefix } = splitChildId(timers.ids.read(timerIndex));
   // A dead parent may itself be a child whose failure has been made up for.
-  if (wouldReadOutcomes(timers.reopenLedgers.get(parent), prefix)) return isUnwantedChild(state, parent);
+  if (wouldReadOutcomes(timers.reopenLedgers.get(parent), prefix)) return isUnwantedChild(parentState, parent, stateOf);
   return !runs.ofTimer(parent).some((run) => wouldReadOutcomes(run.metadata?.ledger, prefix, run.id));
 }
 
