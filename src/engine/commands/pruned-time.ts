@@ -1,4 +1,6 @@
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import { definitionKey } from "../../core/model/timers/definition-codec.ts";
+import { withOwnHistory } from "../../core/model/timers/timer-definition.ts";
 import type { Reservation } from "../../core/state/timers/reservations.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 import { minuteMs } from "../../core/time/units.ts";
@@ -20,6 +22,18 @@ export function rejectPrunedTime(engine: Engine, registration: Registration): vo
 
   const message = `Job ${quote(splitScopedId(id).name)} may already have run at that time, and has since been pruned`;
   throw new KronError("KRON_ID_TAKEN", message, { hint: "To run it again, pass a later time, or remove it first" });
+}
+
+/** Only the job remembers when a throttle's window began, so it has to be kept for at least that long. */
+export function withThrottleAge({ taskDefaults, finishedTimers }: Engine, request: Registration): Registration {
+  const [, throttleMs = 0] = request.pacing ?? [];
+  if (throttleMs === 0) return request;
+
+  const { history } = taskDefaults.fill(request, tenantOf(request.id)).definition;
+  if (throttleMs <= finishedTimers.successAgeMsOf(history?.ageMs)) return request;
+
+  const definition = withOwnHistory(request.definition, { ...history, ageMs: throttleMs });
+  return { ...request, definition, key: definitionKey(definition) };
 }
 
 /** A throttle counts from the job's last run. If that has been pruned, it counts from the latest that it could have been. */

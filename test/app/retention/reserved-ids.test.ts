@@ -208,4 +208,29 @@ test("still holds back a throttled request, but only until its window ends", () 
   });
 });
 
+for (const [title, history, taskHistory, fillers, evicts] of [
+  ["history.age", { age: "7d" }, {}, 0, false],
+  ["its task's age, after an eviction", {}, { age: "7d" }, 0, true],
+  ["the default age, after its job has been pruned", {}, {}, 12, true],
+] as const) {
+  test.slow(`holds back a request for the whole of a throttle that's longer than ${title}`, () => {
+    const { shop, shipped } = createShop(history, taskHistory);
+    const request = () => shop.kron.enqueue("ship", "digest", { id: "digest", throttle: "45d" });
+    return shop.run(evicts, async () => {
+      await request();
+      await shop.settle();
+      await shop.fill(fillers);
+      await shop.settle("40d");
+      await shop.restart();
+      await shop.settle();
+
+      await request();
+      await shop.settle("4d");
+      assert.strictEqual(shipped.length, 1);
+      await shop.settle("42d");
+      assert.strictEqual(shipped.length, 2);
+    });
+  });
+}
+
 test.run();
