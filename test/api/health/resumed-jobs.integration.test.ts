@@ -1,6 +1,7 @@
 /** How the health checks judge jobs that wait or resume, and the jobs behind them. */
 
 import * as assert from "uvu/assert";
+import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { type RunContext, SnoozeError } from "../../../src/index.ts";
 import { sleep } from "../../../src/system/waiting.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -183,6 +184,25 @@ for (const options of [
     for (const issue of (await kron.health()).issues) assertHas(issue, { severity: "warning", cause: "behind-wait" });
   });
 }
+
+testLab("an ordered job isn't late while it's behind a paused task", async ({ kron, clock }) => {
+  const findWorkIssues = async () => (await kron.health()).issues.filter(({ check }) => check === "progress");
+  kron.queue("orders", { ordered: true });
+  const charge = kron.task("charge", { queue: "orders" }, noop);
+  const ship = kron.task("ship", { queue: "orders" }, noop);
+  await kron.queue("orders").pause({ task: "charge" });
+  for (const task of [charge, ship, ship]) await task.enqueue(null, { group: "acme" });
+  await clock.advance("2h");
+  assert.equal(
+    (await findWorkIssues()).filter(({ kind }) => kind === "stuck" || kind === "late"),
+    [],
+  );
+
+  await ship.stop();
+  await kron.queue("orders").resume({ task: "charge" });
+  await clock.advance("2h");
+  assertHas((await findWorkIssues())[0] as HealthIssue, { kind: "stuck", task: "ship" });
+});
 
 testLab("a timer is stuck if its job hangs after a wait", async ({ kron, clock, expect }) => {
   let count = 0;
