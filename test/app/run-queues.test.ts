@@ -1,10 +1,11 @@
 import { equal, is, match } from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { internalsOf } from "../../src/app/kron-internals.ts";
 import { parseRunQueues } from "../../src/core/options/run-queues.ts";
 import type { KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
-import { codeOf, createKron } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runQueues");
@@ -63,6 +64,24 @@ test("a task that's redefined into a queue that's left out stops running", async
   await clock.advance("10s");
   equal(started, []);
   await kron.shutdown();
+});
+
+test.slow("a new leader doesn't take a task that an app has stopped for one that it leaves out", async () => {
+  const dataDir = freshDirectory();
+  await using leader = createKron({ dataDir });
+  await using app = createKron({ dataDir, runQueues: ["-video"] });
+  const mail = app.task("mail", { concurrency: 2 }, noop);
+  for (const task of ["video", "report"]) app.task(task, noop);
+  await leader.start();
+  await app.start({ attach: true });
+  await mail.stop();
+
+  await leader.shutdown();
+  await using successor = createKron({ dataDir });
+  await successor.start();
+  await (await successor.enqueue("report")).result();
+  const { unservedQueues } = await internalsOf(successor).execute("process.list", {}, null);
+  equal(unservedQueues, ["video"]);
 });
 
 for (const mode of modes.filter((each) => skipReasonOf(each) === undefined && !each.endsWith("leader"))) {

@@ -3,7 +3,7 @@ import { queueKey } from "../../core/policy/queue.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 
-/** Returns the queues that a live process has tasks for, but that none runs, by `queueKey`. See `runQueues`. */
+/** Returns the queues that a live process leaves out, and that no other runs, by `queueKey`. See `runQueues`. */
 export function findUnservedQueues({
   queues,
 }: Engine): Map<string, { readonly tenant: Tenant; readonly queue: string }> {
@@ -15,10 +15,8 @@ export function findUnservedQueues({
   }
 
   const unserved = new Map<string, { readonly tenant: Tenant; readonly queue: string }>();
-  for (const { tenant, queues: declarations, stoppedTasks } of processes) {
-    for (const task of declarations.flatMap(([, tasks]) => tasks)) {
-      if (stoppedTasks?.has(task)) continue;
-
+  for (const { tenant, queues: declarations, leftOutQueues } of processes) {
+    for (const task of declarations.flatMap(([name, tasks]) => (leftOutQueues.has(name) ? tasks : []))) {
       const { name: queue } = queues.of(task, tenant);
       const isServed = handled.get(null)?.has(queue) || handled.get(tenant)?.has(queue);
       if (!isServed) unserved.set(queueKey(tenant, queue), { tenant, queue });
