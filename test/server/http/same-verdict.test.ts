@@ -2,7 +2,10 @@
 
 import assert from "node:assert/strict";
 import { Ajv } from "ajv";
-import { routes } from "../../../src/contract/routes.ts";
+import { batchRequest } from "../../../src/contract/batch.ts";
+import { operations } from "../../../src/contract/operations.ts";
+import { querySchema, routes } from "../../../src/contract/routes.ts";
+import type { Constraints } from "../../../src/contract/schemas/find-violation.ts";
 import { jsonSchemaOf, toSnakeCase } from "../../../src/contract/schemas/json-codec.ts";
 import { IpcClient } from "../../../src/ipc/client.ts";
 import { createBodyCheck } from "../../../src/server/http/validator.ts";
@@ -87,6 +90,40 @@ test("a client that validates bodies against the OpenAPI document agrees with th
     });
     fc.assert(agrees, { numRuns: 50 });
   }
+});
+
+/** The keywords that `findViolation` enforces, and the two that are only documentation. */
+const knownKeywords: Record<keyof Constraints | "description" | "format", true> = {
+  type: true,
+  enum: true,
+  anyOf: true,
+  minimum: true,
+  maximum: true,
+  minLength: true,
+  maxLength: true,
+  items: true,
+  maxItems: true,
+  properties: true,
+  required: true,
+  additionalProperties: true,
+  description: true,
+  format: true,
+};
+
+function keywordsOf(schema: Constraints): string[] {
+  const { anyOf = [], items = [], properties = {} } = schema;
+  return [...Object.keys(schema), ...[anyOf, items, Object.values(properties)].flat().flatMap(keywordsOf)];
+}
+
+test("no input has a constraint that the server would ignore", () => {
+  const schemas = [
+    ...Object.values(operations).map((operation) => ("input" in operation ? operation.input.json : {})),
+    ...Object.values(routes).flatMap((route) => [querySchema(route), route.body?.json ?? {}]),
+    batchRequest.json,
+  ];
+
+  const unknown = schemas.flatMap(keywordsOf).filter((keyword) => !Object.hasOwn(knownKeywords, keyword));
+  assert.deepEqual([...new Set(unknown)], []);
 });
 
 test.run();
