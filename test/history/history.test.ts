@@ -1,7 +1,10 @@
 import * as assert from "uvu/assert";
+import { apply } from "../../src/core/apply/apply.ts";
+import { Kind } from "../../src/core/model/record.ts";
 import { newestRun, unlimitedRetention } from "../../src/core/model/runs/history.ts";
 import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { History } from "../../src/history/history.ts";
+import { importedRowOf } from "../support/imported-rows.ts";
 import { boom, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 import { HistoryLab, readAll, toExpectedRows } from "./history-lab.ts";
@@ -23,6 +26,28 @@ test.slow("read() merges the series in sequence order across many blocks", async
   assert.equal(toExpectedRows(await readAll(history)), lab.rows);
   const tagged = lab.rows.filter(({ tags }) => tags.includes("customer:3"));
   assert.equal(toExpectedRows(await readAll(history, { tags: ["customer:3"] })), tagged);
+});
+
+test("hasError finds a success that failed before, whatever its count of attempts says", async () => {
+  for (const format of [7, 8]) {
+    const [lab, history] = start();
+    lab.state.format = format;
+    const failures = [
+      {
+        attempt: 1,
+        outcome: "FAILED",
+        endedAtMs: 1_600,
+        durationUs: 0,
+        error: boom,
+        worker: null,
+        token: 0,
+        termination: null,
+      },
+    ] as const;
+    const rows = [importedRowOf({ attempts: 1, detail: { failures } })];
+    apply(lab.state, 1, 0, [lab.atMs, [Kind.HISTORY_IMPORTED, 0, rows]]);
+    assert.is((await readAll(history, { hasError: true })).length, 1);
+  }
 });
 
 test("a row retains an evicted job's payload and definition", async () => {
