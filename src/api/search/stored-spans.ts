@@ -21,13 +21,10 @@ export function findStoredSpans(
   ranges: readonly SuccessRange[],
   ageMs: number,
 ): StoredSpan[] {
-  if (ranges.length === 0) return [];
-  const { completedCounts, lastRemovalRow } = tombstones.countByRange(rowsPerRange);
-
   const isExact = ({ above, through, oneTimeCount, owners }: SuccessRange): boolean =>
     (through % rowsPerRange === 0 || through === historyCount) &&
-    oneTimeCount === (completedCounts[above / rowsPerRange] ?? 0) &&
-    (lastRemovalRow <= above || !owners.some(isRecurring));
+    oneTimeCount === tombstones.countCompletedAround(through) &&
+    (tombstones.lastRemovalRow <= above || !owners.some(isRecurring));
 
   return ranges.filter(isExact).map(({ above, through, oldestMs, ownKeptThroughMs, owners }) => {
     const draft = new SpanDraft(through);

@@ -17,6 +17,11 @@ export const rowsPerRange = 4_096;
 /** Every checkpoint writes all the counts, so beyond this many, the oldest ranges go. */
 export const maxOwnerCounts = 20_000;
 
+/** Numbers the ranges from 0, and returns the one that has this row. */
+export function rangeNumberOf(seq: number): number {
+  return Math.floor((seq - 1) / rowsPerRange);
+}
+
 export class SuccessCounts {
   /** Oldest first. Only the last one changes. */
   #ranges: SuccessRange[] = [];

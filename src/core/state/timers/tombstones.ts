@@ -22,6 +22,8 @@
 
 import { keyedHash, stableHash } from "../../../primitives/hash.ts";
 import { type FinishedState, finishedStateOf, outcomeCode, Status, statusAfter } from "../../model/runs/outcome.ts";
+import { wordColumn } from "../column.ts";
+import { rangeNumberOf } from "../success-counts.ts";
 import { exportReservations, parseReservations } from "./exported-reservations.ts";
 import {
   hasEnded,
@@ -141,6 +143,8 @@ export class Tombstones {
   removedFailureCount = 0;
   /** Told of each tombstone that's added or removed, so that counts can be refreshed later. It must not read the state. */
   observer: ((tombstone: Tombstone, isRemoval: boolean) => void) | undefined;
+  /** The one-time jobs that completed with a success, by the `rangeNumberOf` that row. */
+  readonly #completedCounts = wordColumn();
   /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
@@ -151,6 +155,7 @@ export class Tombstones {
   #deadThrough = 0;
   /** At least `#jobsThrough`. */
   #completedThrough = 0;
+  #lastRemovalRow = 0;
   #size = 0;
 
   get size(): number {
@@ -191,6 +196,11 @@ export class Tombstones {
 
   get removalCount(): number {
     return this.timerJobCounts.cancelled;
+  }
+
+  /** No removal hides a later row. It may be too high once a removal has gone. */
+  get lastRemovalRow(): number {
+    return this.#lastRemovalRow;
   }
 
   /** Whether `id` has been removed since this history row was added. */
@@ -381,26 +391,9 @@ export class Tombstones {
     return true;
   }
 
-  /**
-   * Counts the one-time jobs that completed with a success, by which range of `rowsPerRange` rows has that row. Also
-   * returns the last row that any removal may hide. Scans the whole table.
-   */
-  countByRange(rowsPerRange: number): { completedCounts: readonly number[]; lastRemovalRow: number } {
-    const completedCounts: number[] = [];
-    let lastRemovalRow = 0;
-
-    for (const part of this.#parts) {
-      for (let at = 0; part !== undefined && at < part.length; at += entryBytes) {
-        const entry = part.read(at);
-        if (entry.isReservation) continue;
-        if (isRemoval(entry)) lastRemovalRow = Math.max(lastRemovalRow, entry.lastRow);
-        if (entry.rowCount === 0 || entry.lastOutcome !== successCode || entry.status !== completedStatus) continue;
-
-        const number = Math.floor((entry.lastRow - 1) / rowsPerRange);
-        completedCounts[number] = (completedCounts[number] ?? 0) + 1;
-      }
-    }
-    return { completedCounts, lastRemovalRow };
+  /** Counts the one-time jobs that completed with a success in the `SuccessRange` that has this row. */
+  countCompletedAround(row: number): number {
+    return this.#completedCounts.get(rangeNumberOf(row));
   }
 
   /** Returns every non-empty part, in order. */
@@ -474,9 +467,15 @@ export class Tombstones {
         this.#parts[number].append(view, at, highRow);
 
         const stateByte = view.getUint8(at + 14);
-        const counts = view.getUint8(at + 15) === 0 ? timerJobsByStateByte : countsByStateByte;
-        if (!marksReservation(stateByte)) (counts[stateByte] as number) += 1;
-        else this.reservationCounts.add(statusOf(stateByte), highRow * 2 ** 32 + view.getUint32(at + 8, true), 1);
+        const lastRow = highRow * 2 ** 32 + view.getUint32(at + 8, true);
+        if (marksReservation(stateByte)) this.reservationCounts.add(statusOf(stateByte), lastRow, 1);
+        else if (view.getUint8(at + 15) === 0) {
+          (timerJobsByStateByte[stateByte] as number) += 1;
+          if (statusOf(stateByte) === Status.CANCELLED) this.#lastRemovalRow = Math.max(this.#lastRemovalRow, lastRow);
+        } else {
+          (countsByStateByte[stateByte] as number) += 1;
+          this.#countCompleted(statusOf(stateByte), stateByte & 7, lastRow, 1);
+        }
       }
     });
 
@@ -539,10 +538,17 @@ export class Tombstones {
     const state = stateOfTombstone(tombstone);
     if (tombstone.rowCount === 0) {
       this.timerJobCounts[state] += delta;
+      if (isRemoval(tombstone)) this.#lastRemovalRow = Math.max(this.#lastRemovalRow, tombstone.lastRow);
     } else {
       this.counts[state] += delta;
       if (state === "dead" || state === "missed") this.failedRevision += 1;
+      this.#countCompleted(tombstone.status, tombstone.lastOutcome, tombstone.lastRow, delta);
     }
+  }
+
+  #countCompleted(status: number, lastOutcome: number, lastRow: number, delta: 1 | -1): void {
+    if (status === completedStatus && lastOutcome === successCode && lastRow > 0)
+      this.#completedCounts.add(rangeNumberOf(lastRow), delta);
   }
 }
 
