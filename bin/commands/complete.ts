@@ -151,7 +151,7 @@ async function storedTimers(context: CommandContext): Promise<Candidate[]> {
   const candidates: Candidate[] = [];
   for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
     const id = state.timers.idOf(timerIndex);
-    if (id !== undefined) candidates.push([id, statusOf(state, timerIndex, state.atMs)[0]]);
+    if (id !== undefined) candidates.push([id, statusOf(state, timerIndex, state.atMs).state]);
   }
   return candidates.sort(([a], [b]) => (a < b ? -1 : 1));
 }

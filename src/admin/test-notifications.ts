@@ -55,7 +55,7 @@ export async function sendTestNotifications(
   const { LocalRuntime } = await import("../app/runtimes/local-runtime.ts");
   const logger = { debug: noop, info: noop, warn: noop, error: noop };
   const settings = parseKronOptions({ notify: runtime.notify, baseDir, logger, ipc: false });
-  const rules = settings.notify.rules ?? (await readState()).alerts.rules.map(([, rule]) => rule);
+  const rules = settings.notify.rules ?? (await readState()).alerts.rules.map(({ rule }) => rule);
 
   const tempDir = createTempDirectory(tmpdir(), "kron-notify-");
   const directory = tempDir.path;

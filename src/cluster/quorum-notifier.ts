@@ -55,7 +55,7 @@ export class QuorumNotifier {
    */
   update(node: string, lostAtMs: number | undefined): void {
     const { alerts, clock } = this.#deps;
-    for (const [, rule, key] of alerts.rules) {
+    for (const { rule, ruleKey: key } of alerts.rules) {
       const { on, match } = ruleFields(rule);
       if (!on.includes("quorum-lost") || !matchesRule(match, { timerId: node })) continue;
 

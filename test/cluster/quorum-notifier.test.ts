@@ -16,7 +16,7 @@ test("reports an outage and its recovery once each, retries a failed delivery, a
   const sent: string[] = [];
   let isChannelDown = true;
   const notifier = new QuorumNotifier({
-    alerts: { rules: rules.map((rule, at) => ["", rule, String(at)]) },
+    alerts: { rules: rules.map((rule, at) => ({ channel: "", rule, ruleKey: String(at) })) },
     runner: {
       start({ payload }, done) {
         sent.push((decodeValue(payload) as Notification).event);

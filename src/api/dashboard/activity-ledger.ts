@@ -73,7 +73,7 @@ export class Ledger {
 
   /** Adds a timer's unfinished work as of `nowMs`. It's counted in the same state as in its queue's counts. */
   addUnfinished(state: State, timerIndex: number, nowMs: number): void {
-    const [phase, dueMs] = statusOf(state, timerIndex, nowMs);
+    const { state: phase, atMs: dueMs } = statusOf(state, timerIndex, nowMs);
     const createdAtMs = state.timers.createdAtMs.get(timerIndex);
     const pendingUntilMs = phase === "waiting" ? dueMs : nowMs;
 

@@ -97,7 +97,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   };
 
   const filter = await JobMatcher.create(context, "jobs", { queue, tenant: tenant === noTenant ? undefined : tenant });
-  const visit: Visit = (timerIndex, [state, atMs], timerJob) => {
+  const visit: Visit = (timerIndex, { state, atMs }, timerJob) => {
     const running = state === "running" ? (timerJob?.run ?? currentRunOf(engineState, timerIndex)) : undefined;
     if (running !== undefined) increment(runningByWorker, running.worker);
     if (state === "waiting" && atMs < oldest.sinceMs) Object.assign(oldest, { timerIndex, sinceMs: atMs });

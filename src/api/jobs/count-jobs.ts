@@ -80,7 +80,7 @@ export async function countKept(
   const gaps = evicted.count(matcher, clock.nowMs(), add);
   const countedRows = evicted.findRowsInMemory(gaps);
 
-  const visit: Visit = (timerIndex, [jobState]) =>
+  const visit: Visit = (timerIndex, { state: jobState }) =>
     add({ task: scheduler.router.taskOf(timerIndex), tenant: state.timers.tenantOf(timerIndex) }, jobState, 1);
   await matcher.scanSome(unindexed, visit, options.signal);
   return evicted.countGaps(context, matcher, gaps, add, { ...options, countedRows });

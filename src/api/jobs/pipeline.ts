@@ -65,7 +65,7 @@ function summarize(engine: Engine, level: readonly Neighbor[]): PipelineEntry[] 
   const nowMs = engine.clock.nowMs();
   const jobs = level.map(({ id, status }) => {
     const timerIndex = isFinishedStatus(status) ? undefined : engine.state.timers.indexOf(id);
-    const state = timerIndex === undefined ? finishedStateOf(status) : liveStatusOf(engine, timerIndex, nowMs)[0];
+    const state = timerIndex === undefined ? finishedStateOf(status) : liveStatusOf(engine, timerIndex, nowMs).state;
     return { id: splitScopedId(id).name, state };
   });
   if (jobs.length <= maxNamedJobs) return jobs;

@@ -18,7 +18,7 @@ export async function testNotifications({ engine, call }: QueryContext): Promise
   // yet.
   await engine.logWriter.submit([Kind.DEADLINES_PASSED, [], []]);
 
-  const planned = engine.state.alerts.rules.map(([, rule], at) => planTestNotification(engine, rule, at + 1));
+  const planned = engine.state.alerts.rules.map(({ rule }, at) => planTestNotification(engine, rule, at + 1));
   const notifications = planned.map(({ notification }) => notification);
   const jobs = planned.flatMap(({ job }) => job ?? []);
   await new Enqueuer(engine).enqueue(

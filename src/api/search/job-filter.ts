@@ -204,17 +204,17 @@ export class JobMatcher implements JobSelection {
     if (!this.#covers(task, engine.state.timers.tenantOf(timerIndex), notification !== undefined)) return undefined;
 
     const status = liveStatusOf(engine, timerIndex, nowMs);
-    const state = this.#scope === "timers" ? timerStateOf(engine, timerIndex) : status[0];
+    const state = this.#scope === "timers" ? timerStateOf(engine, timerIndex) : status.state;
     if (!this.states.includes(state)) return undefined;
-    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status[1]) ? status : undefined;
+    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status.atMs) ? status : undefined;
   }
 
   /** Whether a recurring timer's unfinished job meets every condition besides `ids`. */
   matchesTimerJob(job: LiveTimerJob): boolean {
     const { timerIndex, status } = job;
     const task = this.#context.engine.scheduler.router.taskOf(timerIndex);
-    if (!this.states.includes(status[0]) || !this.#coversTimer(timerIdOfJob(job.id) as string, task)) return false;
-    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status[1], job);
+    if (!this.states.includes(status.state) || !this.#coversTimer(timerIdOfJob(job.id) as string, task)) return false;
+    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status.atMs, job);
   }
 
   /** Whether one of `ids` belongs to a recurring timer's job, even if that doesn't match. */
@@ -298,7 +298,7 @@ export class JobMatcher implements JobSelection {
     // A finished job may be evicted after we've seen it, and then turn up in the history too.
     const seenRows = new Set<number>();
     const visitOnce: Visit = (timerIndex, status, timerJob) => {
-      if (isFinishedState(status[0])) seenRows.add(timers.lastRow.get(timerIndex));
+      if (isFinishedState(status.state)) seenRows.add(timers.lastRow.get(timerIndex));
       return visit(timerIndex, status, timerJob);
     };
     await this.scan(visitOnce, { signal });

@@ -130,7 +130,7 @@ export class JobIndex {
   /** Indexes a timer's only job, unless it has to stay unindexed. Queries do this as needed, so calling it is optional. */
   add(timerIndex: number, { task, tenant, isRecurring = false }: JobOwner, status: TimerStatus): void {
     const { timers } = this.#state;
-    const [state] = status;
+    const { state } = status;
     this.#delete(timerIndex);
     if (state === "running" || timers.liveRuns.get(timerIndex) > 1) return;
 

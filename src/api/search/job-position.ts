@@ -12,20 +12,20 @@ export type Position = readonly [first: number, second: number, rank: number, ti
 export function positionOf(
   { state: engineState, scheduler }: Engine,
   timerIndex: number,
-  [state, atMs]: TimerStatus,
+  { state, atMs }: TimerStatus,
   timerJob?: LiveTimerJob,
 ): Position {
   if (isFinishedState(state)) return finishedPosition(engineState.timers.lastRow.get(timerIndex));
   const rank = rankOf(engineState, timerIndex, timerJob);
   const priority = state === "waiting" ? scheduler.router.priorityOf(timerIndex) : 0;
-  return [priority, placeMsOf(engineState, timerIndex, [state, atMs], timerJob), rank, timerIndex];
+  return [priority, placeMsOf(engineState, timerIndex, { state, atMs }, timerJob), rank, timerIndex];
 }
 
 /** Returns the time that an unfinished job is sorted by. A reopened run gets its original place in line. */
 export function placeMsOf(
   engineState: State,
   timerIndex: number,
-  [state, atMs]: TimerStatus,
+  { state, atMs }: TimerStatus,
   timerJob?: LiveTimerJob,
 ): number {
   if (state !== "waiting") return atMs;

@@ -18,7 +18,7 @@ import {
 import { maxPayloadBytes } from "../../core/model/payload.ts";
 import { fingerprintOf } from "../../core/model/runs/error-fingerprint.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/runs/history.ts";
-import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import { errorFields, type LoggedError } from "../../core/model/runs/logged-error.ts";
 import { isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/runs/run.ts";
 import { lateMsOf, lineFields } from "../../core/model/runs/run-details.ts";
@@ -504,10 +504,10 @@ class UnfinishedSearch {
     const { state: engineState } = this.#engine;
     const isJob = engineState.isJob(timerIndex);
     if (isJob && run === currentRunOf(engineState, timerIndex))
-      return liveStatusOf(this.#engine, timerIndex, this.#nowMs)[0] as SearchState;
-    if (run !== undefined) return runStatusOf(run, this.#nowMs)[0];
+      return liveStatusOf(this.#engine, timerIndex, this.#nowMs).state as SearchState;
+    if (run !== undefined) return runStatusOf(run, this.#nowMs).state;
 
-    const [state] = occurrenceStatusOf(engineState, timerIndex, this.#nowMs);
+    const { state } = occurrenceStatusOf(engineState, timerIndex, this.#nowMs);
     return state === "waiting" || isJob || this.#matcher.listsState(state) ? state : undefined;
   }
 }
@@ -541,6 +541,7 @@ function itemOf(
 }
 
 /** Returns an error's searchable fields. Stacks are excluded, since most of them contain the same paths. */
-function errorTexts([name, message, , code, details]: LoggedError): unknown[] {
+function errorTexts(error: LoggedError): unknown[] {
+  const { name, message, code, details } = errorFields(error);
   return [`${name}: ${message}`, code ?? undefined, details];
 }

@@ -1,5 +1,5 @@
 import type { Tenant } from "../../core/model/ids.ts";
-import { queueKey } from "../../core/policy/queue.ts";
+import { declarationFields, queueKey } from "../../core/policy/queue.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 
@@ -16,7 +16,9 @@ export function findUnservedQueues({
 
   const unserved = new Map<string, { readonly tenant: Tenant; readonly queue: string }>();
   for (const { tenant, queues: declarations, leftOutQueues } of processes) {
-    for (const task of declarations.flatMap(([name, tasks]) => (leftOutQueues.has(name) ? tasks : []))) {
+    for (const task of declarations
+      .map(declarationFields)
+      .flatMap(({ name, tasks }) => (leftOutQueues.has(name) ? tasks : []))) {
       const { name: queue } = queues.of(task, tenant);
       const isServed = handled.get(null)?.has(queue) || handled.get(tenant)?.has(queue);
       if (!isServed) unserved.set(queueKey(tenant, queue), { tenant, queue });

@@ -5,7 +5,12 @@ import { maxDurationMs, parseDuration } from "../time/duration.ts";
 import { identityLabel, optionError, validateOptions } from "./option-parser.ts";
 
 /** How a request's due time depends on the earlier ones with its ID. One of the two is 0. */
-export type Pacing = readonly [debounceMaxMs: number, throttleMs: number];
+export interface Pacing {
+  /** The longest that a debounced job can be put off. */
+  readonly debounceMaxMs: number;
+  /** The least time between the starts of two runs. */
+  readonly throttleMs: number;
+}
 
 const debounceNames: ReadonlySet<string> = new Set(["wait", "max"]);
 
@@ -25,12 +30,16 @@ export function parsePacing(
     (each) => each !== name && options[each] !== undefined,
   );
   if (other !== undefined) throw optionError(name, `Pass either ${name} or ${other}, not both`, `Remove ${other}`);
-  if (debounce === undefined) return { waitMs: 0, pacing: [0, parseDuration(throttle, labelFor(name), { minMs: 1 })] };
+  if (debounce === undefined)
+    return {
+      waitMs: 0,
+      pacing: { debounceMaxMs: 0, throttleMs: parseDuration(throttle, labelFor(name), { minMs: 1 }) },
+    };
 
   const { wait, max = maxDurationMs } = isPlainObject(debounce)
     ? validateOptions(debounce, name, "debounce.", debounceNames)
     : { wait: debounce };
   const maxMs = parseDuration(max, labelFor("debounce.max"), { minMs: 1 });
   const waitMs = parseDuration(wait, labelFor(wait === debounce ? name : "debounce.wait"), { minMs: 1, maxMs });
-  return { waitMs, pacing: [maxMs, 0] };
+  return { waitMs, pacing: { debounceMaxMs: maxMs, throttleMs: 0 } };
 }

@@ -6,7 +6,7 @@ import { stableHash } from "../../primitives/hash.ts";
 import type { HealthSeverity } from "../health/health.ts";
 import type { IssueReport } from "../health/issue-report.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
-import type { NotifyRule } from "../model/record.ts";
+import { type NotifyRule, ruleFields } from "../model/record.ts";
 import { decodeDefinition } from "../model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 
@@ -52,8 +52,19 @@ export interface Incident {
 /** A rule's key and a tenant, and when the first of that tenant's issues began. */
 export type Outage = readonly [scope: string, sinceMs: number];
 
-/** A rule, with hashes that identify its channel and the rule itself. */
-export type ChannelRule = readonly [channel: string, rule: NotifyRule, ruleKey: string];
+/** Returns an outage's fields by name. */
+export function outageFields([scope, sinceMs]: Outage) {
+  return { scope, sinceMs };
+}
+
+/** A rule, with its hashes. */
+export interface ChannelRule {
+  /** Identifies where it sends notifications. */
+  readonly channel: string;
+  readonly rule: NotifyRule;
+  /** Identifies the rule itself. */
+  readonly ruleKey: string;
+}
 
 /**
  * `rule` is the rule's 1-based position, as shown by `kron notify test`. `failingSinceMs` is undefined unless its last
@@ -124,20 +135,24 @@ export class Alerts {
     else this.#bySource.set(source, rules);
 
     const all = [...this.#bySource.values()].flat();
-    this.#rules = all.map((rule) => [channelOf(decodeDefinition(rule[0])), rule, hashOf(rule)]);
-    this.#events = new Set(all.flatMap(([, on]) => on));
+    this.#rules = all.map((rule) => ({
+      channel: channelOf(decodeDefinition(ruleFields(rule).definition)),
+      rule,
+      ruleKey: hashOf(rule),
+    }));
+    this.#events = new Set(all.flatMap((rule) => ruleFields(rule).on));
 
     for (const channel of this.#failingSinceMs.keys())
       if (!this.#hasChannel(channel)) this.#failingSinceMs.delete(channel);
   }
 
   #hasChannel(channel: string): boolean {
-    return this.#rules.some(([ruleChannel]) => ruleChannel === channel);
+    return this.#rules.some((rule) => rule.channel === channel);
   }
 
   /** One entry per rule. A channel is failing from a failed delivery until the next successful one. */
   get channelHealth(): ChannelHealth[] {
-    return this.#rules.map(([channel], at) => ({ rule: at + 1, failingSinceMs: this.#failingSinceMs.get(channel) }));
+    return this.#rules.map(({ channel }, at) => ({ rule: at + 1, failingSinceMs: this.#failingSinceMs.get(channel) }));
   }
 
   markChannelFailing(notification: TimerDefinition, atMs: number): void {

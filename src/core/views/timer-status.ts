@@ -15,11 +15,14 @@ import type { State } from "../state/state.ts";
 import { isReboot } from "../state/timers/definition-table.ts";
 import type { RunView, TimerState } from "./views.ts";
 
-/**
- * A state, and its time: when the next attempt is due, when the running one started, or when the last one finished. The
- * time is 0 for a `@reboot` timer that's waiting for the next start.
- */
-export type TimerStatus = readonly [state: Exclude<TimerState, "orphaned">, atMs: number];
+export interface TimerStatus<Name = Exclude<TimerState, "orphaned">> {
+  readonly state: Name;
+  /**
+   * When the next attempt is due, when the running one started, or when the last one finished. It's 0 for a `@reboot` timer
+   * that's waiting for the next start.
+   */
+  readonly atMs: number;
+}
 
 /** The `delayedBy` of a timer that a worker's code once declared, and that starts no jobs without it. */
 export const undeclaredDelay = "no running process declares this timer";
@@ -31,33 +34,34 @@ export function statusOf(state: State, timerIndex: number, nowMs: number): Timer
 
   const status = timers.status.get(timerIndex);
   const nextAtMs = timers.nextAtMs.get(timerIndex);
-  if (status === Status.PAUSED) return ["paused", nextAtMs || timers.createdAtMs.get(timerIndex)];
+  if (status === Status.PAUSED) return { state: "paused", atMs: nextAtMs || timers.createdAtMs.get(timerIndex) };
   if (state.dependencies.isBlocked(timerIndex) && state.earlierRunOf(timerIndex) === undefined)
-    return ["blocked", nextAtMs || runStatusOf(currentRunOf(state, timerIndex) as Run, nowMs)[1]];
+    return { state: "blocked", atMs: nextAtMs || runStatusOf(currentRunOf(state, timerIndex) as Run, nowMs).atMs };
 
   if (timers.liveRuns.get(timerIndex) > 0) {
     // Waiting runs are in line behind any that's retrying, snoozed, or moved.
     const runs = state.runs.ofTimer(timerIndex);
     const delayed = runs.filter((run) => run.state === "retrying");
     const statuses = (delayed.length > 0 ? delayed : runs).map((run) => runStatusOf(run, nowMs));
-    return statuses.reduce((first, other) => (other[1] < first[1] ? other : first));
+    return statuses.reduce((first, other) => (other.atMs < first.atMs ? other : first));
   }
 
-  if (isFinishedStatus(status)) return [finishedStateOf(status), finishedAtMsOf(state, timerIndex)];
+  if (isFinishedStatus(status)) return { state: finishedStateOf(status), atMs: finishedAtMsOf(state, timerIndex) };
   if (nextAtMs !== 0) return occurrenceStatusOf(state, timerIndex, nowMs);
-  if (isReboot(state.definitionOf(timerIndex)) && state.runsLeftOf(timerIndex) > 0) return ["scheduled", 0];
+  if (isReboot(state.definitionOf(timerIndex)) && state.runsLeftOf(timerIndex) > 0)
+    return { state: "scheduled", atMs: 0 };
 
   // A schedule with no occurrences left, or a timer that has run its `times`.
   const wasMissed = outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED";
-  return [wasMissed ? "missed" : "completed", finishedAtMsOf(state, timerIndex)];
+  return { state: wasMissed ? "missed" : "completed", atMs: finishedAtMsOf(state, timerIndex) };
 }
 
 /** Returns the status of one unfinished run. Once its backoff has elapsed, it's `waiting`. */
-export function runStatusOf(run: Run, nowMs: number): readonly [state: RunView["state"], atMs: number] {
-  if (run.state === "waiting") return ["waiting", waitingSinceMs(run)];
-  if (run.state !== "retrying") return ["running", run.startedAtMs];
-  if (run.retryAtMs <= nowMs) return ["waiting", run.retryAtMs];
-  return [isBackingOff(run) ? "retrying" : "scheduled", run.retryAtMs];
+export function runStatusOf(run: Run, nowMs: number): TimerStatus<RunView["state"]> {
+  if (run.state === "waiting") return { state: "waiting", atMs: waitingSinceMs(run) };
+  if (run.state !== "retrying") return { state: "running", atMs: run.startedAtMs };
+  if (run.retryAtMs <= nowMs) return { state: "waiting", atMs: run.retryAtMs };
+  return { state: isBackingOff(run) ? "retrying" : "scheduled", atMs: run.retryAtMs };
 }
 
 /** Returns the status of a timer's next occurrence, which isn't a run yet. */
@@ -65,12 +69,12 @@ export function occurrenceStatusOf(
   state: State,
   timerIndex: number,
   nowMs: number,
-): readonly [state: "paused" | "blocked" | "waiting" | "scheduled", atMs: number] {
+): TimerStatus<"paused" | "blocked" | "waiting" | "scheduled"> {
   const nextAtMs = state.timers.nextAtMs.get(timerIndex);
   const dueMs = nextAtMs + jitterOf(state, timerIndex, nextAtMs);
-  if (state.timers.status.get(timerIndex) === Status.PAUSED) return ["paused", dueMs];
-  if (state.dependencies.isBlocked(timerIndex)) return ["blocked", dueMs];
-  return [dueMs <= nowMs ? "waiting" : "scheduled", dueMs];
+  if (state.timers.status.get(timerIndex) === Status.PAUSED) return { state: "paused", atMs: dueMs };
+  if (state.dependencies.isBlocked(timerIndex)) return { state: "blocked", atMs: dueMs };
+  return { state: dueMs <= nowMs ? "waiting" : "scheduled", atMs: dueMs };
 }
 
 /**

@@ -8,7 +8,14 @@ import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/alerts/apply-ale
 import type { Applied } from "../../core/apply/applied.ts";
 import { DueQueue } from "../../core/heaps/due-queue.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
-import { type Entry, Kind, type LogRecord, type NotifyRule, startsAttempt } from "../../core/model/record.ts";
+import {
+  type Entry,
+  Kind,
+  type LogRecord,
+  type NotifyRule,
+  ruleFields,
+  startsAttempt,
+} from "../../core/model/record.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { decodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import type { State } from "../../core/state/state.ts";
@@ -86,7 +93,8 @@ export class AlertScheduler {
 
   /** The leader sends the notifications, so it needs their variables no matter which process declared the rules. */
   #checkVariables(): void {
-    for (const [index, [, [definition]]] of this.#state.alerts.rules.entries()) {
+    for (const [index, { rule }] of this.#state.alerts.rules.entries()) {
+      const { definition } = ruleFields(rule);
       const { target } = decodeDefinition(definition);
       if (target.kind !== "http") continue;
 

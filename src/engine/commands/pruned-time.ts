@@ -26,7 +26,7 @@ export function rejectPrunedTime(engine: Engine, registration: Registration): vo
 
 /** Only the job remembers when a throttle's window began, so it has to be kept for at least that long. */
 export function withThrottleAge({ taskDefaults, finishedTimers }: Engine, request: Registration): Registration {
-  const [, throttleMs = 0] = request.pacing ?? [];
+  const { throttleMs = 0 } = request.pacing ?? {};
   if (throttleMs === 0) return request;
 
   const { history } = taskDefaults.fill(request, tenantOf(request.id)).definition;
@@ -38,7 +38,7 @@ export function withThrottleAge({ taskDefaults, finishedTimers }: Engine, reques
 
 /** A throttle counts from the job's last run. If that has been pruned, it counts from the latest that it could have been. */
 export function withPrunedThrottle(engine: Engine, request: Registration): Registration {
-  const [, throttleMs = 0] = request.pacing ?? [];
+  const { throttleMs = 0 } = request.pacing ?? {};
   if (throttleMs === 0 || engine.state.timers.indexOf(request.id) !== undefined) return request;
 
   const reservation = reservationOf(engine, request);

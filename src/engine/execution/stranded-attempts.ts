@@ -90,7 +90,7 @@ export class StrandedAttempts {
     const timerIndex = run?.timerIndex ?? engineState.timers.indexOf(id);
     if (timerIndex === undefined) return true;
 
-    const [state, atMs] = run === undefined ? statusOf(engineState, timerIndex, nowMs) : runStatusOf(run, nowMs);
+    const { state, atMs } = run === undefined ? statusOf(engineState, timerIndex, nowMs) : runStatusOf(run, nowMs);
     const isPending = ["waiting", "retrying", "scheduled", "blocked", "paused"].includes(state);
     // `finished()` doesn't wait for a recurring timer's next occurrence.
     const isIdleTimer =

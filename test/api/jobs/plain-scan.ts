@@ -56,12 +56,12 @@ export async function scanEveryJob({ engine, history }: QueryContext): Promise<P
       task: engine.scheduler.router.taskOf(timerIndex),
       group: timers.groups.get(timerIndex),
       tags: state.tagsOf(timerIndex),
-      state: status[0],
+      state: status.state,
       isRecurring: timerJob !== undefined,
       error: timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex),
       payload: timers.payload(timerIndex),
       position,
-      mixedPosition: isFinishedState(status[0]) ? position : [Number.MIN_SAFE_INTEGER, 0, -rank, timerIndex],
+      mixedPosition: isFinishedState(status.state) ? position : [Number.MIN_SAFE_INTEGER, 0, -rank, timerIndex],
     });
   };
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {

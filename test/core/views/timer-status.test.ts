@@ -12,7 +12,7 @@ test("a timer with several retries shows the soonest", () => {
   lab.fail(lab.due(timer, 12_000, 13_000), 30_000);
   lab.fail(lab.due(timer, 13_000, 14_000), 40_000);
 
-  assert.equal(statusOf(lab.state, lab.timerIndex("a"), 13_500), ["retrying", 30_000]);
+  assert.equal(statusOf(lab.state, lab.timerIndex("a"), 13_500), { state: "retrying", atMs: 30_000 });
 });
 
 test.run();

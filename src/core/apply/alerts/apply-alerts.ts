@@ -29,9 +29,10 @@ import {
   type RunMissed,
   ruleFields,
 } from "../../model/record.ts";
+import { runDueFields } from "../../model/record-readers.ts";
 import { fingerprintOf, summarizeMessage } from "../../model/runs/error-fingerprint.ts";
 import { failedStepOf } from "../../model/runs/ledger.ts";
-import type { LoggedError } from "../../model/runs/logged-error.ts";
+import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
 import { Status } from "../../model/runs/outcome.ts";
 import { formatRunId, outcomeFrom, type Run } from "../../model/runs/run.ts";
 import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
@@ -96,7 +97,8 @@ function startsSchedule(record: LogRecord): boolean {
   return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== keepDueTime);
 }
 
-function onDue(state: State, timerIndex: number, { 2: scheduledAtMs }: RunDue): void {
+function onDue(state: State, timerIndex: number, record: RunDue): void {
+  const { scheduledAtMs } = runDueFields(record);
   expectSuccess(state, timerIndex, scheduledAtMs);
 }
 
@@ -112,7 +114,7 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
 
 function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const { state } = context;
-  const [name, message, , code] = logged;
+  const { name, message, code } = errorFields(logged);
   const step = failedStepOf(logged);
   const error = { name, message, ...(code !== null && { code }), ...(step !== undefined && { step }) };
   const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
@@ -141,7 +143,7 @@ function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[]
   const subject =
     causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeTimer(state, causeIndex, 0);
   const event = cause.status === Status.MISSED ? "missed" : "dead";
-  return rules.filter(([, rule]) => {
+  return rules.filter(({ rule }) => {
     const { on, match } = ruleFields(rule);
     return !(on.includes(event) && matchesRule(match, subject));
   });

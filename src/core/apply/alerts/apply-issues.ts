@@ -40,10 +40,10 @@ export function applyIssue(context: ApplyContext, record: IssueChanged): Accepte
 export function applyRules(context: ApplyContext, record: RulesDeclared): void {
   const { source, rules } = fieldsOf(record);
   const { alerts } = context.state;
-  const knownKeys = new Set(alerts.rules.map(([, , ruleKey]) => ruleKey));
+  const knownKeys = new Set(alerts.rules.map(({ ruleKey }) => ruleKey));
   alerts.declare(source, rules);
 
-  const added = alerts.rules.filter(([, , ruleKey]) => !knownKeys.has(ruleKey));
+  const added = alerts.rules.filter(({ ruleKey }) => !knownKeys.has(ruleKey));
   if (!hasOldRule(context.state, "keepsStaleIncidents")) closeStaleIncidents(context, added);
   for (const issue of alerts.issues.values()) reportIssue(context, alertOf(issue), added);
 }

@@ -29,7 +29,13 @@ import { timerEdited } from "../../model/record-builders.ts";
 import { Status } from "../../model/runs/outcome.ts";
 import type { Run } from "../../model/runs/run.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
-import type { ChannelRule, Incident, NotificationGroup, Outage } from "../../state/alerts.ts";
+import {
+  type ChannelRule,
+  type Incident,
+  type NotificationGroup,
+  type Outage,
+  outageFields,
+} from "../../state/alerts.ts";
 import type { State } from "../../state/state.ts";
 import { encodeTrusted } from "../../values/encoded-value.ts";
 import type { TimerChange } from "../applied.ts";
@@ -73,7 +79,7 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
   const subject = isFailure ? subjectOf(alert.timer) : timerSubjectOf(alert.timer);
 
   for (const { entry, sends, tracks } of selectRules(rules, alert)) {
-    const [, rule, ruleKey] = entry;
+    const { rule, ruleKey } = entry;
     const incidentKey = `${ruleKey} ${subject}`;
     const previous = alerts.incidents.get(incidentKey);
 
@@ -109,7 +115,7 @@ export function reportIssue(context: ApplyContext, alert: AlertEvent, rules = co
   const subject = subjectOf(alert.timer);
 
   for (const { entry } of selectRules(rules, alert)) {
-    const [, rule, ruleKey] = entry;
+    const { rule, ruleKey } = entry;
     const key = `${ruleKey} ${subject}`;
     const previous = alerts.incidents.get(key);
 
@@ -139,19 +145,24 @@ export function reportIssue(context: ApplyContext, alert: AlertEvent, rules = co
   }
 }
 
-function findIncidentNear({ alerts }: State, [scope, sinceMs]: Outage): Incident | undefined {
+function findIncidentNear({ alerts }: State, own: Outage): Incident | undefined {
+  const { scope, sinceMs } = outageFields(own);
   for (const incident of alerts.incidents.values()) {
     const { outage } = incident;
-    if (outage?.[0] === scope && Math.abs(outage[1] - sinceMs) <= outageWindowMs) return incident;
+    const other = outage && outageFields(outage);
+    if (other?.scope === scope && Math.abs(other.sinceMs - sinceMs) <= outageWindowMs) return incident;
   }
   return undefined;
 }
 
 /** Returns when an outage's pending message is due or, if they've all been sent, when the next may follow. */
-function nextMessageAtMs({ state, atMs }: ApplyContext, rule: NotifyRule, [scope, sinceMs]: Outage): number {
+function nextMessageAtMs({ state, atMs }: ApplyContext, rule: NotifyRule, own: Outage): number {
+  const { scope, sinceMs } = outageFields(own);
   let latestMs = 0;
-  for (const { outage, notifiedAtMs } of state.alerts.incidents.values())
-    if (outage?.[0] === scope && outage[1] === sinceMs) latestMs = Math.max(latestMs, notifiedAtMs);
+  for (const { outage, notifiedAtMs } of state.alerts.incidents.values()) {
+    const other = outage && outageFields(outage);
+    if (other?.scope === scope && other.sinceMs === sinceMs) latestMs = Math.max(latestMs, notifiedAtMs);
+  }
 
   const intervalMs = Math.min(ruleFields(rule).repeatMs, outageWindowMs);
   // The pending message may have been scheduled by a clock that was ahead.
@@ -169,15 +180,17 @@ interface SelectedRule {
 function selectRules(rules: readonly ChannelRule[], { event, timer }: AlertEvent): SelectedRule[] {
   const selected: SelectedRule[] = [];
   for (const entry of rules) {
-    const [channel, [, on, batchWindowMs, repeatMs, match]] = entry;
+    const { on, batchWindowMs, repeatMs, match } = ruleFields(entry.rule);
     const sends = on.includes(event);
     const tracks = on.includes("recovered") && (sends || (on.length === 1 && timer.issue === undefined));
     if (!(sends || tracks) || !matchesRule(match, timer)) continue;
 
     const isRedundant = selected.some((earlier) => {
-      const [earlierChannel, [, , earlierBatchWindowMs, earlierRepeatMs]] = earlier.entry;
-      const isAsSoon = earlierBatchWindowMs <= batchWindowMs && earlierRepeatMs <= repeatMs;
-      return earlierChannel === channel && isAsSoon && (earlier.sends || !sends) && (earlier.tracks || !tracks);
+      const earlierRule = ruleFields(earlier.entry.rule);
+      const isAsSoon = earlierRule.batchWindowMs <= batchWindowMs && earlierRule.repeatMs <= repeatMs;
+      return (
+        earlier.entry.channel === entry.channel && isAsSoon && (earlier.sends || !sends) && (earlier.tracks || !tracks)
+      );
     });
     if (!isRedundant) selected.push({ entry, sends, tracks });
   }
@@ -246,7 +259,7 @@ export function closeIncidents({ state }: ApplyContext, timer: NotifiedTimer): v
 
 /** A restored rule may have missed the end of an issue, and would take its return for the same problem. */
 export function closeStaleIncidents({ state: { alerts } }: ApplyContext, added: readonly ChannelRule[]): void {
-  for (const [, , ruleKey] of added) {
+  for (const { ruleKey } of added) {
     const prefix = `${ruleKey} issue `;
     for (const [key, { severity, sinceMs, recovery }] of alerts.incidents) {
       if (!key.startsWith(prefix) || recovery !== undefined) continue;
@@ -263,7 +276,7 @@ export function closeStaleIncidents({ state: { alerts } }: ApplyContext, added: 
 
 function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {
   const subject = subjectOf(timer);
-  for (const [, rule, ruleKey] of alerts.rules) {
+  for (const { rule, ruleKey } of alerts.rules) {
     const key = `${ruleKey} ${subject}`;
     const incident = alerts.incidents.get(key);
     if (incident !== undefined && matchesRule(ruleFields(rule).match, timer)) yield [key, incident];
@@ -293,14 +306,15 @@ export function reportRecoveries(context: ApplyContext): void {
       alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
     } else if (!ongoing.has(String(incident.outage))) {
       alerts.incidents.delete(key);
-      const entry = alerts.rules.find(([, , ruleKey]) => key.startsWith(`${ruleKey} `));
+      const entry = alerts.rules.find(({ ruleKey }) => key.startsWith(`${ruleKey} `));
       if (entry !== undefined && sendsRecoveries(entry))
         addToNotification(context, entry, { event: "recovered", ...recovery });
     }
   }
 }
 
-function sendsRecoveries([, [, on]]: ChannelRule): boolean {
+function sendsRecoveries({ rule }: ChannelRule): boolean {
+  const { on } = ruleFields(rule);
   return on.includes("recovered");
 }
 
@@ -394,7 +408,7 @@ function withoutRecovery(facts: NotificationFacts, subject: string): Notificatio
  */
 function addToNotification(
   context: ApplyContext,
-  [, rule, ruleKey]: ChannelRule,
+  { rule, ruleKey }: ChannelRule,
   alert: AlertEvent,
   { isAfterRecovery = false, notBeforeMs = 0 } = {},
 ) {
@@ -575,7 +589,7 @@ export function onDeliveryAttempt(
     const { unsent, ...last } = group;
     const dueMs = Math.max(last.dueMs, startedAtMs);
     if (unsent === undefined || phase !== "finished") alerts.groups.set(key, { ...group, dueMs });
-    else if (cancellation !== undefined && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
+    else if (cancellation !== undefined && !alerts.rules.some(({ ruleKey }) => ruleKey === last.ruleKey)) {
       // A copied data directory cancels the notifications it inherits. Drop the unsent events too, or they'd go to the
       // original's channel.
       alerts.groups.delete(key);

@@ -11,6 +11,7 @@ import { withRows } from "../../model/runs/row-references.ts";
 import { keyRunOf } from "../../model/runs/run.ts";
 import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
 import { decodeDefinition } from "../../model/timers/definition-codec.ts";
+import { dependentFields } from "../../model/timers/dependent.ts";
 import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
 import { isOneShot } from "../../plan/recurrence.ts";
 import type { State } from "../../state/state.ts";
@@ -36,7 +37,8 @@ export function importHistory(state: State, record: RecordOf<"HISTORY_IMPORTED">
     state.recordCount = Math.max(state.recordCount, row.run);
 
     const tombstone = tombstoneOf(row, definition, state.historyCount);
-    const isUnowned = row.detail.parentId !== undefined || row.detail.dependencies?.[0] === "rejected";
+    const { parentId, dependencies } = row.detail;
+    const isUnowned = parentId !== undefined || (dependencies && dependentFields(dependencies).phase) === "rejected";
     const isIdDisposable = state.format >= reservationsSinceFormat && (isUnowned || isMadeByKron(row.timerId));
     if (tombstone !== undefined) state.tombstones.add([{ ...tombstone, isIdDisposable }], state.runtimeId);
     if (state.timers.indexOf(row.timerId) !== undefined) state.uncountHiddenJob(row.timerId);

@@ -21,6 +21,7 @@ import {
   type TimerUpdated,
   timerOf,
 } from "../../model/record.ts";
+import { timerCreatedFields } from "../../model/record-readers.ts";
 import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
 import { importedKinds, isValidLedger } from "../../model/runs/parse-ledger.ts";
 import { decodeRestart, RestartMode } from "../../model/runs/restart.ts";
@@ -173,7 +174,7 @@ export function checkEnqueues(state: State, atMs: number, records: readonly LogR
   let { remainingCapacity } = state.timers;
   for (const record of records) {
     if (record[0] === Kind.TIMER_CREATED) {
-      const [, id] = record;
+      const { id } = timerCreatedFields(record);
       const existing = state.timers.indexOf(id);
       const checked = checkCreation(state, record, existing, remainingCapacity);
       if ("kind" in checked) return checked;
@@ -201,7 +202,7 @@ function checkCreation(
   existing: number | undefined,
   remainingCapacity: number,
 ): TimerDefinition | Rejection {
-  const { 1: id, 2: definitionField, 4: nextAtMs } = record;
+  const { id, definition: definitionField, nextAtMs } = timerCreatedFields(record);
   if (!isStorableId(id)) return invalidId;
   if (existing !== undefined && !state.isIdFree(existing)) {
     return rejected("KRON_CONFLICT", "its ID is in use");
@@ -217,7 +218,7 @@ function checkCreation(
 }
 
 function create(state: State, atMs: number, record: TimerCreated, applied: Applied): TimerOutcome | Rejection {
-  const { 1: id, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: group, 8: traceparent } = record;
+  const { id, anchorMs, nextAtMs, payload, tags = noTags, group, traceparent } = timerCreatedFields(record);
   const { timers } = state;
   const existing = timers.indexOf(id);
   const definition = checkCreation(state, record, existing, timers.remainingCapacity);
@@ -562,7 +563,8 @@ function skipOccurrences(
   record: RunMissed | RunSkippedOverlap,
   applied: Applied,
 ): TimerOutcome | Rejection {
-  const [kind, , firstAtMs, lastAtMs, count, nextAtMs, reason] = record;
+  const [kind] = record;
+  const { firstAtMs, lastAtMs, count, nextAtMs, reason } = { reason: undefined, ...fieldsOf(record) };
   const { timers } = state;
 
   if (firstAtMs !== timers.nextAtMs.get(timerIndex) || firstAtMs === 0) {

@@ -149,7 +149,7 @@ export class JobIds {
     if (previous === undefined || this.#restoreTried.has(job)) return undefined;
 
     const { status } = previous;
-    const [, throttleMs = 0] = job.pacing ?? [];
+    const { throttleMs = 0 } = job.pacing ?? {};
     if (this.#canExpireEarly(job) || throttleMs > 0) return "always";
     // See `isOffLimits`.
     if (job.row !== undefined && previous.taskHash === taskHashOf(undefined)) return "always";
