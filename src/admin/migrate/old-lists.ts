@@ -75,13 +75,12 @@ export async function convertTombstones(
 
   const tombstones = new Tombstones();
   const groups: number[] = [];
-  tombstones.restore(head, (onGroup) =>
-    backend.visit(keyRangeOf("tombstoneGroup"), (key, value) => {
-      groups.push(numberOfKey(key));
-      onGroup(numberOfKey(key), convertGroup(value, isEarly(layout)));
-      return true;
-    }),
-  );
+  const addGroup = tombstones.restore(head);
+  backend.visit(keyRangeOf("tombstoneGroup"), (key, value) => {
+    groups.push(numberOfKey(key));
+    addGroup(numberOfKey(key), convertGroup(value, isEarly(layout)));
+    return true;
+  });
   if (tombstones.size !== head[4]) throw incompleteSnapshotError("a tombstone");
 
   // Before format 2, nothing recorded which due times forgotten jobs had used in their idempotency keys.

@@ -440,10 +440,10 @@ export class Tombstones {
   }
 
   /**
-   * Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups,
-   * not from `head`.
+   * Starts filling an empty table, and returns a function to call with each group. The actual size comes from the
+   * groups, not from `head`.
    */
-  restore(head: TombstonesHeader, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
+  restore(head: TombstonesHeader): (...group: NumberedBytes) => void {
     const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs, usedThroughMs = 0, completedThrough] = head;
     this.usedThroughMs = usedThroughMs;
     this.droppedDead = { count, lastAtMs };
@@ -455,31 +455,27 @@ export class Tombstones {
     if (size > 0) this.#parts = Array.from({ length: partCount });
     // Preallocate two standard deviations above the mean, which is enough for nearly every part.
     const capacity = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
+    return (group, bytes) => this.#restoreGroup(group, bytes, capacity);
+  }
+
+  #restoreGroup(group: number, bytes: Uint8Array, capacity: number): void {
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
     const countsByStateByte = new Uint32Array(256);
     const timerJobsByStateByte = new Uint32Array(256);
 
-    visitGroups((group, bytes) => {
-      const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-      const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
-      for (let at = 0; at < bytes.length; at += entryBytes) {
-        const number = view.getUint16(at + 12, true);
-        this.#parts[number] ??= new Entries(noBytes, capacity);
-        this.#parts[number].append(view, at, highRow);
+    for (let at = 0; at < bytes.length; at += entryBytes) {
+      const number = view.getUint16(at + 12, true);
+      this.#parts[number] ??= new Entries(noBytes, capacity);
+      this.#parts[number].append(view, at, highRow);
 
-        const stateByte = view.getUint8(at + 14);
-        const lastRow = highRow * 2 ** 32 + view.getUint32(at + 8, true);
-        if (marksReservation(stateByte)) this.reservationCounts.add(statusOf(stateByte), lastRow, 1);
-        else if (view.getUint8(at + 15) === 0) {
-          (timerJobsByStateByte[stateByte] as number) += 1;
-          if (statusOf(stateByte) === Status.CANCELLED) this.#lastRemovalRow = Math.max(this.#lastRemovalRow, lastRow);
-        } else {
-          (countsByStateByte[stateByte] as number) += 1;
-          this.#countCompleted(statusOf(stateByte), stateByte & 7, lastRow, 1);
-        }
-      }
-    });
+      const stateByte = view.getUint8(at + 14);
+      const counts = view.getUint8(at + 15) === 0 ? timerJobsByStateByte : countsByStateByte;
+      if (!marksReservation(stateByte)) (counts[stateByte] as number) += 1;
+      else this.reservationCounts.add(statusOf(stateByte), highRow * 2 ** 32 + view.getUint32(at + 8, true), 1);
+    }
 
-    this.#size += this.reservationCounts.total;
+    this.#size += bytes.length / entryBytes;
     for (const [stateByte, count] of countsByStateByte.entries()) {
       const timerJobCount = timerJobsByStateByte[stateByte] as number;
       if (count + timerJobCount === 0) continue;
@@ -487,7 +483,6 @@ export class Tombstones {
       const state = finishedStateOf(statusOf(stateByte));
       this.counts[state] += count;
       this.timerJobCounts[state] += timerJobCount;
-      this.#size += count + timerJobCount;
     }
   }
 

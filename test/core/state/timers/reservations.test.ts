@@ -115,9 +115,8 @@ test("reservations survive a snapshot", () => {
   while (step.done !== true) step = builder.next();
 
   const loaded = new Tombstones();
-  loaded.restore(table.head, (take) => {
-    for (const group of step.value as Exclude<typeof step.value, number>) take(...group);
-  });
+  const addGroup = loaded.restore(table.head);
+  for (const group of step.value) addGroup(...group);
   equal([loaded.head, loaded.parts(), loaded.counts], [table.head, table.parts(), table.counts]);
   ok(loaded.reservationCounts.cutoffToKeep(100, { completedMs: finishedMs + 1, failedMs: 0 }));
   not(loaded.reservationCounts.cutoffToKeep(100, { completedMs: finishedMs, failedMs: 0 }));

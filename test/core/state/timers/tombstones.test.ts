@@ -118,9 +118,8 @@ test.slow("takeChanges() returns a snapshot that's unaffected by later changes a
   for (let n = 1; n <= 5_000; n++) ids.delete(`job:${n}`);
   ids.drop(20_000, 0);
   const copy = new Tombstones();
-  copy.restore(head, (take) => {
-    for (const group of groupsOf(taken)) take(...group);
-  });
+  const addGroup = copy.restore(head);
+  for (const group of groupsOf(taken)) addGroup(...group);
   equal([copy.head, copy.counts, copy.get("job:20")], [head, createTable().counts, tombstoneAt(20)]);
   const expected = createTable();
   for (const table of [copy, expected]) {
