@@ -28,7 +28,8 @@ export const queryColumns = {
   backup: ms(upkeep, "`backup`"),
   restore: ms(upkeep, "`restore`"),
   startStall: ms(upkeep, "The longest stall in `start()`"),
-  redeclareStall: ms(upkeep, "In redeclaring 20,000 timers"),
+  redeclareStall: ms(upkeep, "In redeclaring 20,000 timers at once"),
+  redeclareLoopStall: ms(upkeep, "The same, one at a time"),
   virtualDay: ms(upkeep, "A virtual day with 20 hourly timers"),
 } as const;
 

@@ -25,10 +25,16 @@ export async function timeLibraryCalls(
 
   // An attached app can only have so many calls waiting.
   const redeclaredCount = Math.min(size.timerCount, 20_000);
-  const redeclare = (_: unknown, number: number) => kron.schedule(`digest:${number}`, timerOf(number));
+  const redeclare = (number: number) => kron.schedule(`digest:${number}`, timerOf(number));
   samples.set(
     "redeclareStall",
-    await longestStallMs(() => Promise.all(Array.from({ length: redeclaredCount }, redeclare))),
+    await longestStallMs(() => Promise.all(Array.from({ length: redeclaredCount }, (_, number) => redeclare(number)))),
+  );
+  samples.set(
+    "redeclareLoopStall",
+    await longestStallMs(async () => {
+      for (let number = 0; number < redeclaredCount; number++) await redeclare(number);
+    }),
   );
 
   const { jobs } = kron;
