@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { mock } from "node:test";
+import { JobCounts, jobCountsOf } from "../../../src/api/queues/job-counts.ts";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import type { QueryContext } from "../../../src/api/shared/query-context.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -127,6 +129,35 @@ test("an evicted job isn't counted once a timer has its ID, before or after a re
     assert.equal((await app.check()).count, 9);
     await app.restart();
     assert.equal((await app.check()).count, 9);
+  }, 10));
+
+test("an evicted dead job is no longer a failure once a timer has its ID", () =>
+  withHistory(async (app) => {
+    const { engine, history } = app.context;
+    const { state, logWriter } = engine;
+    const countFailures = async () => (await jobCountsOf(state).readEvictedFailures(history)).length;
+    const row = importedRowOf({ finishedAtMs: state.atMs, outcome: "DEAD" });
+    await logWriter.submit([Kind.HISTORY_IMPORTED, state.historyCount, [row]]);
+    assert.equal(await countFailures(), 1);
+
+    const dueMs = state.atMs + 3_600_000;
+    await logWriter.submit([Kind.TIMER_CREATED, "receipt", encodeDefinition(onceOf()), dueMs, dueMs, null]);
+    assert.equal(await countFailures(), 0);
+  }, 10));
+
+test("the background count and index stop with the engine, and a read finishes the count", () =>
+  withHistory(async (app) => {
+    await app.kron.enqueueMany(Array.from({ length: 20 }, () => ({ task: "mail", after: "1h" })));
+    await app.kron.shutdown();
+
+    const { engine } = app.context;
+    const definitionOf = mock.method(engine.state, "definitionOf");
+    const counts = new JobCounts(engine.state);
+    await counts.prepare(engine);
+    assert.equal(definitionOf.mock.callCount(), 0);
+
+    const tasks = await counts.read(app.context, () => app.clock.nowMs());
+    assert.equal(tasks.find(({ task }) => task === "mail")?.scheduled.size, 20);
   }, 10));
 
 test("an imported job isn't counted while a timer has its ID", () =>
