@@ -470,9 +470,15 @@ export class Tombstones {
       this.#parts[number].append(view, at, highRow);
 
       const stateByte = view.getUint8(at + 14);
-      const counts = view.getUint8(at + 15) === 0 ? timerJobsByStateByte : countsByStateByte;
-      if (!marksReservation(stateByte)) (counts[stateByte] as number) += 1;
-      else this.reservationCounts.add(statusOf(stateByte), highRow * 2 ** 32 + view.getUint32(at + 8, true), 1);
+      const lastRow = highRow * 2 ** 32 + view.getUint32(at + 8, true);
+      if (marksReservation(stateByte)) this.reservationCounts.add(statusOf(stateByte), lastRow, 1);
+      else if (view.getUint8(at + 15) === 0) {
+        (timerJobsByStateByte[stateByte] as number) += 1;
+        if (statusOf(stateByte) === Status.CANCELLED) this.#lastRemovalRow = Math.max(this.#lastRemovalRow, lastRow);
+      } else {
+        (countsByStateByte[stateByte] as number) += 1;
+        this.#countCompleted(statusOf(stateByte), stateByte & 7, lastRow, 1);
+      }
     }
 
     this.#size += bytes.length / entryBytes;
