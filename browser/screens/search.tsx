@@ -133,7 +133,7 @@ function Search({
   });
 
   const partialCoverage =
-    searchedToMs === undefined ? "unfinished runs and jobs" : `back to ${times.when(searchedToMs)}`;
+    searchedToMs === undefined ? "the newest unfinished runs and jobs" : `back to ${times.when(searchedToMs)}`;
   const coverage = isPartial ? partialCoverage : "all retained history";
 
   const description = sentences(
