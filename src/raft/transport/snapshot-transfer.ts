@@ -98,7 +98,7 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCance
   sendMore();
 }
 
-// The receiving side. An interrupted transfer resumes where it stopped, and a snapshot is used only after its SHA-256
+// The receiving side. An interrupted snapshot resumes where it stopped, and is used only after its SHA-256
 // has been verified.
 
 interface Peer {
@@ -158,8 +158,8 @@ export async function fetchSnapshot(
 }
 
 /**
- * Downloads a whole file to a new file at `path`, and resolves to its size. It's for files that may still be growing
- * and that carry their own checksums. Network and disk errors propagate.
+ * Downloads a whole file to a new file at `path`, and resolves to its size. It's for small files that carry their own
+ * checksums, and that may grow or be replaced, so an interrupted download starts over. Network and disk errors propagate.
  */
 export async function fetchFile(
   from: Peer,
@@ -171,33 +171,39 @@ export async function fetchFile(
   const file = disk.openWrite(path, { create: true, exclusive: true });
   try {
     const request = { name, bytes: Number.POSITIVE_INFINITY };
-    await fetchWithRetries(from, context, request, 0, (chunk, at) => writeFully(disk, file, chunk, at));
+    const bytes = await fetchWithRetries(from, context, request, 0, (chunk, at) => writeFully(disk, file, chunk, at));
+    // An earlier attempt may have got a longer version.
+    if (disk.size(file) > bytes) disk.truncate(file, bytes);
     await syncFile(disk, file);
-    return disk.size(file);
+    return bytes;
   } finally {
     disk.close(file);
   }
 }
 
-/** Downloads a file starting at `offset`, resuming after interruptions. */
+/**
+ * Downloads a file starting at `offset`, and resolves to where it ends. Only a file of a known size is resumed after an
+ * interruption, since any other may have changed.
+ */
 async function fetchWithRetries(
   from: Peer,
   context: HandshakeContext,
   request: FileRequest,
   offset: number,
   write: (chunk: Uint8Array, at: number) => void,
-): Promise<void> {
-  let position = offset;
+): Promise<number> {
+  let furthest = offset;
   for (let attempt = 1; ; attempt += 1) {
-    const before = position;
+    let position = Number.isFinite(request.bytes) ? furthest : offset;
     try {
-      return await fetchFrom(from, context, request, position, (chunk) => {
+      await fetchFrom(from, context, request, position, (chunk) => {
         if (chunk.length > 0) write(chunk, position);
         position += chunk.length;
       });
+      return position;
     } catch (error) {
       const isFull = (error as NodeJS.ErrnoException).code === "ENOSPC";
-      if (position > before) attempt = 0;
+      if (position > furthest) [attempt, furthest] = [0, position];
       else if (attempt >= maxAttempts || context.signal?.aborted === true || isFull) throw error;
       await sleep(context.clock, retryDelayMs);
     }

@@ -375,4 +375,26 @@ test("a failed write doesn't put the next chunk in its place", async () => {
   ok(disk.contents("/file").equals(bytes));
 });
 
+test("doesn't splice two versions of a file that's replaced during an interruption", async () => {
+  const versions = [Buffer.from("aaaaabbbbbccccc"), Buffer.from("ccccc")];
+  const open = (): SnapshotFile => {
+    const bytes = versions.shift() as Buffer;
+    const read: SnapshotFile["read"] = (into, position) => bytes.subarray(position, position + 5).copy(into);
+    return { bytes: bytes.length, read, close: () => undefined };
+  };
+  const { transport } = await listen(1, () => initialMembers, { snapshots: { open } });
+  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey };
+  const disk = new SimDisk();
+  const write = disk.write.bind(disk);
+  let writeCount = 0;
+  disk.write = (...args) => {
+    writeCount += 1;
+    if (writeCount === 3) throw new Error("EIO");
+    return write(...args);
+  };
+  await fetchFile({ id: 1, address: transport.address }, { ...deps, credentials }, "f", disk, "/file");
+  await transport.close();
+  is(disk.contents("/file").toString(), "ccccc");
+});
+
 test.run();
