@@ -82,6 +82,8 @@ const maxTerms = 1 << 17;
 /** A segment covers at most these fractions of `history.size` and `history.age`. */
 const sizeFraction = 1 / 32;
 const ageFraction = 1 / 8;
+/** The least that a file takes on most file systems. */
+const diskBlockBytes = 4096;
 
 /** The segments in one data directory. */
 export class SegmentFiles implements Archive {
@@ -241,7 +243,7 @@ export class SegmentFiles implements Archive {
       // An error can come after the rename.
       if (this.#read(segment.path, (reader) => reader.trailer())?.checksum === trailer.checksum) {
         this.#release(segment);
-        segment.summary = trailer;
+        segment.summary = summaryOf(trailer);
         segment.index = trailer;
       }
     }
@@ -318,7 +320,7 @@ export class SegmentFiles implements Archive {
     if (contents === undefined) return undefined;
 
     const { index, size } = contents;
-    if (!Array.isArray(index)) return { path, summary: index, index };
+    if (!Array.isArray(index)) return { path, summary: summaryOf(index), index };
     const last = index.at(-1);
     if (last === undefined) return this.#discard(path);
 
@@ -455,6 +457,12 @@ export class SegmentFiles implements Archive {
     this.#openFiles.delete(segment);
     if (openFile !== undefined) ignoreErrors(() => this.#deps.disk.close(openFile.file));
   }
+}
+
+/** Thinned files are tiny and can be many, so each counts toward `history.size` with the space that it takes on disk. */
+function summaryOf(trailer: Header): Summary {
+  if (!isThinned(trailer)) return trailer;
+  return { ...trailer, bytes: Math.ceil(trailer.bytes / diskBlockBytes) * diskBlockBytes };
 }
 
 /** An I/O error may be temporary, so it must never cause a segment to be truncated, deleted, or indexed incorrectly. */

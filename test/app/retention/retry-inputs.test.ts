@@ -188,6 +188,46 @@ test.slow("are pruned once their job has been repaired", () => {
   });
 });
 
+test.slow("include the result of a child that's retried by hand after its parent has been evicted", () => {
+  const { app, counted, status, enqueue } = createApp();
+  return app.run(true, async () => {
+    await enqueue("grandparent", "total");
+    await app.settle();
+    await app.restart();
+    await app.fill();
+
+    status.isBroken = false;
+    const [child] = (await app.kron.jobs.list({ task: "parent" })).items;
+    await app.kron.jobs.retry(child?.id ?? "", { keepProgress: true });
+    await app.fill();
+    await app.restart();
+    await app.fill(1);
+
+    await app.kron.jobs.retry("total");
+    await app.settle("2m");
+    assert.deepEqual([(await app.kron.jobs.get("total"))?.result, counted.length], [30, 2]);
+  });
+});
+
+test.slow("don't take more disk blocks than the history's size allows, however small their files", () => {
+  const { app, status, enqueue } = createApp();
+  return app.run(false, async () => {
+    for (let at = 0; at < 80; at++) {
+      await enqueue("dependent", `total:${at}`);
+      await app.clock.advance("1s");
+      await app.fill(1);
+    }
+    await app.settle("2m");
+    assert.ok(readdirSync(join(app.dataDir, "history")).length <= historyBytes / 4096);
+
+    status.isBroken = false;
+    await app.kron.jobs.retryMany({ task: "dependent" });
+    await app.settle("2m");
+    const { items } = await app.kron.jobs.list({ task: "dependent", limit: 100 });
+    assert.ok(items.length >= 30 && items.every(({ result }) => result === 30));
+  });
+});
+
 test.slow("survive a crash between recording a thinning and making it, and no row is counted twice", () => {
   const { app, status, enqueue } = createApp();
   return app.run(true, async () => {
