@@ -8,8 +8,8 @@ import {
   isPassedOver,
 } from "../src/contract/text/history-text.ts";
 import { summarizeError } from "../src/contract/text/step-text.ts";
+import type { PauseChange } from "../src/core/model/items/pause-change.ts";
 import { outcomeReasons } from "../src/core/model/record.ts";
-import type { PauseChange } from "../src/core/model/timers/pause-change.ts";
 import { type HistoryEntry, minLateMs } from "../src/core/views/views.ts";
 import { pluralize } from "../src/text/format.ts";
 import { bidiIsolate, capitalize, formatDurationLabel } from "../src/text/prose.ts";

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { loaderOf } from "../peers/peers.ts";
 import type { Context } from "../workload.ts";
 import { deepOffsetOf, expectAtLeast, type Samples } from "./calls.ts";
-import { handle, inBatches, jobOf, type Payload, type Size, tasks, timerOf } from "./data-set.ts";
+import { handle, inBatches, itemOf, jobOf, type Payload, type Size, tasks } from "./data-set.ts";
 
 /** The subset of BullMQ's API that we use. */
 interface Queue {
@@ -80,7 +80,7 @@ async function fill({ Worker }: BullMq, connection: object, queues: readonly Que
 
   await inBatches(size.waitingCount, add("waiting"));
   const upsert = (number: number) => {
-    const { cron, timezone, payload } = timerOf(number);
+    const { cron, timezone, payload } = itemOf(number);
     const queue = queues[number % queues.length] as Queue;
     return queue.upsertJobScheduler(`digest-${number}`, { pattern: cron, tz: timezone }, { data: payload });
   };

@@ -43,7 +43,7 @@ export function jobOf(prefix: string, number: number, { lineCount, finishedCount
   };
 }
 
-export function timerOf(number: number) {
+export function itemOf(number: number) {
   const cron = `${number % 60} ${Math.floor(number / 60) % 24} * * *`;
   const task = tasks[number % tasks.length] as string;
   return { cron, timezone: zones[number % zones.length] as string, task, payload: { customer: number } };

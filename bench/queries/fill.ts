@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { Kron } from "kron-scheduler";
 import { until } from "../../scripts/harness/deadline.ts";
 import type { Context } from "../workload.ts";
-import { handle, inBatches, jobOf, type Payload, type Size, tasks, timerOf } from "./data-set.ts";
+import { handle, inBatches, itemOf, jobOf, type Payload, type Size, tasks } from "./data-set.ts";
 
 export const kronOptions = { logger: false, history: { size: "2GB" } } as const;
 
@@ -63,7 +63,7 @@ async function fill(dataDir: string, size: Size): Promise<void> {
     producer.enqueueMany(numbers.map((number) => jobOf("waiting", number, size))),
   );
   await inBatches(size.timerCount, (numbers) =>
-    Promise.all(numbers.map((number) => producer.schedule(`digest:${number}`, timerOf(number)))),
+    Promise.all(numbers.map((number) => producer.schedule(`digest:${number}`, itemOf(number)))),
   );
   await producer.checkpoint();
   await producer.shutdown();

@@ -4,7 +4,7 @@ import { Kron, type KronOptions } from "kron-scheduler";
 import { createTestKron } from "kron-scheduler/testing";
 import { internalsOf } from "../../src/app/kron-internals.ts";
 import { deepOffsetOf, expectAtLeast, longestStallMs, type Samples } from "./calls.ts";
-import { type Size, tasks, timerOf } from "./data-set.ts";
+import { itemOf, type Size, tasks } from "./data-set.ts";
 import { kronOptions } from "./fill.ts";
 
 export async function timeLibraryCalls(
@@ -25,7 +25,7 @@ export async function timeLibraryCalls(
 
   // An attached app can only have so many calls waiting.
   const redeclaredCount = Math.min(size.timerCount, 20_000);
-  const redeclare = (number: number) => kron.schedule(`digest:${number}`, timerOf(number));
+  const redeclare = (number: number) => kron.schedule(`digest:${number}`, itemOf(number));
   samples.set(
     "redeclareStall",
     await longestStallMs(() => Promise.all(Array.from({ length: redeclaredCount }, (_, number) => redeclare(number)))),

@@ -146,12 +146,12 @@ async function liveTimers({ client }: RuntimeConnection, prefix: string): Promis
 
 async function storedTimers(context: CommandContext): Promise<Candidate[]> {
   const { state } = await readWithDeadline(context);
-  const { statusOf } = await import("../../src/core/views/timer-status.ts");
+  const { statusOf } = await import("../../src/core/views/item-status.ts");
 
   const candidates: Candidate[] = [];
-  for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
-    const id = state.timers.idOf(timerIndex);
-    if (id !== undefined) candidates.push([id, statusOf(state, timerIndex, state.atMs).state]);
+  for (let itemIndex = 0; itemIndex < state.items.indexCount; itemIndex++) {
+    const id = state.items.idOf(itemIndex);
+    if (id !== undefined) candidates.push([id, statusOf(state, itemIndex, state.atMs).state]);
   }
   return candidates.sort(([a], [b]) => (a < b ? -1 : 1));
 }

@@ -1,5 +1,5 @@
-import { isZoned } from "../../src/core/model/timers/definition.ts";
-import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
+import { isZoned } from "../../src/core/model/items/definition.ts";
+import type { ItemDefinition } from "../../src/core/model/items/item-definition.ts";
 import { describeEffect, effectsOf, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { dayMs } from "../../src/core/time/units.ts";
@@ -10,7 +10,7 @@ import { systemZones } from "../../src/system/zone-source.ts";
 /** Describes the clock changes that affect a timer within a day of its next run, if this machine knows its zone. */
 export function describeClockChanges(
   id: string,
-  { schedule, endsMs }: TimerDefinition,
+  { schedule, endsMs }: ItemDefinition,
   nextAtMs: number | undefined,
 ): string[] {
   if (!isZoned(schedule) || nextAtMs === undefined) return [];

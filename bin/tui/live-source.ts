@@ -13,8 +13,8 @@ import { formatSelectionResult, formatTimerCount } from "../../src/contract/text
 import { inStartOrder } from "../../src/contract/text/step-record.ts";
 import { describeSignalResult } from "../../src/contract/text/step-text.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
+import type { PauseChange } from "../../src/core/model/items/pause-change.ts";
 import { traceOf } from "../../src/core/model/runs/logged-error.ts";
-import type { PauseChange } from "../../src/core/model/timers/pause-change.ts";
 import { isFixedDelay } from "../../src/core/plan/recurrence.ts";
 import { formatQueuePart } from "../../src/core/policy/queue.ts";
 import { describeCalendar } from "../../src/core/time/calendar.ts";

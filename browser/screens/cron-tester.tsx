@@ -1,7 +1,7 @@
 /** The cron tester: explains an expression, highlights errors, and previews its next runs and DST behavior. */
 
 import type { VNode } from "preact";
-import { type CronSpec, dstPolicies } from "../../src/core/model/timers/definition.ts";
+import { type CronSpec, dstPolicies } from "../../src/core/model/items/definition.ts";
 import { describeEffect } from "../../src/core/time/clock-changes.ts";
 import { type Cron, usesHash } from "../../src/core/time/cron.ts";
 import { rejectAmbiguousCron } from "../../src/core/time/cron-parse.ts";

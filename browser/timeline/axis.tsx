@@ -5,7 +5,7 @@
 
 import type { VNode } from "preact";
 import type { TimelineView } from "../../src/contract/results/dashboard-views.ts";
-import { isZoned } from "../../src/core/model/timers/definition.ts";
+import { isZoned } from "../../src/core/model/items/definition.ts";
 import { type ZoneChange, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import type { Zone } from "../../src/core/time/zone.ts";

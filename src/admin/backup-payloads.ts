@@ -4,7 +4,7 @@
  */
 
 import { randomInt } from "node:crypto";
-import type { Location } from "../core/state/timers/payload-files.ts";
+import type { Location } from "../core/state/items/payload-files.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import type { SnapshotBackend } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
@@ -15,11 +15,11 @@ import { fullFileBytes } from "../snapshot/payloads/file-table.ts";
 interface PlannedFile {
   readonly id: number;
   /** In ascending order. */
-  readonly timerIndexes: number[];
+  readonly itemIndexes: number[];
   bytes: number;
 }
 
-/** Only the last file is cached, so read payloads in the order of their timer indexes. */
+/** Only the last file is cached, so read payloads in the order of their item indexes. */
 export class BackupPayloads extends DiskPayloadFiles {
   readonly #store: SnapshotBackend;
   readonly #planned = new Map<number, PlannedFile>();
@@ -36,14 +36,14 @@ export class BackupPayloads extends DiskPayloadFiles {
   }
 
   /** Assigns a place to the backup's next payload. */
-  plan(timerIndex: number, payload: Uint8Array): Location {
+  plan(itemIndex: number, payload: Uint8Array): Location {
     if (this.#last === undefined || this.#last.bytes >= fullFileBytes) {
-      this.#last = { id: randomInt(1, 2 ** 48), timerIndexes: [], bytes: 0 };
+      this.#last = { id: randomInt(1, 2 ** 48), itemIndexes: [], bytes: 0 };
       this.#planned.set(this.#last.id, this.#last);
     }
 
-    const { id, bytes: position, timerIndexes } = this.#last;
-    timerIndexes.push(timerIndex);
+    const { id, bytes: position, itemIndexes } = this.#last;
+    itemIndexes.push(itemIndex);
     this.#last.bytes += payload.length;
     return { file: id, position, size: payload.length, checksum: crc32(payload, 0, payload.length) };
   }
@@ -52,15 +52,15 @@ export class BackupPayloads extends DiskPayloadFiles {
   assemble(id: number): Uint8Array {
     if (this.#cached?.id === id) return this.#cached.contents;
 
-    const { timerIndexes, bytes } = this.#planned.get(id) as PlannedFile;
+    const { itemIndexes, bytes } = this.#planned.get(id) as PlannedFile;
     const contents = new Uint8Array(bytes);
     let [count, position] = [0, 0];
-    this.#store.visit({ ...keyRangeOf("payload"), from: payloadKeyOf(timerIndexes[0] as number) }, (key, value) => {
-      if (numberOfKey(key) !== timerIndexes[count]) return true;
+    this.#store.visit({ ...keyRangeOf("payload"), from: payloadKeyOf(itemIndexes[0] as number) }, (key, value) => {
+      if (numberOfKey(key) !== itemIndexes[count]) return true;
 
       contents.set(value, position);
       position += value.length;
-      return ++count < timerIndexes.length;
+      return ++count < itemIndexes.length;
     });
     assert(position === bytes, "a backup doesn't change while it's open");
 

@@ -1,5 +1,5 @@
 /**
- * An admin tool's view of where timers are stored: a data directory or a PostgreSQL schema. A tool can either connect
+ * An admin tool's view of where items are stored: a data directory or a PostgreSQL schema. A tool can either connect
  * to the running scheduler or work on the stored data directly.
  */
 

@@ -51,7 +51,7 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   withLocalReads(): ServerApi;
   /** Lists the workers of one tenant, or of all, including recently lost ones. */
   workers(tenant?: Tenant): Promise<readonly WorkerInfo[]>;
-  /** Executes an operation on timers or runs, as `executeOperation` does. Doesn't check permissions. */
+  /** Executes an operation on items or runs, as `executeOperation` does. Doesn't check permissions. */
   call<Name extends HandlerName>(
     name: Name,
     input: InputOf<Name>,
@@ -73,7 +73,7 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   catchUp(): Promise<void>;
   status(): ApiStatus;
   metrics(): ApiMetrics;
-  /** Returns one tenant's stats. Null selects timers and workers without a tenant. */
+  /** Returns one tenant's stats. Null selects items and workers without a tenant. */
   tenantStats(tenant: Tenant): Promise<TenantStats>;
   /** Starts a shutdown without waiting for it. */
   shutdown(): void;

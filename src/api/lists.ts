@@ -87,7 +87,7 @@ export async function* paginate<Name extends ListName, Sent>(
 }
 
 /**
- * Returns every item of a list. Runs and history are a consistent snapshot. Timers are read in time slices, because
+ * Returns every item of a list. Runs and history are a consistent snapshot. Items are read in time slices, because
  * there may be millions.
  */
 export async function listAll<Name extends ListName>(

@@ -2,7 +2,7 @@
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
-import type { TargetSpec } from "../core/model/timers/definition.ts";
+import type { TargetSpec } from "../core/model/items/definition.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { RawOptions } from "../primitives/guards.ts";

@@ -2,7 +2,7 @@
 
 import type { Runtime } from "../attach/runtime.ts";
 import { abortGraceMs, hasFinished, stopAttempts } from "../attempts/attempt.ts";
-import { isHandlerTarget } from "../core/model/timers/definition.ts";
+import { isHandlerTarget } from "../core/model/items/definition.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { warnOnExit } from "../system/process/exit-warning.ts";
 import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";

@@ -1,4 +1,4 @@
-import { definitionKey } from "../core/model/timers/definition-codec.ts";
+import { definitionKey } from "../core/model/items/definition-codec.ts";
 import { type FindTask, optionsDerivedBy, withDerivedOptions } from "../core/options/derived-options.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import { type Registration, taskOf } from "../engine/commands/registration.ts";

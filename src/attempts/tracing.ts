@@ -8,9 +8,9 @@
 
 import type { ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
 import { splitScopedId } from "../core/model/ids.ts";
+import { snoozeMsOf } from "../core/model/items/retry.ts";
 import { errorFields, type LoggedError } from "../core/model/runs/logged-error.ts";
 import type { AttemptOutcome } from "../core/model/runs/outcome.ts";
-import { snoozeMsOf } from "../core/model/timers/retry.ts";
 import { redactErrorText } from "../core/views/redact-text.ts";
 import type { AttemptSpan, AttemptSpec, StepSpan } from "../ports.ts";
 import { ignoreErrors } from "../primitives/errors.ts";

@@ -12,7 +12,7 @@ import type { ClusterControl } from "../engine/cluster-control.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { KronError } from "../primitives/errors.ts";
 
-/** A timer's ID, or the ID of a run with its own payload. That may be a copy of the timer's (see `pinPayload`). */
+/** An item's ID, or the ID of a run with its own payload. That may be a copy of the item's (see `pinPayload`). */
 export type PayloadOwner = string | number;
 
 /** Why a node didn't provide a payload. One that was `behind` may still get it from the log. */
@@ -43,10 +43,10 @@ export class PeerPayloads {
   /** Starts answering the other nodes, and makes jobs with lost payloads wait for their answers. */
   start(): void {
     const state = this.#state;
-    const { timers, runs } = state;
+    const { items, runs } = state;
 
     this.#cluster().handleRequests("payload", async (owner) => [state.appliedIndex, this.#payloadOf(owner) ?? null]);
-    timers.payloads.large.recover = (timerIndex) => this.#recover(timers.ids.read(timerIndex));
+    items.payloads.large.recover = (itemIndex) => this.#recover(items.ids.read(itemIndex));
     runs.recoverPayload = (run) => this.#recover(run.id);
   }
 
@@ -56,11 +56,11 @@ export class PeerPayloads {
   }
 
   #payloadOf(owner: unknown): Uint8Array | null | undefined {
-    const { timers, runs } = this.#state;
+    const { items, runs } = this.#state;
     if (typeof owner === "number") return runs.get(owner)?.payload;
 
-    const timerIndex = timers.indexOf(String(owner));
-    return timerIndex === undefined ? undefined : timers.payloads.large.get(timerIndex);
+    const itemIndex = items.indexOf(String(owner));
+    return itemIndex === undefined ? undefined : items.payloads.large.get(itemIndex);
   }
 
   #recover(owner: PayloadOwner): Promise<void> | undefined {
@@ -124,26 +124,26 @@ export class PeerPayloads {
       return run && lossOfRun(state, run);
     }
 
-    const timerIndex = state.timers.indexOf(owner);
-    return timerIndex === undefined ? undefined : lossOfTimer(state, timerIndex);
+    const itemIndex = state.items.indexOf(owner);
+    return itemIndex === undefined ? undefined : lossOfItem(state, itemIndex);
   }
 }
 
 /** A backup's losses predate the cluster, so those don't count. */
-function lossOfTimer({ timers, changes }: State, timerIndex: number): Loss | undefined {
-  const { large } = timers.payloads;
-  const location = large.locationOf(timerIndex);
-  if (location === undefined || location.file === 0 || !isLostValue(large.peek(timerIndex))) return undefined;
+function lossOfItem({ items, changes }: State, itemIndex: number): Loss | undefined {
+  const { large } = items.payloads;
+  const location = large.locationOf(itemIndex);
+  if (location === undefined || location.file === 0 || !isLostValue(large.peek(itemIndex))) return undefined;
 
   const { file, position, size, checksum } = location;
   return {
     key: `${file}:${position}`,
     isCopy: (payload) => payload.length === size && crc32(payload, 0, size) === checksum,
     replace(payload) {
-      changes.touch(timerIndex);
-      large.delete(timerIndex);
-      large.add(timerIndex, payload);
-      changes.touchLargePayload(timerIndex);
+      changes.touch(itemIndex);
+      large.delete(itemIndex);
+      large.add(itemIndex, payload);
+      changes.touchLargePayload(itemIndex);
     },
   };
 }
@@ -156,7 +156,7 @@ function lossOfRun({ runs, changes }: State, run: Run): Loss | undefined {
     // A run's own payload never changes.
     isCopy: (payload) => !isLostValue(payload),
     replace(payload) {
-      changes.touch(run.timerIndex, run);
+      changes.touch(run.itemIndex, run);
       runs.update(run, { payload: new Uint8Array(payload) as EncodedValue });
     },
   };

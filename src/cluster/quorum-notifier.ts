@@ -5,15 +5,15 @@
  */
 
 import { matchesRule } from "../core/apply/alerts/apply-notifications.ts";
+import { isHandlerTarget } from "../core/model/items/definition.ts";
+import { decodeDefinition } from "../core/model/items/definition-codec.ts";
+import { doubledMs } from "../core/model/items/retry.ts";
 import { type NotificationFacts, notificationPrefix } from "../core/model/notification.ts";
 import { encodePayload } from "../core/model/payload.ts";
 import { type NotifyRule, ruleFields } from "../core/model/record.ts";
 import { renderNotification } from "../core/model/render-notification.ts";
 import { abortError } from "../core/model/runs/abort-reasons.ts";
 import { formatRunId } from "../core/model/runs/run.ts";
-import { isHandlerTarget } from "../core/model/timers/definition.ts";
-import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
-import { doubledMs } from "../core/model/timers/retry.ts";
 import type { Alerts } from "../core/state/alerts.ts";
 import type { AttemptResult, AttemptSpec, Clock, Logger, Runner } from "../ports.ts";
 
@@ -99,7 +99,7 @@ export class QuorumNotifier {
     };
 
     const spec: AttemptSpec = {
-      timerIndex: -1,
+      itemIndex: -1,
       timerId: `${notificationPrefix}${event}`,
       jobId: `${notificationPrefix}${event}`,
       runId: formatRunId(0),

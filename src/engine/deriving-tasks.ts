@@ -49,18 +49,16 @@ export class DerivingTasks {
 
   /**
    * Throws `KRON_OPTION_INVALID` if a job or timer lacks an option that its task derives. One that's already stored
-   * without it, at `timerIndex`, can still be changed.
+   * without it, at `itemIndex`, can still be changed.
    */
-  requireOptions({ id, definition, group }: Registration, timerIndex?: number): void {
+  requireOptions({ id, definition, group }: Registration, itemIndex?: number): void {
     this.#merged ??= this.#merge();
     const task = taskOf(definition);
     if (this.#merged.size === 0 || task === undefined || definition.notification !== undefined) return;
 
     const values = { group, cost: definition.cost };
     const options = this.#merged.get(null)?.get(task) ?? this.#merged.get(tenantOf(id))?.get(task);
-    const option = options?.find(
-      (each) => values[each] === undefined && !this.#isStoredWithout(each, task, timerIndex),
-    );
+    const option = options?.find((each) => values[each] === undefined && !this.#isStoredWithout(each, task, itemIndex));
     if (option === undefined) return;
 
     const message = `Task ${quote(task)} derives its ${option} from the payload, but this caller doesn't have that function`;
@@ -71,11 +69,11 @@ export class DerivingTasks {
     );
   }
 
-  #isStoredWithout(option: DerivedOption, task: string, timerIndex: number | undefined): boolean {
-    if (timerIndex === undefined) return false;
+  #isStoredWithout(option: DerivedOption, task: string, itemIndex: number | undefined): boolean {
+    if (itemIndex === undefined) return false;
 
-    const definition = this.#state.definitionOf(timerIndex);
-    const value = option === "group" ? this.#state.timers.groups.get(timerIndex) : definition.cost;
+    const definition = this.#state.definitionOf(itemIndex);
+    const value = option === "group" ? this.#state.items.groups.get(itemIndex) : definition.cost;
     return taskOf(definition) === task && value === undefined;
   }
 

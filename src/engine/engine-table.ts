@@ -62,7 +62,7 @@ export type EngineAction =
   | "closeDispatcher"
   /** Disconnects attached apps. Their attempts continue under the next leader. */
   | "closeApps"
-  /** Suspends orphaning and rechecks the timers without a task, now that this process's runners take no new work. */
+  /** Suspends orphaning and rechecks the items without a task, now that this process's runners take no new work. */
   | "stopLocalWork"
   /** Ends the term, redirects workers to the next leader, and hands attempts to `EngineOptions.adoptAttempts`. */
   | "handOff"

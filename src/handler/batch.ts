@@ -4,8 +4,8 @@
  */
 
 import { AsyncResource } from "node:async_hooks";
+import { NonRetriableError } from "../core/model/items/retry.ts";
 import { isError } from "../core/model/runs/logged-error.ts";
-import { NonRetriableError } from "../core/model/timers/retry.ts";
 import { optionError, parseInteger, rejectGeneratorFunction, validateOptions } from "../core/options/option-parser.ts";
 import { maxQueueLimit } from "../core/policy/queue.ts";
 import { type BatchLimits, batchDefaults, type QueueLimits } from "../core/policy/queue-limits.ts";

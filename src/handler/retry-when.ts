@@ -3,6 +3,7 @@
  * attached to the error, just like a `RetryAfterError`'s delay.
  */
 
+import { parseRetryDelay, snoozeMsOf } from "../core/model/items/retry.ts";
 import {
   errorFields,
   fromLoggedError,
@@ -10,7 +11,6 @@ import {
   toLoggedError,
   withInstruction,
 } from "../core/model/runs/logged-error.ts";
-import { parseRetryDelay, snoozeMsOf } from "../core/model/timers/retry.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/timer-options.ts";
 import { isKronError } from "../primitives/errors.ts";

@@ -1,8 +1,8 @@
 /** Calls one handler outside of any scheduler, for an app's unit tests. */
 
+import { defaultRetry } from "../core/model/items/retry.ts";
 import { encodePayload, maxResultBytes } from "../core/model/payload.ts";
 import { formatRunId, idempotencyKeyOf } from "../core/model/runs/run.ts";
-import { defaultRetry } from "../core/model/timers/retry.ts";
 import { optionError, validateOptions } from "../core/options/option-parser.ts";
 import { decodeValue, encodeValue } from "../core/values/encoded-value.ts";
 import { describe } from "../primitives/describe.ts";

@@ -10,7 +10,7 @@ import type {
   QueueView,
 } from "../contract/schemas/queue-schemas.ts";
 import { parseGroup } from "../core/model/group.ts";
-import { missingRetryAfterMs, parseRetryDelay } from "../core/model/timers/retry.ts";
+import { missingRetryAfterMs, parseRetryDelay } from "../core/model/items/retry.ts";
 import { optionError, rejectUndefined, validateOptions } from "../core/options/option-parser.ts";
 import { parseQueueChanges, type QueueChanges } from "../core/options/queue-options.ts";
 import { parseTaskName } from "../core/options/target-options.ts";

@@ -5,7 +5,7 @@
 
 import type { JobView } from "../contract/results/job-views.ts";
 import { isEqualData } from "../core/values/plain-data.ts";
-import { isFinishedState } from "../core/views/timer-status.ts";
+import { isFinishedState } from "../core/views/item-status.ts";
 import { quote } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
 import { linkSignals } from "../system/link-signals.ts";

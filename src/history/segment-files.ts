@@ -12,8 +12,8 @@
  */
 
 import { basename } from "node:path";
+import type { Retention } from "../core/model/items/definition.ts";
 import { defaultRetention, retentionMsOf } from "../core/model/runs/history.ts";
-import type { Retention } from "../core/model/timers/definition.ts";
 import { removeIfExists, replaceFile, roundToSectors, syncFile, writeFully } from "../disk/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { codeOf, ignoreErrors } from "../primitives/errors.ts";

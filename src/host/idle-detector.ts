@@ -7,11 +7,11 @@
  * - Other attempts may be doing work that we can't observe. They count as busy until no attempt has started or finished
  *   for `maxChecks` checks.
  *
- * Each time an attempt hits `workMs` or `maxChecks`, that limit is halved for its timer's later attempts.
+ * Each time an attempt hits `workMs` or `maxChecks`, that limit is halved for its item's later attempts.
  */
 
-import { isHandlerTarget } from "../core/model/timers/definition.ts";
-import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
+import { isHandlerTarget } from "../core/model/items/definition.ts";
+import type { ItemDefinition } from "../core/model/items/item-definition.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { RunAttemptSpec } from "../engine/execution/run-attempt-spec.ts";
@@ -29,7 +29,7 @@ interface Attempt {
   readonly handle?: AttemptHandle | undefined;
 }
 
-/** A timer's current limits. */
+/** An item's current limits. */
 interface Limits {
   checks: number;
   workMs: number;
@@ -43,12 +43,12 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
   const ignored = new WeakSet<Attempt>();
   /** When each attempt's current stretch of observable work started. Null once it has exceeded its limit. */
   const workingSince = new WeakMap<Attempt, number | null>();
-  /** Keyed by timer index. One-time timers are keyed by definition, so those with the same options share limits. */
-  const limitsByTimer = new Map<number | TimerDefinition, Limits>();
+  /** Keyed by item index. One-time items are keyed by definition, so those with the same options share limits. */
+  const limitsByItem = new Map<number | ItemDefinition, Limits>();
 
   const limitsOf = ({ spec: { definition, run } }: Attempt): Limits => {
-    const timer = isOneShot(definition) ? definition : run.timerIndex;
-    return getOrCreate(limitsByTimer, timer, () => ({ checks: maxChecks, workMs: engine.clock.workMs ?? 0 }));
+    const item = isOneShot(definition) ? definition : run.itemIndex;
+    return getOrCreate(limitsByItem, item, () => ({ checks: maxChecks, workMs: engine.clock.workMs ?? 0 }));
   };
 
   const hasVisibleWork = (attempt: Attempt): boolean => {
@@ -70,7 +70,7 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
     workingSince.set(attempt, null);
     if (workedMs >= limits.workMs) {
       limits.workMs /= 2;
-      const fields = { timerId: engine.state.timers.idOf(run.timerIndex), realMs: Math.round(workedMs) };
+      const fields = { timerId: engine.state.items.idOf(run.itemIndex), realMs: Math.round(workedMs) };
       engine.logger.warn(
         fields,
         "Advancing virtual time while an attempt is still working. Increase the clock's workTimeout to wait for it",

@@ -20,7 +20,7 @@ import { systemClock } from "../system/system.ts";
 /** Returns the output of `kron.metrics()`. */
 export type MetricsSource = (options: { readonly maxTimers?: number | undefined }) => Promise<string>;
 
-/** Each scrape scans all timers, and keeps going if its client disconnects. */
+/** Each scrape scans all items, and keeps going if its client disconnects. */
 const maxConcurrentScrapes = 16;
 const limits = { ...httpLimits, unauthenticated: { maxConnections: 64, timeoutMs: 60_000 } };
 /** Names that public DNS can't resolve, so a website can't rebind them: `app`, `app.local`, `host.docker.internal`. */

@@ -2,8 +2,8 @@
 
 import { userInfo } from "node:os";
 import { basename } from "node:path";
+import type { CommandTarget } from "../core/model/items/definition.ts";
 import type { Notification } from "../core/model/notification.ts";
-import type { CommandTarget } from "../core/model/timers/definition.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import type { AttemptSpec } from "../ports.ts";

@@ -4,8 +4,8 @@
 
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
+import type { CommandTarget, TargetSpec } from "../core/model/items/definition.ts";
 import { isFinishedStatus } from "../core/model/runs/outcome.ts";
-import type { CommandTarget, TargetSpec } from "../core/model/timers/definition.ts";
 import type { State } from "../core/state/state.ts";
 
 import { hasReference } from "./environment.ts";
@@ -37,12 +37,12 @@ export function findMissingDependency(target: TargetSpec, options: PreflightOpti
 export function createPreflightCheck(
   state: State,
   options: PreflightOptions,
-): (timerIndex: number) => string | undefined {
+): (itemIndex: number) => string | undefined {
   const cache = new Map<TargetSpec, string | undefined>();
-  return (timerIndex) => {
-    if (!state.timers.has(timerIndex) || isFinishedStatus(state.timers.status.get(timerIndex))) return undefined;
+  return (itemIndex) => {
+    if (!state.items.has(itemIndex) || isFinishedStatus(state.items.status.get(itemIndex))) return undefined;
 
-    const { target } = state.definitionOf(timerIndex);
+    const { target } = state.definitionOf(itemIndex);
     if (!cache.has(target)) cache.set(target, findMissingDependency(target, options));
     return cache.get(target);
   };

@@ -3,7 +3,7 @@
  * use.
  */
 
-import { isHandlerTarget, type TargetSpec } from "../core/model/timers/definition.ts";
+import { isHandlerTarget, type TargetSpec } from "../core/model/items/definition.ts";
 import type { OutputSink } from "../handler/callback-context.ts";
 import type { RunLogs } from "../output/run-logs.ts";
 import type {
@@ -275,7 +275,7 @@ type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "t
 export class RunnerSet implements Runner {
   readonly #functions: Runner;
   readonly #targets: TargetRunners;
-  readonly #targetOf: (timerIndex: number) => TargetSpec;
+  readonly #targetOf: (itemIndex: number) => TargetSpec;
   readonly #closeResources: () => Promise<void>;
   readonly #guard: TargetGuard | undefined;
   #isRetired = false;
@@ -287,7 +287,7 @@ export class RunnerSet implements Runner {
   constructor(
     functions: Runner,
     targets: TargetRunners,
-    targetOf: (timerIndex: number) => TargetSpec,
+    targetOf: (itemIndex: number) => TargetSpec,
     closeResources: () => Promise<void> = () => Promise.resolve(),
     guard?: TargetGuard,
   ) {
@@ -303,9 +303,9 @@ export class RunnerSet implements Runner {
   }
 
   /** Always true for a task, whose runs wait until some process can execute them. */
-  canRun(timerIndex: number): boolean {
-    const { kind } = this.#targetOf(timerIndex);
-    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(timerIndex)));
+  canRun(itemIndex: number): boolean {
+    const { kind } = this.#targetOf(itemIndex);
+    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(itemIndex)));
   }
 
   /** Stops accepting runs. Starts that have already been decided still go ahead. */
@@ -327,8 +327,8 @@ export class RunnerSet implements Runner {
     return this.#targets[kind].start(spec, done);
   }
 
-  free(timerIndex: number, reference: number): void {
-    this.#functions.free?.(timerIndex, reference);
+  free(itemIndex: number, reference: number): void {
+    this.#functions.free?.(itemIndex, reference);
   }
 
   /** Stops the target runners' remaining attempts. */

@@ -8,15 +8,15 @@ import { crc32 } from "../journal/format/frame.ts";
  * in a file, so this doesn't read those, and doesn't find damage in them. Once there is known damage, it reads them all.
  */
 export function storedDigest(state: State): string {
-  const { payloads } = state.timers;
-  const checksumOf = (timerIndex: number): number => {
-    const location = payloads.large.locationOf(timerIndex);
+  const { payloads } = state.items;
+  const checksumOf = (itemIndex: number): number => {
+    const location = payloads.large.locationOf(itemIndex);
     if (location !== undefined && state.payloadFiles?.isDamaged !== true) return location.checksum;
 
-    const payload = payloads.peek(timerIndex) as Uint8Array;
+    const payload = payloads.peek(itemIndex) as Uint8Array;
     // A backup gives a lost payload this checksum.
     return isLostValue(payload) ? 0 : crc32(payload, 0, payload.length);
   };
 
-  return digest(state, (timerIndex) => [payloads.bytesOf(timerIndex), checksumOf(timerIndex) >>> 0]);
+  return digest(state, (itemIndex) => [payloads.bytesOf(itemIndex), checksumOf(itemIndex) >>> 0]);
 }

@@ -1,8 +1,8 @@
 /** Fails when the state gains a part that's neither exported nor left out on purpose. */
 
 import assert from "node:assert/strict";
+import { exportedColumnsOf } from "../../src/core/state/items/exported-columns.ts";
 import { State } from "../../src/core/state/state.ts";
-import { exportedColumnsOf } from "../../src/core/state/timers/exported-columns.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("what an export has of the state");
@@ -37,8 +37,8 @@ test("the state", () => {
 });
 
 test("the timers", () => {
-  const columns = exportedColumnsOf(state.timers).map(([name]) => name);
-  assertAccountedFor(state.timers, {
+  const columns = exportedColumnsOf(state.items).map(([name]) => name);
+  assertAccountedFor(state.items, {
     exported: `${columns.join(" ")} definition revision status anchorMs nextAtMs liveRuns runningRuns waitingRuns
       historyCount lastRow ids payloads lastErrors lastErrorBytes failingSinceMs traceparents runCounts requestedAtMs
       reopenLedgers reopenLedgerBytes tags pauseHistories groups children`,

@@ -31,7 +31,7 @@ function schedule(
   return api.call("timer.schedule", { id, options, targets: api.targets, ...overrides }, null);
 }
 
-async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
+async function itemOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
   return (await api.call("timer.get", { id, orNull: true }, null))?.timer;
 }
 
@@ -51,7 +51,7 @@ test("schedule() reports its action, accepts only task targets, and rejects an e
   await assertRejects(rig.settle(schedule(api, "a", mail, { ifAbsent: true })), "KRON_CONFLICT");
   await assertRejects(rig.settle(schedule(api, "b", { every: "1s" })), "KRON_OPTION_INVALID");
   await assertRejects(rig.settle(schedule(api, "b", { every: "1s", command: ["rm", "-rf", "/"] })), "KRON_FORBIDDEN");
-  assert.is(await timerOf(api, "b"), undefined);
+  assert.is(await itemOf(api, "b"), undefined);
 });
 
 test("tenants can reuse IDs and can't access each other's timers", async () => {
@@ -59,9 +59,9 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
   for (const tenant of [null, "acme", "other"]) {
     await rig.settle(schedule(api, scopedId(tenant, "report"), { ...mail, payload: tenant }));
   }
-  assert.is((await timerOf(api, "acme␟report"))?.payload, "acme");
+  assert.is((await itemOf(api, "acme␟report"))?.payload, "acme");
   assert.is((await rig.settle(api.call("timer.cancel", { id: "other␟report" }, null))).changed, true);
-  assert.is((await timerOf(api, "report"))?.state, "scheduled");
+  assert.is((await itemOf(api, "report"))?.state, "scheduled");
   await rig.clock.advance("10s");
   const claim = { workerId: "w", tasks: ["mail"], max: 9, waitMs: 0, signal };
   const own = await rig.settle(api.claim({ ...claim, tenant: "acme" }));
@@ -175,7 +175,7 @@ test("Kron for Python's history format includes each attempt's fencing token", a
     await rig.settle(api.report("w", undefined, [{ ...run, outcome: kind, ...(kind === "failed" && { error }) }]));
     await rig.clock.advance("1s");
   }
-  const timer = await timerOf(api, "a");
+  const timer = await itemOf(api, "a");
   assert.ok(timer !== undefined);
   const recorded = historyEvents(timer, await api.call("timer.history", { id: "a" }, null), []);
   const tokensOfType = (type: string) =>
@@ -211,7 +211,7 @@ test.slow("events() filters by query and tells slow or late subscribers how many
     void api.call("timer.pause", { id: "a" }, null).then(() => api.call("timer.resume", { id: "a" }, null));
   await rig.clock.settle();
   for (let n = 0; n < 9_000; n++)
-    rig.engine.logWriter.propose([n % 2 === 0 ? 12 : 13, rig.engine.state.timers.reference(0)]);
+    rig.engine.logWriter.propose([n % 2 === 0 ? 12 : 13, rig.engine.state.items.reference(0)]);
   await rig.clock.settle();
   const slow = all.take();
   assert.ok(slow.lostCount > 0 && slow.events.length === 1_000);

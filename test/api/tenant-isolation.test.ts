@@ -5,7 +5,7 @@ import { explainWait } from "../../src/api/health/explain-wait.ts";
 import { listProcesses, startsOf } from "../../src/api/shared/processes.ts";
 import { tenantSeparator } from "../../src/core/model/ids.ts";
 import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
-import { findTimer } from "../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../src/engine/commands/find-item.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { ServiceRig } from "../support/service-rig.ts";
@@ -110,7 +110,7 @@ test("a late job's explanation names nobody else's processes or tasks", async ()
   await service.call("job.enqueue", { tenant: "rival", jobs: [{ task: "secret" }] });
   await service.call("job.enqueue", { tenant: "acme", jobs: [{ id: "late", task: "mail" }] });
   const { state } = rig.engine;
-  const timer = state.timers.reference(findTimer(state, idOf("acme", "late")));
+  const timer = state.items.reference(findItem(state, idOf("acme", "late")));
 
   for (const [tenant, cause] of [
     ["rival", "waiting"],
@@ -139,7 +139,7 @@ test("a misspelled task isn't corrected to someone else's", async () => {
   const { engine } = service.rig;
   service.rig.task("secret", () => undefined);
   await service.call("job.enqueue", { tenant: "acme", jobs: [{ id: "late", task: "secrets" }] });
-  const timer = engine.state.timers.reference(findTimer(engine.state, idOf("acme", "late")));
+  const timer = engine.state.items.reference(findItem(engine.state, idOf("acme", "late")));
 
   equal(explainWait(engine, [], { tenant: "acme", task: "secrets" }, timer), { cause: "no-process" });
 });

@@ -3,7 +3,7 @@ import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { BeforeStart } from "../../src/app/before-start.ts";
-import { defaultRetry } from "../../src/core/model/timers/retry.ts";
+import { defaultRetry } from "../../src/core/model/items/retry.ts";
 import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
 import { maxQueuedRequests } from "../../src/ipc/protocol.ts";

@@ -21,7 +21,7 @@ test("start() queues the jobs over several turns of the event loop, and the most
   const { arm } = Timeline.prototype;
   const countsByTurn: number[] = [];
   let count = 0;
-  Timeline.prototype.arm = function (timerIndex) {
+  Timeline.prototype.arm = function (itemIndex) {
     if (count++ === 0) {
       // Use up the slice, however fast the machine is.
       for (const endMs = performance.now() + 3; performance.now() < endMs; );
@@ -30,7 +30,7 @@ test("start() queues the jobs over several turns of the event loop, and the most
         count = 0;
       });
     }
-    arm.call(this, timerIndex);
+    arm.call(this, itemIndex);
   };
 
   // The bundle has a `Timeline` of its own.

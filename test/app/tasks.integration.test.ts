@@ -5,9 +5,9 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
+import type { ItemDefinition } from "../../src/core/model/items/item-definition.ts";
 import { nodeDisk } from "../../src/disk/node-disk.ts";
-import { findTimer } from "../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../src/engine/commands/find-item.ts";
 import { readDirectory } from "../../src/host/storage/read-directory.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
@@ -20,9 +20,9 @@ const test = suite("tasks and jobs");
 test.after(removeDirectories);
 
 /** Returns the stored definition. Unlike `options`, it includes the settings inherited from the task. */
-async function storedDefinition(kron: Pick<Kron, "runtime">, id: string): Promise<TimerDefinition> {
+async function storedDefinition(kron: Pick<Kron, "runtime">, id: string): Promise<ItemDefinition> {
   const { state } = await readDirectory((await kron.runtime()).dataDir ?? "", nodeDisk, systemClock());
-  return state.definitionOf(findTimer(state, id));
+  return state.definitionOf(findItem(state, id));
 }
 
 test("an explicit ID still deduplicates after its job is evicted, even in a batch with new IDs", async () => {

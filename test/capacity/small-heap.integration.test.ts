@@ -31,9 +31,9 @@ test("a health scan doesn't hold a copy of every definition", async () => {
   // By the halfway point, every cache is full.
   const samples: number[] = [];
   const lookUp = taskDefaults.of.bind(taskDefaults);
-  taskDefaults.of = (timerIndex) => {
-    if ((timerIndex + 1) % (jobCount / 2) === 0) samples.push(liveHeapBytes());
-    return lookUp(timerIndex);
+  taskDefaults.of = (itemIndex) => {
+    if ((itemIndex + 1) % (jobCount / 2) === 0) samples.push(liveHeapBytes());
+    return lookUp(itemIndex);
   };
   await service.call("health", {});
   await until(() => samples.length > 1, "the scan has reached the last job");

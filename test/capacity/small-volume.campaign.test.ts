@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { until } from "../../scripts/harness/deadline.ts";
 import { LoopVolume } from "../../scripts/harness/loop-volume.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { maxSmallBytes } from "../../src/core/state/timers/payload-table.ts";
+import { maxSmallBytes } from "../../src/core/state/items/payload-table.ts";
 import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { listPayloadFiles, parsePayloadFileName } from "../../src/snapshot/payloads/payload-paths.ts";
 import { kronAsync } from "../bin/kron-process.ts";

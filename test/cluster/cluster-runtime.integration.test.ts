@@ -64,12 +64,12 @@ test("an embedded data directory can seed a cluster, which continues without the
   ]);
   const nodes = [first, second, third];
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state");
-  ok(second.host.engine.state.timers.indexOf("old") !== undefined);
+  ok(second.host.engine.state.items.indexOf("old") !== undefined);
   equal(await third.rows(), ["1 old"]);
 
   await first.schedule("read", { every: "1h" });
   await third.host.cluster?.catchUp(10_000);
-  ok(third.host.engine.state.timers.indexOf("read") !== undefined, "a follower sees acknowledged writes");
+  ok(third.host.engine.state.items.indexOf("read") !== undefined, "a follower sees acknowledged writes");
 
   const view = third.host.cluster?.view();
   equal([view?.nodeId, view?.leaderId, view?.nodes.map(({ role }) => role)], [3, 1, ["leader", "voter", "voter"]]);
@@ -127,7 +127,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   await until(isInactive, "the leader considers node 3 inactive");
   for (const node of [first, second]) {
     const { host } = node;
-    await until(() => host.engine.state.timers.size === 14, "the node has all the timers");
+    await until(() => host.engine.state.items.size === 14, "the node has all the timers");
     await host.snapshots.compact();
   }
   await third.start();

@@ -12,18 +12,18 @@ interface Execution {
 
 /** Records each timer's executions in the order they started. */
 export class Executions {
-  readonly #byTimer = new Map<string, Execution[]>();
+  readonly #byItem = new Map<string, Execution[]>();
 
   /** A task handler. It returns the fencing token, so a run's result identifies the attempt that produced it. */
   readonly handler = ({ timerId, runId, attempt, fencingToken }: RunContext): number => {
-    const executions = this.#byTimer.get(timerId) ?? [];
+    const executions = this.#byItem.get(timerId) ?? [];
     executions.push({ runId, attempt, fencingToken });
-    this.#byTimer.set(timerId, executions);
+    this.#byItem.set(timerId, executions);
     return fencingToken;
   };
 
   of(timerId: string): readonly Execution[] {
-    return this.#byTimer.get(timerId) ?? [];
+    return this.#byItem.get(timerId) ?? [];
   }
 }
 

@@ -8,7 +8,7 @@ import { freePort } from "../../scripts/harness/free-port.ts";
 import { examine } from "../../src/admin/doctor/doctor.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import { fetchState, isBehind, markBehind, markForRepair, replaceState } from "../../src/cluster/replace-state.ts";
-import { findTimer } from "../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../src/engine/commands/find-item.ts";
 import type { Callback } from "../../src/handler/run-context.ts";
 import { readVote } from "../../src/journal/replica/vote-file.ts";
 import type { Disk } from "../../src/ports.ts";
@@ -82,7 +82,7 @@ function flipByte({ directory }: Node): void {
 function damageSoonAfterRepair({ directory, host }: Node, id = "timer-0"): void {
   writeFileSync(join(directory, "kron.repaired"), String(context.clock.nowMs()));
   const { state } = host.engine;
-  const { file, position } = state.timers.payloads.large.locationOf(findTimer(state, id)) ?? assert.fail();
+  const { file, position } = state.items.payloads.large.locationOf(findItem(state, id)) ?? assert.fail();
   const path = payloadsPath(directory, payloadFileName(file));
   writeFileSync(path, readFileSync(path).fill(0, position + 99, position + 100));
 }
@@ -100,7 +100,7 @@ async function pinPayloadAfterDamage(damaged: readonly Node[]): Promise<void> {
   const options = { retry: { maxAttempts: 2, base: "1h" }, payload };
   await leader.schedule("export", { ...options, after: 0 }, handler);
   const { state } = leader.host.engine;
-  await until(() => state.runs.ofTimer(findTimer(state, "export"))[0]?.state === "retrying", "the job is retrying");
+  await until(() => state.runs.ofItem(findItem(state, "export"))[0]?.state === "retrying", "the job is retrying");
 
   await setPayloads("second");
   await waitForSameState();
@@ -302,7 +302,7 @@ test("a job waits for a node that's down, and dies once no node has its payload"
   await follower.host.close(0);
 
   const { state } = leader.host.engine;
-  const hold = async () => state.timers.payloads.large.hold(findTimer(state, "timer-0"));
+  const hold = async () => state.items.payloads.large.hold(findItem(state, "timer-0"));
   await assert.rejects(hold, { code: "KRON_PAYLOAD_UNREADABLE" });
 
   const [result] = await Promise.all([runNow(), follower.start()]);
@@ -366,7 +366,7 @@ test("a node with no peers accepts a loss", async () => {
 
   const { state } = leader.host.engine;
   const [id = ""] = await findLostPayloads(state);
-  assert.strictEqual(state.timers.payloads.large.hold(findTimer(state, id)), undefined);
+  assert.strictEqual(state.items.payloads.large.hold(findItem(state, id)), undefined);
   assert.strictEqual(isBehind(leader.directory, disk), false);
 });
 

@@ -106,7 +106,7 @@ test("a new leader uses its own clock after a leader whose clock was a year ahea
   follower.replicate(leader);
   await follower.clock.advance("5m20s");
   const work = new Work(follower, 0);
-  for (const timerIndex of [0, 1]) follower.runner.register(timerIndex, work.run);
+  for (const itemIndex of [0, 1]) follower.runner.register(itemIndex, work.run);
   follower.engine.step("lead");
   await follower.clock.advance("3m");
   assert.deepEqual(work.startedAt, [40, 100, 160]);

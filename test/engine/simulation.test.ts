@@ -9,9 +9,9 @@ import * as assert from "uvu/assert";
 import type { Claim } from "../../src/contract/work-api.ts";
 import { awaitsTrustedClock } from "../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
+import { overlapPolicies } from "../../src/core/model/items/definition.ts";
 import { encodeResult } from "../../src/core/model/payload.ts";
 import { Kind } from "../../src/core/model/record.ts";
-import { overlapPolicies } from "../../src/core/model/timers/definition.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { RunContext } from "../../src/handler/run-context.ts";
 import type { AttemptResult } from "../../src/ports.ts";
@@ -250,8 +250,8 @@ class Simulation implements WorkersHost {
   }
 
   #knownIds(): string[] {
-    const { timers } = this.rig.engine.state;
-    return [...this.#options.keys()].filter((id) => timers.indexOf(id) !== undefined);
+    const { items } = this.rig.engine.state;
+    return [...this.#options.keys()].filter((id) => items.indexOf(id) !== undefined);
   }
 
   /**
@@ -398,8 +398,8 @@ function countTerminations(rig: EngineRig, terminations: Record<string, number>)
 /** Asserts that replaying the log reproduces the live state. */
 function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["state"]): void {
   const { state } = rig.engine;
-  for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
-    assert.equal(replayed.timers.numbers(timerIndex), state.timers.numbers(timerIndex));
+  for (let itemIndex = 0; itemIndex < state.items.indexCount; itemIndex++) {
+    assert.equal(replayed.items.numbers(itemIndex), state.items.numbers(itemIndex));
   }
   assert.equal([...replayed.runs.values()], [...state.runs.values()]);
 }
@@ -410,9 +410,9 @@ function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["state"]): 
  */
 function checkLiveness(rig: EngineRig): void {
   const { state: engineState, scheduler } = rig.engine;
-  const { timers } = engineState;
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    const id = timers.idOf(timerIndex) ?? "";
+  const { items } = engineState;
+  for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+    const id = items.idOf(itemIndex) ?? "";
     const view = rig.view(id);
     const { schedule } = rig.row(id).definition;
     if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
@@ -420,16 +420,16 @@ function checkLiveness(rig: EngineRig): void {
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);
     // After a backward clock step, the round may end with the clock still distrusted. Cron timers scheduled since then
     // have to wait.
-    if (scheduler.slots.shared.freeCount > 0 && !awaitsTrustedClock(engineState, timerIndex))
+    if (scheduler.slots.shared.freeCount > 0 && !awaitsTrustedClock(engineState, itemIndex))
       assert.ok(view.nextRunAtMs >= rig.clock.nowMs(), `${id} is not overdue: ${JSON.stringify(view)}`);
   }
   if (scheduler.slots.shared.freeCount > 0) {
     for (const run of engineState.runs.values()) {
       const others = [...engineState.runs.values()].filter(
-        ({ timerIndex, state }) => timerIndex === run.timerIndex && state === "running",
+        ({ itemIndex, state }) => itemIndex === run.itemIndex && state === "running",
       );
       if (run.state === "waiting")
-        assert.ok(others.length > 0 || timers.liveRuns.get(run.timerIndex) > 1, "a run waits for another");
+        assert.ok(others.length > 0 || items.liveRuns.get(run.itemIndex) > 1, "a run waits for another");
       if (run.state === "retrying" && others.length === 0)
         assert.ok(run.retryAtMs >= rig.clock.nowMs(), "a retry is not overdue");
     }

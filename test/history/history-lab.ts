@@ -1,11 +1,11 @@
 /** Generates finished runs through `apply`, and tracks the history row expected for each. */
 
 import { apply } from "../../src/core/apply/apply.ts";
+import { encodeDefinition } from "../../src/core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../src/core/model/items/item-definition.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/model/runs/history.ts";
 import type { Run } from "../../src/core/model/runs/run.ts";
-import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { State } from "../../src/core/state/state.ts";
 import { boom, definitionOf, onceOf, storedValue } from "../support/state-lab.ts";
 
@@ -16,7 +16,7 @@ export interface JobOptions {
   readonly group?: string;
   readonly payload?: unknown;
   readonly isDead?: boolean;
-  readonly definition?: Partial<TimerDefinition>;
+  readonly definition?: Partial<ItemDefinition>;
 }
 
 /** The row fields that tests compare. */
@@ -46,16 +46,16 @@ export class HistoryLab {
       storedValue(payload),
       tags,
     ]);
-    const { timers } = this.state;
-    timers.groups.set(timers.indexOf(id) as number, group);
+    const { items } = this.state;
+    items.groups.set(items.indexOf(id) as number, group);
     const timer = this.#run(id, 0, { isDead, tags, ...(task !== undefined && { task }) });
     this.#apply([Kind.TIMERS_EVICTED, [timer]]);
   }
 
   /** Runs the next occurrence of an interval timer, creating the timer if needed. */
   tick(id: string, everyMs: number, options: Pick<JobOptions, "payload" | "isDead"> = {}): void {
-    const { timers } = this.state;
-    if (timers.indexOf(id) === undefined) {
+    const { items } = this.state;
+    if (items.indexOf(id) === undefined) {
       const definition = encodeDefinition(definitionOf({ schedule: { kind: "every", everyMs } }));
       this.#apply([Kind.TIMER_CREATED, id, definition, this.atMs, this.atMs, storedValue(options.payload)]);
     }
@@ -63,9 +63,9 @@ export class HistoryLab {
   }
 
   #run(timerId: string, everyMs: number, { task, tags = [], isDead }: JobOptions): number {
-    const { timers } = this.state;
-    const timerIndex = timers.indexOf(timerId) as number;
-    const [timer, dueMs] = [timers.reference(timerIndex), timers.nextAtMs.get(timerIndex)];
+    const { items } = this.state;
+    const itemIndex = items.indexOf(timerId) as number;
+    const [timer, dueMs] = [items.reference(itemIndex), items.nextAtMs.get(itemIndex)];
     const run = this.#apply([Kind.RUN_DUE, timer, dueMs, everyMs && dueMs + everyMs, 0, task ? 2 : 1]) as Run;
     if (isDead) this.#apply([Kind.RUN_FAILED, run.id, run.token, 500, 0, 0, boom]);
     else this.#apply([Kind.RUN_SUCCEEDED, run.id, run.token, 500, 0, null, null]);

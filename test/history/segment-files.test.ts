@@ -2,10 +2,10 @@ import { rejects } from "node:assert/strict";
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
 import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
+import type { Retention } from "../../src/core/model/items/definition.ts";
 import { type HistoryFilter, unlimitedRetention } from "../../src/core/model/runs/history.ts";
-import type { Retention } from "../../src/core/model/timers/definition.ts";
 import { State } from "../../src/core/state/state.ts";
-import { readEvictedTimer } from "../../src/engine/retention/evicted-timers.ts";
+import { readEvictedItem } from "../../src/engine/retention/evicted-items.ts";
 import { inspectHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
@@ -259,7 +259,7 @@ for (const [failingCalls, code] of [
 
       const names = sim.list(`${directory}/history`);
       sim.failIf = (call, path = "") => (failingCalls.test(call) && names.includes(basename(path)) ? code : undefined);
-      await rejects(readEvictedTimer(state, history, "job-2"), { code: "KRON_SNAPSHOT_CORRUPT" });
+      await rejects(readEvictedItem(state, history, "job-2"), { code: "KRON_SNAPSHOT_CORRUPT" });
 
       for (let n = 0; n < 40; n++) {
         lab.job(`new-${n}`);

@@ -82,8 +82,7 @@ const calls: Operations = {
   clear: ({ kron, task }) => kron.queue(task).clear(),
 
   getTimer: ({ kron }) => kron.timers.get("timer"),
-  changeTimer: ({ kron, random }) =>
-    kron.timers[random.pick(["pause", "resume", "cancel", "remove"] as const)]("timer"),
+  changeItem: ({ kron, random }) => kron.timers[random.pick(["pause", "resume", "cancel", "remove"] as const)]("timer"),
 };
 
 /** Returns `count` sequences, or only the one that `KRON_SEED` names. */

@@ -53,8 +53,8 @@ export const access: readonly Mutant[] = [
   },
   {
     bug: "waiting payloads are passed to a more privileged target",
-    file: "src/core/apply/timers/apply-timer.ts",
-    from: "!isPrivilegeChange(state.definitionOf(timerIndex).target.kind, target.kind)",
+    file: "src/core/apply/items/apply-item.ts",
+    from: "!isPrivilegeChange(state.definitionOf(itemIndex).target.kind, target.kind)",
     to: "true",
     killedBy: ["api/timers/target-change", "a task timer can't become a command while a run has its own payload"],
   },
@@ -73,7 +73,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "an undeclared target is accepted",
     file: "src/app/calls.ts",
-    from: "lifecycle.guard?.checkTimer(registration)",
+    from: "lifecycle.guard?.checkItem(registration)",
     killedBy: ["postgres/targets.integration", "a timer that wouldn't run after a restart"],
   },
   {
@@ -534,21 +534,21 @@ export const access: readonly Mutant[] = [
   {
     bug: "moving to the front reveals other tenants' priorities",
     file: "src/api/bulk/bulk-plans.ts",
-    from: "isInScope(timers.tenantOf(timerIndex), scope)",
+    from: "isInScope(items.tenantOf(itemIndex), scope)",
     to: "true",
     killedBy: ["api/tenant-isolation", "a neighbor changes nothing that a tenant reads"],
   },
   {
     bug: "a worker reads another tenant's dependency results",
     file: "src/api/shared/require-attempt.ts",
-    from: "isInScope(state.timers.tenantOf(run.timerIndex), decodeTenantScope(tenant))",
+    from: "isInScope(state.items.tenantOf(run.itemIndex), decodeTenantScope(tenant))",
     to: "true",
     killedBy: ["api/tenant-isolation", "a tenant can't depend on another's job, or read its dependencies"],
   },
   {
     bug: "a job's place in line counts other tenants' jobs",
     file: "src/api/jobs/explain-job.ts",
-    from: "timers.tenantOf(other) === tenant",
+    from: "items.tenantOf(other) === tenant",
     to: "true",
     killedBy: ["api/tenant-isolation", "a neighbor changes nothing that a tenant reads"],
   },
@@ -637,7 +637,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "a tenant's metrics include others' timers",
     file: "src/api/telemetry/metrics.ts",
-    from: "!isInScope(timerTenant, tenant)",
+    from: "!isInScope(itemTenant, tenant)",
     to: "false",
     killedBy: ["api/tenant-isolation", "a neighbor changes nothing that a tenant reads"],
   },
@@ -652,7 +652,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "a tenant's status counts others' timers",
     file: "src/api/telemetry/server-stats.ts",
-    from: "timers.tenantOf(timerIndex) !== tenant",
+    from: "items.tenantOf(itemIndex) !== tenant",
     to: "false",
     killedBy: ["server/http/tenants.integration", "metrics and status are scoped to the caller's tenant"],
   },
@@ -680,7 +680,7 @@ export const access: readonly Mutant[] = [
   },
   {
     bug: "an error suggests another tenant's ID",
-    file: "src/engine/commands/find-timer.ts",
+    file: "src/engine/commands/find-item.ts",
     from: "tenantOf(id) === tenant",
     to: "true",
     killedBy: ["api/tenant-isolation", "a neighbor changes nothing that a tenant reads"],

@@ -115,7 +115,7 @@ export const health: readonly Mutant[] = [
   {
     bug: "a long snooze is excused past expect.within",
     file: apply,
-    from: "state.definitionOf(run.timerIndex).expectMs === undefined",
+    from: "state.definitionOf(run.itemIndex).expectMs === undefined",
     to: "true",
     killedBy: [tests, "a long snooze"],
   },

@@ -65,15 +65,15 @@ export const payloadCopies: readonly Mutant[] = [
   },
   {
     bug: "an export has jobs without their payloads",
-    file: "src/admin/export/lost-timers.ts",
-    from: "isLostValue(timers.payloads.peek(timerIndex))",
+    file: "src/admin/export/lost-items.ts",
+    from: "isLostValue(items.payloads.peek(itemIndex))",
     to: "false",
     killedBy: ["bin/data/payload-files.integration", "an export fails"],
   },
   {
     bug: "opening a backup copies its payloads",
     file: "src/snapshot/load.ts",
-    from: "locate?.(timerIndex, value)",
+    from: "locate?.(itemIndex, value)",
     killedBy: ["bin/data/payload-files.integration", "a backup is verified and restored"],
   },
   {

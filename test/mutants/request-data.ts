@@ -88,7 +88,7 @@ export const requestData: readonly Mutant[] = [
   {
     bug: "another task reuses a declared job's ID",
     file: "src/engine/commands/enqueue/job-ids.ts",
-    from: "isReusable && !state.isDeclaredJob(timerIndex)",
+    from: "isReusable && !state.isDeclaredJob(itemIndex)",
     to: "isReusable",
     killedBy: ["app/request-data", "can repeat a declaration"],
   },

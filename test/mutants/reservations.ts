@@ -113,8 +113,8 @@ export const reservations: readonly Mutant[] = [
   {
     bug: "a changed job holds its ordered group",
     file: "src/engine/scheduling/timeline.ts",
-    after: "endChange(timerIndex",
-    from: "this.#parts.lanes.release(timerIndex)",
+    after: "endChange(itemIndex",
+    from: "this.#parts.lanes.release(itemIndex)",
     to: "false",
     killedBy: ["engine/scheduling/released-slots", "an ordered queue moves on after a waiting job is cancelled"],
   },
@@ -122,14 +122,14 @@ export const reservations: readonly Mutant[] = [
     bug: "an occurrence that can't become a run holds its group",
     file: "src/engine/scheduling/timeline.ts",
     after: "if (!this.isOccurrenceInFlight",
-    from: "lanes.release(timerIndex)",
+    from: "lanes.release(itemIndex)",
     killedBy: ["engine/scheduling/released-slots", "turns out to have no callback"],
   },
   {
     bug: "a settled occurrence holds its ordered group",
     file: "src/engine/scheduling/timeline.ts",
-    after: "onOccurrenceSettled(timer",
-    from: "this.#parts.lanes.release(timerIndex)",
+    after: "onOccurrenceSettled(item",
+    from: "this.#parts.lanes.release(itemIndex)",
     killedBy: ["engine/scheduling/released-slots", "a queue moves on after a waiting occurrence has become a run"],
   },
   {

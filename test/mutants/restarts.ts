@@ -23,7 +23,7 @@ export const restarts: readonly Mutant[] = [
   },
   {
     bug: "restart: a move ends a wait",
-    file: "src/core/apply/timers/apply-timer.ts",
+    file: "src/core/apply/items/apply-item.ts",
     from: "restart, isMove)",
     to: "restart)",
     killedBy: [unit, "lost a race"],
@@ -86,8 +86,8 @@ export const restarts: readonly Mutant[] = [
   },
   {
     bug: "restart: a timer's new payload gets the old one's steps",
-    file: "src/core/apply/timers/apply-timer.ts",
-    from: "lendTimerPayload(state, timerIndex, payload)",
+    file: "src/core/apply/items/apply-item.ts",
+    from: "lendItemPayload(state, itemIndex, payload)",
     to: "void 0",
     killedBy: [unit, "whatever its size"],
   },

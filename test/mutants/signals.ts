@@ -18,15 +18,15 @@ export const signals: readonly Mutant[] = [
   },
   {
     bug: "a merge takes over an early signal",
-    file: "src/core/apply/timers/apply-timer.ts",
-    from: "wouldRedirectSignals(state, timerIndex, record, true)",
+    file: "src/core/apply/items/apply-item.ts",
+    from: "wouldRedirectSignals(state, itemIndex, record, true)",
     to: "false",
     killedBy: ["core/apply/apply-steps", "a request can't give an early signal another payload"],
   },
   {
     bug: "a merge frees a signaled run from its dependencies",
     file: "src/core/apply/steps/apply-steps.ts",
-    from: "dependencies.isBlocked(timerIndex)",
+    from: "dependencies.isBlocked(itemIndex)",
     to: "false",
     killedBy: ["core/apply/apply-steps", "a request can't free a signaled run from its dependencies"],
   },

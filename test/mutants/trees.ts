@@ -47,7 +47,7 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a rejected call still creates its jobs",
-    file: "src/core/apply/timers/apply-timer.ts",
+    file: "src/core/apply/items/apply-item.ts",
     from: "record[0] === Kind.RUN_INVOKED",
     to: "false",
     killedBy: [unit, "stale, repeated"],
@@ -109,25 +109,25 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: a finished child stays abandoned",
     file: applyFile,
-    from: "timers.children.abandoned.delete(timerIndex)",
+    from: "items.children.abandoned.delete(itemIndex)",
     killedBy: [unit, "an abort moves down"],
   },
   {
     bug: "tree: any job with a child's ID joins the call",
     file: endFile,
-    from: "timers.children.has(timerIndex)",
+    from: "items.children.has(itemIndex)",
     to: "true",
     killedBy: [unit, "takes a child's ID"],
   },
   {
     bug: "tree: a new job inherits a child's parent",
-    file: "src/core/apply/timers/apply-timer.ts",
-    from: "disownChild({ state, atMs, timerIndex, applied })",
+    file: "src/core/apply/items/apply-item.ts",
+    from: "disownChild({ state, atMs, itemIndex, applied })",
     killedBy: [unit, "takes a child's ID"],
   },
   {
     bug: "tree: a new request inherits a child's parent",
-    file: "src/core/apply/timers/apply-timer.ts",
+    file: "src/core/apply/items/apply-item.ts",
     from: "disownChild(change)",
     killedBy: [unit, "takes a child's ID"],
   },
@@ -141,7 +141,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: a retry that lost a race ships a refunded order",
     file: "src/core/apply/runs/trigger-run.ts",
-    from: "isUnwantedChild(state, timerIndex)",
+    from: "isUnwantedChild(state, itemIndex)",
     to: "false",
     killedBy: [unit, "needs keepProgress"],
   },
@@ -203,8 +203,8 @@ export const trees: readonly Mutant[] = [
   },
   {
     bug: "tree: a restored child has no parent",
-    file: "src/core/apply/timers/apply-eviction.ts",
-    from: "timers.children.add(timerIndex, parentId)",
+    file: "src/core/apply/items/apply-eviction.ts",
+    from: "items.children.add(itemIndex, parentId)",
     killedBy: [api, "of any length"],
   },
   {
@@ -251,7 +251,7 @@ export const trees: readonly Mutant[] = [
   {
     bug: "tree: a dismissed child runs again",
     file: retryFile,
-    from: "!retriedStatuses.includes(engine.state.timers.status.get(timerIndex))",
+    from: "!retriedStatuses.includes(engine.state.items.status.get(itemIndex))",
     to: "false",
     killedBy: [api, "reaches evicted children"],
   },

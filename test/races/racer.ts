@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { SnoozeError } from "../../src/core/model/timers/retry.ts";
+import { SnoozeError } from "../../src/core/model/items/retry.ts";
 import type { Kron, RunContext, TenantKron } from "../../src/index.ts";
 import type { Seeded } from "../support/seeded.ts";
 import {

@@ -13,7 +13,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("callback runner");
 
 const spec: AttemptSpec = {
-  timerIndex: 3,
+  itemIndex: 3,
   jobId: "t",
   timerId: "t",
   target: { kind: "callback" },

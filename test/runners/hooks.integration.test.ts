@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { decodeDefinition } from "../../src/core/model/items/definition-codec.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
 import { encodePayload, encodeResult } from "../../src/core/model/payload.ts";
-import { decodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Heartbeat } from "../../src/ports.ts";
 import { createBody, detectFormat, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";

@@ -3,9 +3,9 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import type { ModuleTarget } from "../../src/core/model/items/definition.ts";
 import { encodePayload } from "../../src/core/model/payload.ts";
 import { toLoggedError } from "../../src/core/model/runs/logged-error.ts";
-import type { ModuleTarget } from "../../src/core/model/timers/definition.ts";
 import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { markerByte } from "../../src/output/run-log-format.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
@@ -123,7 +123,7 @@ export class ModuleFiles {
     this.#count += 1;
     const { payload, ...target } = options;
     return {
-      timerIndex: 1,
+      itemIndex: 1,
       timerId: "job",
       jobId: "job",
       runId: `run_${this.#count}`,

@@ -1,7 +1,7 @@
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal } from "uvu/assert";
-import type { CommandTarget } from "../../src/core/model/timers/definition.ts";
+import type { CommandTarget } from "../../src/core/model/items/definition.ts";
 import { findMissingDependency } from "../../src/runners/preflight.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";

@@ -76,7 +76,7 @@ export type SpecOverrides = Partial<Omit<AttemptSpec, "payload">> & { readonly p
 /** Builds an `AttemptSpec` from a timer's target options. */
 export function specOf(options: object, { payload, ...overrides }: SpecOverrides = {}): AttemptSpec {
   return {
-    timerIndex: 0,
+    itemIndex: 0,
     timerId: "t",
     jobId: "t",
     runId: "run_1",

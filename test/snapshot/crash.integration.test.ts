@@ -6,8 +6,8 @@
 
 import * as assert from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
+import { encodeDefinition } from "../../src/core/model/items/definition-codec.ts";
 import { type Entry, Kind } from "../../src/core/model/record.ts";
-import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { isKronError } from "../../src/primitives/errors.ts";

@@ -3,8 +3,8 @@
 import { deepEqual } from "node:assert/strict";
 import { apply } from "../../src/core/apply/apply.ts";
 import { maxFormat } from "../../src/core/model/format.ts";
+import { encodeDefinition } from "../../src/core/model/items/definition-codec.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
-import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
 import { State } from "../../src/core/state/state.ts";
 import type { SnapshotBackend } from "../../src/ports.ts";
 import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
@@ -85,14 +85,14 @@ export class PayloadRig {
 
   /** Creates or changes a job for each letter in `ids`. A small payload leaves a gap where the large one was. */
   set(ids: string, bytes = 1_000): void {
-    const { timers } = this.state;
+    const { items } = this.state;
     for (const id of ids) {
       const payload = storedValue(Buffer.alloc(bytes, `${id}${this.log.length}`));
-      const timerIndex = timers.indexOf(id);
+      const itemIndex = items.indexOf(id);
       const record: LogRecord =
-        timerIndex === undefined
+        itemIndex === undefined
           ? [Kind.TIMER_CREATED, id, definition, 0, 5_000, payload]
-          : [Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, 5_000, payload];
+          : [Kind.TIMER_UPDATED, items.reference(itemIndex), definition, 0, 5_000, payload];
       this.log.push([1_000, record]);
       apply(this.state, this.log.length, 0, [1_000, record]);
     }
@@ -107,8 +107,8 @@ export class PayloadRig {
     const model = Object.assign(new State(), { format: this.state.format });
     for (const entry of this.log) apply(model, model.appliedIndex + 1, 0, entry);
 
-    const payloadsOf = ({ timers }: State) =>
-      Array.from({ length: timers.indexCount }, (_, at) => Buffer.from(timers.payloads.get(at) ?? []));
+    const payloadsOf = ({ items }: State) =>
+      Array.from({ length: items.indexCount }, (_, at) => Buffer.from(items.payloads.get(at) ?? []));
     deepEqual(payloadsOf(this.state), payloadsOf(model));
     deepEqual(this.files.isDamaged, false);
   }

@@ -9,21 +9,21 @@ import type { EventName } from "../../src/contract/events/event-types.ts";
 import type { KronEvents, RunEvent } from "../../src/contract/events/events.ts";
 import type { InputOf } from "../../src/contract/operations.ts";
 import type { ScheduleResult } from "../../src/contract/results/change-results.ts";
+import { definitionKey } from "../../src/core/model/items/definition-codec.ts";
 import { defaultRetention } from "../../src/core/model/runs/history.ts";
-import { definitionKey } from "../../src/core/model/timers/definition-codec.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { encodeLimits } from "../../src/core/policy/queue-limits.ts";
+import type { PayloadFiles } from "../../src/core/state/items/payload-files.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
-import type { PayloadFiles } from "../../src/core/state/timers/payload-files.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import type { Message } from "../../src/engine/apps/app-protocol.ts";
 import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
 import { Commands } from "../../src/engine/commands/commands.ts";
-import { findTimer } from "../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../src/engine/commands/find-item.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
 import type { Call } from "../../src/engine/commands/sessions.ts";
 import { Engine } from "../../src/engine/engine.ts";
@@ -31,7 +31,7 @@ import { EventHub } from "../../src/engine/events/event-hub.ts";
 import type { EventSink } from "../../src/engine/events/events.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
-import { timerStateOf, viewRow } from "../../src/engine/views.ts";
+import { itemStateOf, viewRow } from "../../src/engine/views.ts";
 import type { OutputSink } from "../../src/handler/callback-context.ts";
 import type { Callback, RunContext } from "../../src/handler/run-context.ts";
 import { History } from "../../src/history/history.ts";
@@ -190,11 +190,11 @@ export class EngineRig {
     const runner = new CallbackRunner(
       clock,
       createOutputRecorder(this.output, () => this.engine),
-      (timerIndex) => state.timers.reference(timerIndex),
+      (itemIndex) => state.items.reference(itemIndex),
     );
     const callbacks = new RigCallbacks(runner);
     const targets = new RigTargets();
-    const targetOf = (timerIndex: number) => state.definitions.get(state.timers.definition.get(timerIndex)).target;
+    const targetOf = (itemIndex: number) => state.definitions.get(state.items.definition.get(itemIndex)).target;
     const warn: Logger["warn"] = (_fields, message) => this.warnings.push(message);
     const logger: Logger = { debug: noop, info: noop, warn, error: warn, ...this.#options.logger };
     const engine = new Engine({
@@ -276,9 +276,9 @@ export class EngineRig {
     { requestId, ...overrides }: Pick<Registration, "isDeclared" | "imported"> & { readonly requestId?: string } = {},
   ): Promise<ScheduleResult> {
     const registration = { ...this.registrationOf(id, options), ...overrides };
-    const attach = (timerIndex: number): void => {
-      this.callbacks.rejoin(timerIndex);
-      this.runner.register(timerIndex, callback);
+    const attach = (itemIndex: number): void => {
+      this.callbacks.rejoin(itemIndex);
+      this.runner.register(itemIndex, callback);
     };
     if (requestId !== undefined) return this.commands.schedules.scheduleOnce(registration, attach, requestId);
     return this.commands.schedules.schedule(registration, attach);
@@ -313,18 +313,18 @@ export class EngineRig {
 
   /** Simulates the exit of the process that holds these timers' callbacks. */
   leave(...ids: string[]): void {
-    const timerIndexes = ids.map((id) => findTimer(this.engine.state, id));
-    for (const timerIndex of timerIndexes) this.callbacks.leave(timerIndex);
-    for (const timerIndex of timerIndexes) this.callbacks.lose(timerIndex);
-    this.engine.onRunnersChanged(timerIndexes);
+    const itemIndexes = ids.map((id) => findItem(this.engine.state, id));
+    for (const itemIndex of itemIndexes) this.callbacks.leave(itemIndex);
+    for (const itemIndex of itemIndexes) this.callbacks.lose(itemIndex);
+    this.engine.onRunnersChanged(itemIndexes);
   }
 
   /** Undoes `leave`. */
   rejoin(...ids: string[]): void {
     for (const id of ids) {
-      const timerIndex = findTimer(this.engine.state, id);
-      this.callbacks.rejoin(timerIndex);
-      this.engine.onCallbackRegistered(timerIndex);
+      const itemIndex = findItem(this.engine.state, id);
+      this.callbacks.rejoin(itemIndex);
+      this.engine.onCallbackRegistered(itemIndex);
     }
   }
 
@@ -351,13 +351,13 @@ export class EngineRig {
   }
 
   row(id: string): TimerRow {
-    const timerIndex = findTimer(this.engine.state, id);
-    return createTimerViewer(this.engine.state)(timerIndex, timerStateOf(this.engine, timerIndex));
+    const itemIndex = findItem(this.engine.state, id);
+    return createTimerViewer(this.engine.state)(itemIndex, itemStateOf(this.engine, itemIndex));
   }
 
   history(id: string): HistoryEntry[] {
     const { state } = this.engine;
-    findTimer(state, id);
+    findItem(state, id);
     return recentRows(state, { timerId: id })
       .slice(0, 1_000)
       .map((row) => viewRow(row));

@@ -1,5 +1,5 @@
+import { encodeDefinition } from "../../src/core/model/items/definition-codec.ts";
 import type { ImportedRow } from "../../src/core/model/runs/imported-row.ts";
-import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
 import { onceOf } from "./state-lab.ts";
 
 /** The only row of a job that succeeded. */

@@ -1,6 +1,6 @@
 /** Arbitraries for targets, both as parsed specs and as user options. */
 
-import { isolations, type TargetSpec } from "../../src/core/model/timers/definition.ts";
+import { isolations, type TargetSpec } from "../../src/core/model/items/definition.ts";
 import type { TargetOptions } from "../../src/core/options/target-options.ts";
 import { fc } from "./fast-check.ts";
 

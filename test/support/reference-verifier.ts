@@ -6,17 +6,17 @@
 
 import * as assert from "node:assert/strict";
 import { apply } from "../../src/core/apply/apply.ts";
+import type { ItemDefinition } from "../../src/core/model/items/item-definition.ts";
 import { type Entry, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { outcomeOf, Status } from "../../src/core/model/runs/outcome.ts";
 import type { Run } from "../../src/core/model/runs/run.ts";
-import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { isOneShot } from "../../src/core/plan/recurrence.ts";
 import type { Span } from "../../src/core/state/clock-history.ts";
+import { isReboot } from "../../src/core/state/items/definition-table.ts";
 import { State } from "../../src/core/state/state.ts";
-import { isReboot } from "../../src/core/state/timers/definition-table.ts";
 
 interface TimerModel {
-  definition: TimerDefinition;
+  definition: ItemDefinition;
   anchorMs: number;
   /** The next occurrence without an outcome, or 0 if there is none. */
   nextAtMs: number;
@@ -69,12 +69,12 @@ class Checker {
 
   checkEntry(entry: Entry): void {
     const [atMs] = entry;
-    const provisional = this.state.untrustedClock?.timers ?? [];
+    const provisional = this.state.untrustedClock?.items ?? [];
     // Check each record against the state immediately after it's applied.
     apply(this.state, this.state.appliedIndex + 1, 0, entry, (record, outcome) => {
       if (outcome.kind === "run") this.#run(record, outcome);
-      else if (outcome.kind === "timer") {
-        this.#timer(record, outcome.timerIndex, atMs);
+      else if (outcome.kind === "item") {
+        this.#timer(record, outcome.itemIndex, atMs);
         for (const run of outcome.cancelledRuns ?? []) this.#cancel(run);
       } else if (record[0] === Kind.RUNTIME_STARTED) this.#reboot(atMs);
       else if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) this.#followClock(provisional);
@@ -86,101 +86,101 @@ class Checker {
 
   /** Delays move when the clock is set forward, and move back if that was a mistake. No other due time does. */
   #followDelays(isExpected: (movedMs: number) => boolean): void {
-    for (const [timerIndex, { definition, nextAtMs }] of this.#timers) {
-      const movedMs = this.state.timers.nextAtMs.get(timerIndex) - nextAtMs;
+    for (const [itemIndex, { definition, nextAtMs }] of this.#timers) {
+      const movedMs = this.state.items.nextAtMs.get(itemIndex) - nextAtMs;
       if (movedMs === 0) continue;
 
       assert.ok(definition.schedule.kind === "after" || isFixedDelay(definition), "only delays follow the clock");
       assert.ok(isExpected(movedMs), "a delay moves with the clock");
-      this.#followClock([timerIndex]);
+      this.#followClock([itemIndex]);
     }
   }
 
   /** Provisional due times move with the clock. `bad-clocks.test.ts` checks that they move by the right amount. */
-  #followClock(timerIndexes: Iterable<number>): void {
-    const { anchorMs, nextAtMs, lastScheduledAtMs } = this.state.timers;
-    for (const timerIndex of timerIndexes) {
-      const model = this.#modelOf(timerIndex);
-      model.anchorMs = anchorMs.get(timerIndex);
-      model.nextAtMs = nextAtMs.get(timerIndex);
-      model.latestAtMs = lastScheduledAtMs.get(timerIndex);
+  #followClock(itemIndexes: Iterable<number>): void {
+    const { anchorMs, nextAtMs, lastScheduledAtMs } = this.state.items;
+    for (const itemIndex of itemIndexes) {
+      const model = this.#modelOf(itemIndex);
+      model.anchorMs = anchorMs.get(itemIndex);
+      model.nextAtMs = nextAtMs.get(itemIndex);
+      model.latestAtMs = lastScheduledAtMs.get(itemIndex);
       model.lastAtMs = Math.min(model.lastAtMs, model.latestAtMs);
     }
   }
 
   finish(): void {
-    for (const [timerIndex, model] of this.#timers) {
+    for (const [itemIndex, model] of this.#timers) {
       assert.strictEqual(
-        this.state.timers.nextAtMs.get(timerIndex),
+        this.state.items.nextAtMs.get(itemIndex),
         model.nextAtMs,
-        `next due time of timer ${timerIndex}`,
+        `next due time of timer ${itemIndex}`,
       );
     }
     for (const [id, run] of this.#runs) assert.strictEqual(run.isFinished, !this.state.runs.has(id));
   }
 
-  #timer(record: LogRecord, timerIndex: number, atMs: number): void {
+  #timer(record: LogRecord, itemIndex: number, atMs: number): void {
     switch (record[0]) {
       case Kind.TIMER_CREATED:
       case Kind.TIMER_RESTORED: {
-        const definition = this.#definition(timerIndex);
+        const definition = this.#definition(itemIndex);
         const [anchorMs, nextAtMs] = record[0] === Kind.TIMER_CREATED ? [record[3], record[4]] : [0, 0];
-        const { running = new Set<number>(), latestAtMs: usedMs = 0 } = this.#timers.get(timerIndex) ?? {};
+        const { running = new Set<number>(), latestAtMs: usedMs = 0 } = this.#timers.get(itemIndex) ?? {};
         // A re-created timer doesn't reuse its ID's latest due time, unless the clock has been set back since.
         const latestAtMs = usedMs <= atMs ? usedMs : 0;
         const model = { definition, anchorMs, nextAtMs, lastAtMs: 0, latestAtMs, ahead: undefined, running };
-        this.#timers.set(timerIndex, model);
-        if (nextAtMs !== 0 && isOneShot(definition)) this.#expectPendingRun(timerIndex, nextAtMs, false);
+        this.#timers.set(itemIndex, model);
+        if (nextAtMs !== 0 && isOneShot(definition)) this.#expectPendingRun(itemIndex, nextAtMs, false);
         break;
       }
       case Kind.TIMER_OPTIONS_INHERITED:
-        this.#modelOf(timerIndex).definition = this.#definition(timerIndex);
+        this.#modelOf(itemIndex).definition = this.#definition(itemIndex);
         break;
       case Kind.TIMER_UPDATED: {
         const [, , , anchorMs, nextAtMs, , intent] = record;
-        const model = this.#modelOf(timerIndex);
-        const definition = this.#definition(timerIndex);
+        const model = this.#modelOf(itemIndex);
+        const definition = this.#definition(itemIndex);
         const staysJob = isOneShot(model.definition) && isOneShot(definition);
         const keepsOccurrence =
           !isOneShot(model.definition) && definition.schedule.kind === "cron" && nextAtMs === model.nextAtMs;
-        if (nextAtMs !== -1 && !staysJob && !keepsOccurrence) this.#checkNothingDropped(timerIndex, model, atMs);
+        if (nextAtMs !== -1 && !staysJob && !keepsOccurrence) this.#checkNothingDropped(itemIndex, model, atMs);
         model.definition = definition;
         if (nextAtMs === -1) break;
         model.anchorMs = anchorMs;
         if (isOneShot(definition)) {
           const staysDue = Math.max(model.nextAtMs, nextAtMs) <= atMs;
-          this.#expectPendingRun(timerIndex, nextAtMs, staysJob && (staysDue || intent === JobIntent.COALESCE));
+          this.#expectPendingRun(itemIndex, nextAtMs, staysJob && (staysDue || intent === JobIntent.COALESCE));
         } else {
           model.nextAtMs = nextAtMs;
-          this.#checkFixedDelay(timerIndex, model);
+          this.#checkFixedDelay(itemIndex, model);
         }
         break;
       }
       case Kind.TIMER_PROMOTED:
-        this.#expectPendingRun(timerIndex, atMs, this.#modelOf(timerIndex).nextAtMs <= atMs);
+        this.#expectPendingRun(itemIndex, atMs, this.#modelOf(itemIndex).nextAtMs <= atMs);
         break;
       case Kind.TIMER_CANCELLED: {
-        const model = this.#modelOf(timerIndex);
-        this.#checkNothingDropped(timerIndex, model, atMs);
+        const model = this.#modelOf(itemIndex);
+        this.#checkNothingDropped(itemIndex, model, atMs);
         if (model.nextAtMs <= atMs) model.latestAtMs = Math.max(model.latestAtMs, model.nextAtMs);
         model.nextAtMs = 0;
         break;
       }
       case Kind.TIMER_CLOCK_CORRECTED: {
         // The clock was wrong. An earlier occurrence is next, and occurrences that ran early aren't repeated.
-        const model = this.#modelOf(timerIndex);
+        const model = this.#modelOf(itemIndex);
         model.anchorMs = record[2];
         model.nextAtMs = record[3];
         model.lastAtMs = 0;
-        model.latestAtMs = this.state.timers.lastScheduledAtMs.get(timerIndex);
-        model.ahead = this.state.timers.aheadOf(timerIndex);
+        model.latestAtMs = this.state.items.lastScheduledAtMs.get(itemIndex);
+        model.ahead = this.state.items.aheadOf(itemIndex);
         break;
       }
       case Kind.RUN_MISSED:
       case Kind.RUN_SKIPPED_OVERLAP: {
         const [kind, , firstAtMs, lastAtMs, count, nextAtMs] = record;
         this.counts[kind === Kind.RUN_MISSED ? "missed" : "skipped"] += count;
-        this.#consume(timerIndex, firstAtMs, lastAtMs, count, nextAtMs);
+        this.#consume(itemIndex, firstAtMs, lastAtMs, count, nextAtMs);
         break;
       }
       default:
@@ -190,24 +190,20 @@ class Checker {
   /**
    * A due occurrence needs an outcome before its schedule ends. A job's pending run is cancelled by the same record.
    */
-  #checkNothingDropped(timerIndex: number, model: TimerModel, atMs: number): void {
+  #checkNothingDropped(itemIndex: number, model: TimerModel, atMs: number): void {
     if (model.nextAtMs === 0) return;
     if (!isOneShot(model.definition)) assert.ok(model.nextAtMs > atMs, `occurrence ${model.nextAtMs} has no outcome`);
     else
-      assert.strictEqual(
-        outcomeOf(this.state.timers.lastOutcome.get(timerIndex)),
-        "CANCELLED",
-        "the job's pending run",
-      );
+      assert.strictEqual(outcomeOf(this.state.items.lastOutcome.get(itemIndex)), "CANCELLED", "the job's pending run");
   }
 
   /** Checks that a job has a pending run at `dueMs`, unless the one it had keeps its time. */
-  #expectPendingRun(timerIndex: number, dueMs: number, keepsTime: boolean): void {
-    const { timers, runs } = this.state;
-    const model = this.#modelOf(timerIndex);
-    const nextAtMs = timers.nextAtMs.get(timerIndex);
-    const unusedMs = timers.lastScheduledAtMs.get(timerIndex) + 1;
-    const hasPendingRun = runs.ofTimer(timerIndex).some((run) => run.state !== "running");
+  #expectPendingRun(itemIndex: number, dueMs: number, keepsTime: boolean): void {
+    const { items, runs } = this.state;
+    const model = this.#modelOf(itemIndex);
+    const nextAtMs = items.nextAtMs.get(itemIndex);
+    const unusedMs = items.lastScheduledAtMs.get(itemIndex) + 1;
+    const hasPendingRun = runs.ofItem(itemIndex).some((run) => run.state !== "running");
     if (keepsTime && model.nextAtMs !== 0)
       assert.strictEqual(nextAtMs, model.nextAtMs, "the pending run keeps its time");
     else if (nextAtMs === 0) assert.ok(hasPendingRun && model.nextAtMs === 0, "the job has a pending run");
@@ -218,10 +214,10 @@ class Checker {
   }
 
   #run(record: LogRecord, run: Run): void {
-    const model = this.#modelOf(run.timerIndex);
+    const model = this.#modelOf(run.itemIndex);
     switch (record[0]) {
       case Kind.RUN_DUE:
-        this.#consume(run.timerIndex, record[2], record[2], 1, record[3]);
+        this.#consume(run.itemIndex, record[2], record[2], 1, record[3]);
         this.#createRun(run, record[5] !== 0, model);
         break;
       case Kind.RUN_TRIGGERED:
@@ -229,7 +225,7 @@ class Checker {
         assert.strictEqual(run.isManual, !isOneShot(model.definition) || model.nextAtMs === 0, "one request, one run");
         if (!run.isManual) {
           Object.assign(model, { nextAtMs: run.scheduledAtMs, lastAtMs: 0 });
-          this.#consume(run.timerIndex, run.scheduledAtMs, run.scheduledAtMs, 1, 0);
+          this.#consume(run.itemIndex, run.scheduledAtMs, run.scheduledAtMs, 1, 0);
         }
         this.#createRun(run, record[2] !== 0, model);
         break;
@@ -294,7 +290,7 @@ class Checker {
     assert.strictEqual(run.state, "finished", "a cancelled run isn't left pending");
     runModel.isFinished = true;
     this.counts.cancelled += 1;
-    this.#checkFixedDelay(run.timerIndex, this.#modelOf(run.timerIndex));
+    this.#checkFixedDelay(run.itemIndex, this.#modelOf(run.itemIndex));
   }
 
   #finishAttempt(record: LogRecord, run: Run, model: TimerModel): void {
@@ -313,12 +309,12 @@ class Checker {
       // An interrupted attempt is retried even if the timer's policy has changed since it started.
       if (record[8] === 1) runModel.maxAttempts = Math.max(runModel.maxAttempts, run.attempt + 1);
     }
-    if (runModel.isFinished) this.#checkFixedDelay(run.timerIndex, model);
+    if (runModel.isFinished) this.#checkFixedDelay(run.itemIndex, model);
   }
 
   /** A fixed-delay timer gets its next due time when a run finishes, or from an update if no run is active. */
-  #checkFixedDelay(timerIndex: number, model: TimerModel): void {
-    const nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
+  #checkFixedDelay(itemIndex: number, model: TimerModel): void {
+    const nextAtMs = this.state.items.nextAtMs.get(itemIndex);
     if (model.nextAtMs !== 0 || nextAtMs === 0) return;
     assert.ok(isFixedDelay(model.definition), "only a fixed-delay timer waits for its run to finish");
     assert.ok(nextAtMs > model.lastAtMs, "due times increase");
@@ -326,8 +322,8 @@ class Checker {
   }
 
   /** Checks that occurrences get their outcomes in order, with no gaps or duplicates. */
-  #consume(timerIndex: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
-    const model = this.#modelOf(timerIndex);
+  #consume(itemIndex: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
+    const model = this.#modelOf(itemIndex);
     assert.strictEqual(firstAtMs, model.nextAtMs, "outcomes are recorded in occurrence order");
     assert.ok(firstAtMs > model.lastAtMs, "due times increase");
     let atMs = firstAtMs;
@@ -340,24 +336,24 @@ class Checker {
     model.lastAtMs = lastAtMs;
     model.latestAtMs = Math.max(model.latestAtMs, lastAtMs);
     model.nextAtMs = nextAtMs;
-    this.#checkFixedDelay(timerIndex, model);
+    this.#checkFixedDelay(itemIndex, model);
   }
 
   #reboot(atMs: number): void {
-    for (const [timerIndex, model] of this.#timers) {
+    for (const [itemIndex, model] of this.#timers) {
       if (!isReboot(model.definition) || model.nextAtMs !== 0) continue;
-      if (this.state.timers.status.get(timerIndex) === Status.CANCELLED) continue;
-      model.nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
+      if (this.state.items.status.get(itemIndex) === Status.CANCELLED) continue;
+      model.nextAtMs = this.state.items.nextAtMs.get(itemIndex);
       assert.strictEqual(model.nextAtMs, Math.max(atMs, model.latestAtMs + 1), "@reboot is due at startup");
     }
   }
 
-  #definition(timerIndex: number): TimerDefinition {
-    return this.state.definitions.get(this.state.timers.definition.get(timerIndex));
+  #definition(itemIndex: number): ItemDefinition {
+    return this.state.definitions.get(this.state.items.definition.get(itemIndex));
   }
 
-  #modelOf(timerIndex: number): TimerModel {
-    const model = this.#timers.get(timerIndex);
+  #modelOf(itemIndex: number): TimerModel {
+    const model = this.#timers.get(itemIndex);
     assert.ok(model !== undefined);
     return model;
   }
@@ -396,6 +392,6 @@ function enumerateNext({ definition, anchorMs }: TimerModel, atMs: number): numb
   return seconds * 1_000;
 }
 
-function isFixedDelay({ schedule, overlap }: TimerDefinition): boolean {
+function isFixedDelay({ schedule, overlap }: ItemDefinition): boolean {
   return schedule.kind === "every" && overlap === "delay";
 }

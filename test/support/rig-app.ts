@@ -97,7 +97,7 @@ export class RigApp {
     });
     for (const [name, { callback, limit }] of this.#tasks) this.#addTask(name, callback, limit);
     for (const id of this.callbacks.keys())
-      engine.apps.registry.addCallback(this.app, engine.state.timers.indexOf(id) ?? -1);
+      engine.apps.registry.addCallback(this.app, engine.state.items.indexOf(id) ?? -1);
     await this.#rig.settle(
       engine.apps.markReady(this.app, this.#options.concurrency ?? 64, this.#options.concurrency !== undefined),
     );
@@ -112,8 +112,8 @@ export class RigApp {
   schedule(id: string, options: ScheduleOptions, callback: Callback): Promise<unknown> {
     const { commands, engine } = this.#rig;
     this.callbacks.set(id, callback);
-    return commands.schedules.schedule(this.#rig.registrationOf(id, options), (timerIndex) =>
-      engine.apps.registry.addCallback(this.app, timerIndex),
+    return commands.schedules.schedule(this.#rig.registrationOf(id, options), (itemIndex) =>
+      engine.apps.registry.addCallback(this.app, itemIndex),
     );
   }
 

@@ -20,18 +20,18 @@ export class RigCallbacks implements Runner {
     return this.#inner.tasks ?? [];
   }
 
-  canRun(timerIndex: number): boolean {
-    return this.#inner.canRun(timerIndex) && !this.#gone.has(timerIndex);
+  canRun(itemIndex: number): boolean {
+    return this.#inner.canRun(itemIndex) && !this.#gone.has(itemIndex);
   }
 
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
-    const { timerIndex } = spec;
-    if (this.#gone.has(timerIndex)) {
+    const { itemIndex } = spec;
+    if (this.#gone.has(itemIndex)) {
       done(lost);
       return { abort: () => undefined };
     }
-    const interrupters = this.#interrupters.get(timerIndex) ?? new Set();
-    this.#interrupters.set(timerIndex, interrupters);
+    const interrupters = this.#interrupters.get(itemIndex) ?? new Set();
+    this.#interrupters.set(itemIndex, interrupters);
     // Ignore the handler's result once its process has exited.
     let isFinished = false;
     const end = (result: AttemptResult): void => {
@@ -45,22 +45,22 @@ export class RigCallbacks implements Runner {
     return this.#inner.start(spec, end);
   }
 
-  free(timerIndex: number, reference: number): void {
-    this.#inner.free?.(timerIndex, reference);
+  free(itemIndex: number, reference: number): void {
+    this.#inner.free?.(itemIndex, reference);
   }
 
   /** Marks the timer's process as gone, without notifying the engine. */
-  leave(timerIndex: number): void {
-    this.#gone.add(timerIndex);
+  leave(itemIndex: number): void {
+    this.#gone.add(itemIndex);
   }
 
   /** Reports the timer's running attempts as lost. */
-  lose(timerIndex: number): void {
-    for (const lose of [...(this.#interrupters.get(timerIndex) ?? [])]) lose();
+  lose(itemIndex: number): void {
+    for (const lose of [...(this.#interrupters.get(itemIndex) ?? [])]) lose();
   }
 
   /** Marks the timer's callback as available again. */
-  rejoin(timerIndex: number): void {
-    this.#gone.delete(timerIndex);
+  rejoin(itemIndex: number): void {
+    this.#gone.delete(itemIndex);
   }
 }

@@ -7,14 +7,14 @@ import type { Applied, Outcome } from "../../src/core/apply/applied.ts";
 import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { maxFormat } from "../../src/core/model/format.ts";
+import { defaultMisfire } from "../../src/core/model/items/definition.ts";
+import { encodeDefinition } from "../../src/core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../src/core/model/items/item-definition.ts";
+import { defaultRetry } from "../../src/core/model/items/retry.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import type { FinishedRun } from "../../src/core/model/runs/history.ts";
 import type { LoggedDetails, LoggedError } from "../../src/core/model/runs/logged-error.ts";
 import type { Run } from "../../src/core/model/runs/run.ts";
-import { defaultMisfire } from "../../src/core/model/timers/definition.ts";
-import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
-import { defaultRetry } from "../../src/core/model/timers/retry.ts";
-import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
 import { type EncodedValue, encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
@@ -35,7 +35,7 @@ export function storedValue(value: unknown): EncodedValue | null {
 }
 
 /** Returns a definition with default values, including a one-second interval. */
-export function definitionOf(overrides: Partial<TimerDefinition> = {}): TimerDefinition {
+export function definitionOf(overrides: Partial<ItemDefinition> = {}): ItemDefinition {
   return {
     schedule: { kind: "every", everyMs: 1_000 },
     target: { kind: "callback" },
@@ -53,21 +53,21 @@ export function definitionOf(overrides: Partial<TimerDefinition> = {}): TimerDef
 }
 
 /** Returns a cron definition. `apply` ignores the expression unless it's `@reboot`. */
-export function cronOf(expression: string, overrides: Partial<TimerDefinition> = {}): TimerDefinition {
+export function cronOf(expression: string, overrides: Partial<ItemDefinition> = {}): ItemDefinition {
   const schedule = { kind: "cron", expression, timezone: "UTC", dst: "vixie", dayMatch: "or" } as const;
   return definitionOf({ schedule, ...overrides });
 }
 
 /** Returns a one-time timer's definition. */
-export function onceOf(overrides: Partial<TimerDefinition> = {}): TimerDefinition {
+export function onceOf(overrides: Partial<ItemDefinition> = {}): ItemDefinition {
   return definitionOf({ schedule: { kind: "at" }, ...overrides });
 }
 
 /** Returns a record that evicts the oldest finished timers beyond `maxEvictable`, or nothing if there are none. */
-export function evictionRecords({ evictable, limits, timers }: State): LogRecord[] {
+export function evictionRecords({ evictable, limits, items }: State): LogRecord[] {
   if (evictable.size <= limits.maxEvictable) return [];
   const oldest = [...evictable.keys()].slice(0, evictable.size - limits.maxEvictable);
-  return [[Kind.TIMERS_EVICTED, oldest.map((timerIndex) => timers.reference(timerIndex))]];
+  return [[Kind.TIMERS_EVICTED, oldest.map((itemIndex) => items.reference(itemIndex))]];
 }
 
 /** Creates a state whose log has already declared its format. */
@@ -119,30 +119,30 @@ export class StateLab {
   }
 
   /** Creates a timer and returns its reference. */
-  create(id: string, definition: TimerDefinition, nextAtMs: number, payload: unknown = null): number {
+  create(id: string, definition: ItemDefinition, nextAtMs: number, payload: unknown = null): number {
     const outcome = this.do([Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, storedValue(payload)]);
-    if (outcome.kind !== "timer") throw new Error(`Expected a timer, got ${JSON.stringify(outcome)}`);
-    return this.state.timers.reference(outcome.timerIndex);
+    if (outcome.kind !== "item") throw new Error(`Expected a timer, got ${JSON.stringify(outcome)}`);
+    return this.state.items.reference(outcome.itemIndex);
   }
 
   /** Returns an existing timer's index. */
-  timerIndex(id: string): number {
-    const timerIndex = this.state.timers.indexOf(id);
-    if (timerIndex === undefined) throw new Error(`Timer ${id} doesn't exist`);
-    return timerIndex;
+  itemIndex(id: string): number {
+    const itemIndex = this.state.items.indexOf(id);
+    if (itemIndex === undefined) throw new Error(`Timer ${id} doesn't exist`);
+    return itemIndex;
   }
 
   /** Returns an existing timer's reference. */
   reference(id: string): number {
-    return this.state.timers.reference(this.timerIndex(id));
+    return this.state.items.reference(this.itemIndex(id));
   }
 
   nextAtMs(id: string): number {
-    return this.state.timers.nextAtMs.get(this.timerIndex(id));
+    return this.state.items.nextAtMs.get(this.itemIndex(id));
   }
 
   status(id: string): number {
-    return this.state.timers.status.get(this.timerIndex(id));
+    return this.state.items.status.get(this.itemIndex(id));
   }
 
   /** A timer's history, newest first. */

@@ -20,9 +20,9 @@ export type VerifiedCounts = Readonly<
  */
 export function assertLogVerifies(entries: readonly Entry[]): VerifiedCounts {
   verifyFrom(entries, entries.length >> 1);
-  const { runs, timers } = verifyFrom(entries, 0);
+  const { runs, items } = verifyFrom(entries, 0);
   const { succeeded, dead, cancelled, lost, released } = runs.tally;
-  const { missed, skipped } = timers.tally;
+  const { missed, skipped } = items.tally;
   return { succeeded, dead, cancelled, lost, released, missed, skipped };
 }
 

@@ -1,6 +1,6 @@
 /** Generates random timers, to exercise every combination of schedule and policy. */
 
-import type { MisfirePolicy } from "../../src/core/model/timers/definition.ts";
+import type { MisfirePolicy } from "../../src/core/model/items/definition.ts";
 import type { ScheduleOptions } from "../../src/index.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Mark, Rule } from "./facts.ts";

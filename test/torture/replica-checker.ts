@@ -203,10 +203,10 @@ export class ReplicaChecker {
   finish(): void {
     this.#checkIdentifiers();
     const starts: number[] = [];
-    const rowByTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
+    const rowByItem = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
     for (const [mark, { status, timer = "", run, resultToken, startCount, hasStarted }] of this.#jobs) {
       // If the process died just before calling the handler, only the timer ID links the job to its run.
-      const row = run === undefined ? rowByTimer.get(timer) : this.#rows.get(run);
+      const row = run === undefined ? rowByItem.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
       if (isOnce && startCount > 1) this.problems.push(`Job ${mark} started ${startCount} times despite retry: false`);
       if (isOnce && row?.startedMs !== undefined) starts.push(row.startedMs);

@@ -3,7 +3,7 @@
  * differ.
  */
 
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { parseCron } from "../../../src/core/time/cron-parse.ts";
 import { commandName } from "../../../src/core/views/command-name.ts";
@@ -83,7 +83,7 @@ export function convertCrontab(
   entries: readonly CrontabEntry[],
   settings: CrontabSettings,
   validate: ValidateTimer,
-  existing: ReadonlyMap<string, { readonly definition: TimerDefinition; readonly payload: unknown }> = new Map(),
+  existing: ReadonlyMap<string, { readonly definition: ItemDefinition; readonly payload: unknown }> = new Map(),
   taken: ReadonlySet<string> = new Set(),
 ): CrontabTimers {
   const converted: { readonly job: CrontabJob; readonly options: ScheduleOptions; readonly entry: CrontabEntry }[] = [];
@@ -261,7 +261,7 @@ function errorToProblem({ line, column, variables }: CrontabEntry, error: unknow
 interface CrontabJob {
   /** The ID without the suffix that distinguishes entries for the same program. */
   readonly name: string;
-  readonly definition: TimerDefinition;
+  readonly definition: ItemDefinition;
   readonly payload: unknown;
 }
 

@@ -78,14 +78,14 @@ const maxMissingWarnings = 10;
 
 /** Warns about timers whose working directory, program or module doesn't exist on this machine. */
 function warnOfMissingTargets({ output }: CommandContext, state: State): void {
-  const { timers } = state;
+  const { items } = state;
   const findMissingDependency = createPreflightCheck(state, { baseDir: ".", searchPath: process.env.PATH });
 
   let count = 0;
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    const missing = findMissingDependency(timerIndex);
+  for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+    const missing = findMissingDependency(itemIndex);
     if (missing === undefined || ++count > maxMissingWarnings) continue;
-    output.message(printable(`note: ${timers.idOf(timerIndex)}: ${missing}; the timer will fail until that's fixed`));
+    output.message(printable(`note: ${items.idOf(itemIndex)}: ${missing}; the timer will fail until that's fixed`));
   }
 
   if (count > maxMissingWarnings)

@@ -1,7 +1,7 @@
 /** `kron enqueue <task>`: enqueues a job. */
 
 import { toJobHistoryEntry } from "../../../src/contract/results/job-views.ts";
-import type { ZonedSpec } from "../../../src/core/model/timers/definition.ts";
+import type { ZonedSpec } from "../../../src/core/model/items/definition.ts";
 import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { parsePacing } from "../../../src/core/options/pacing.ts";

@@ -3,7 +3,7 @@
 import { isGone } from "../../../src/admin/storage.ts";
 import type { JobView } from "../../../src/contract/results/job-views.ts";
 import { describeWaitUntil } from "../../../src/contract/text/step-text.ts";
-import { isFinishedState } from "../../../src/core/views/timer-status.ts";
+import { isFinishedState } from "../../../src/core/views/item-status.ts";
 import type { FinishedOptions } from "../../../src/handles/finished.ts";
 import { watchJob } from "../../../src/handles/watch-job.ts";
 import { callOperation } from "../../../src/ipc/call-operation.ts";

@@ -93,7 +93,7 @@ async function printPast(context: CommandContext, query: ReplayQuery, printEvent
 
   // Empty output would be misleading for a timer that doesn't exist, so report that as an error.
   if (count === 0 && timerId !== undefined && offline.state.tombstones.get(timerId) === undefined) {
-    (await import("../../../src/engine/commands/find-timer.ts")).findTimer(offline.state, timerId);
+    (await import("../../../src/engine/commands/find-item.ts")).findItem(offline.state, timerId);
   }
   return reportDamage(context, offline);
 }

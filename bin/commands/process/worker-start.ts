@@ -4,9 +4,9 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type TaskModuleOptions, Worker } from "../../../src/client.ts";
+import { snoozeMsOf } from "../../../src/core/model/items/retry.ts";
 import { toLoggedError } from "../../../src/core/model/runs/logged-error.ts";
 import { logLevels } from "../../../src/core/model/runs/run-details.ts";
-import { snoozeMsOf } from "../../../src/core/model/timers/retry.ts";
 import {
   parseChoice,
   parseDrain,

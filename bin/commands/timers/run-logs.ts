@@ -9,9 +9,9 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fillPage } from "../../../src/contract/search-query.ts";
+import type { TargetSpec } from "../../../src/core/model/items/definition.ts";
 import { parseRunId } from "../../../src/core/model/runs/run.ts";
 import { retainedFirstLines } from "../../../src/core/model/runs/run-details.ts";
-import type { TargetSpec } from "../../../src/core/model/timers/definition.ts";
 import { clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import type { SearchItem } from "../../../src/core/views/views.ts";
 import { voteName } from "../../../src/disk/files.ts";

@@ -5,7 +5,7 @@ import type { TimerDetails } from "../../../src/contract/results/timer-details.t
 import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
-import { undeclaredDelay } from "../../../src/core/views/timer-status.ts";
+import { undeclaredDelay } from "../../../src/core/views/item-status.ts";
 import type { RunView, TimerRow } from "../../../src/core/views/views.ts";
 import { callOperation, fetchTimer } from "../../../src/ipc/call-operation.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";

@@ -1,19 +1,19 @@
 /**
- * Writes an export: a header, the settings, the timers, the history, and a closing line. It has the state as the next
+ * Writes an export: a header, the settings, the items, the history, and a closing line. It has the state as the next
  * start would find it, and `Omissions` accounts for everything else. See docs/reference/file-formats.md.
  */
 
 import type { QueryContext } from "../../api/shared/query-context.ts";
 import { RemovedJobs } from "../../api/shared/removed-jobs.ts";
 import { apply } from "../../core/apply/apply.ts";
+import { isEncodedState } from "../../core/model/items/imported-state.ts";
 import { Kind } from "../../core/model/record.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import { isEncodedState } from "../../core/model/timers/imported-state.ts";
+import { withCorrectedTimes } from "../../core/state/items/reservations.ts";
 import type { Starts } from "../../core/state/queues/queue-starts.ts";
 import type { State } from "../../core/state/state.ts";
-import { withCorrectedTimes } from "../../core/state/timers/reservations.ts";
 import { encodeTrusted, isLostValue } from "../../core/values/encoded-value.ts";
 import { toJsonValue } from "../../core/values/json.ts";
 import { createOfflineContext } from "../../host/storage/offline-engine.ts";
@@ -25,10 +25,10 @@ import { hasUnacceptedLoss } from "../lost-history.ts";
 import type { Offline } from "../offline.ts";
 import { checkLineStructure, exportFormat, maxLineBytes } from "./export-format.ts";
 import { historyLine, inputLine, jobStatusOf, subjectOf } from "./history-line.ts";
-import { findLostTimers } from "./lost-timers.ts";
+import { exportedStateOf, itemLine } from "./item-line.ts";
+import { findLostItems } from "./lost-items.ts";
 import { Selection } from "./selection.ts";
 import { reservationLines, settingsLines } from "./settings-lines.ts";
-import { exportedStateOf, timerLine } from "./timer-line.ts";
 
 export interface ExportOptions {
   /** The version of the CLI's JSON output. */
@@ -46,7 +46,7 @@ export interface ExportOptions {
 
 /** What an export doesn't have, or doesn't have as it was. */
 export interface Omissions {
-  /** See `findLostTimers`. */
+  /** See `findLostItems`. */
   readonly lostIds: string[];
   /** Jobs and timers that have a line that an import would refuse. */
   readonly oversizedIds: string[];
@@ -61,7 +61,7 @@ export interface Omissions {
   tokens: number;
   /** Whether a rate limit is counting recent starts. The destination's count starts at 0. */
   readonly hasRecentStarts: boolean;
-  /** Timers whose secrets were redacted, and evicted jobs whose options were left out because of theirs. */
+  /** Items whose secrets were redacted, and evicted jobs whose options were left out because of theirs. */
   redactedTimers: number;
   redactedJobs: number;
 }
@@ -80,17 +80,17 @@ export async function writeExport(
   if (hasHistory) await reservePrunedIds(state, history);
   const selection = await Selection.of(state, history, hasHistory);
   const writer = new ExportWriter(context, selection, options);
-  const timerIndexes = writer.listTimers();
+  const itemIndexes = writer.listItems();
 
   const { recordCount, tombstones, retention } = state;
   writer.write({
     ...{ kind: "export", version, format: exportFormat, ...origin, exportedAtMs: nowMs },
-    ...{ timers: timerIndexes.length, history: hasHistory },
+    ...{ timers: itemIndexes.length, history: hasHistory },
     stored: { recordCount, usedThroughMs: tombstones.usedThroughMs, retention: retention ?? [] },
   });
   for (const line of settingsLines(state, options.withSecrets)) writer.write(line);
   if (hasHistory) for (const line of reservationLines(state)) writer.write(line);
-  writer.writeTimers(timerIndexes);
+  writer.writeItems(itemIndexes);
   writer.write({ kind: "end", historyLines: await writer.writeHistory() });
 
   const isHistoryDamaged = selection.hasRows && (await hasUnacceptedLoss(history, history.isDamaged));
@@ -140,42 +140,42 @@ class ExportWriter {
     };
   }
 
-  /** Lists timers by ID, and then tasks' jobs and anything with a run in queue order. An import numbers runs in this order. */
-  listTimers(): number[] {
+  /** Lists items by ID, and then tasks' jobs and anything with a run in queue order. An import numbers runs in this order. */
+  listItems(): number[] {
     const state = this.#state;
-    const { timers, evictable } = state;
-    const lost = findLostTimers(state);
-    const listed: { readonly id: string; readonly timerIndex: number; readonly place: number }[] = [];
-    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-      const id = timers.idOf(timerIndex);
+    const { items, evictable } = state;
+    const lost = findLostItems(state);
+    const listed: { readonly id: string; readonly itemIndex: number; readonly place: number }[] = [];
+    for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+      const id = items.idOf(itemIndex);
       if (id === undefined) continue;
 
-      const runs = state.runs.ofTimer(timerIndex);
-      const { notification, target } = state.definitionOf(timerIndex);
+      const runs = state.runs.ofItem(itemIndex);
+      const { notification, target } = state.definitionOf(itemIndex);
       if (notification !== undefined) {
-        if (!evictable.has(timerIndex)) this.omissions.notifications += 1;
-      } else if (lost.has(timerIndex)) {
+        if (!evictable.has(itemIndex)) this.omissions.notifications += 1;
+      } else if (lost.has(itemIndex)) {
         this.omissions.lostIds.push(id);
       } else {
-        const isQueued = state.isJob(timerIndex) && target.kind === "task";
-        listed.push({ id, timerIndex, place: runs[0]?.id ?? (isQueued ? timers.rank.get(timerIndex) : 0) });
+        const isQueued = state.isJob(itemIndex) && target.kind === "task";
+        listed.push({ id, itemIndex, place: runs[0]?.id ?? (isQueued ? items.rank.get(itemIndex) : 0) });
       }
     }
 
-    return listed.sort((a, b) => a.place - b.place || (a.id < b.id ? -1 : 1)).map(({ timerIndex }) => timerIndex);
+    return listed.sort((a, b) => a.place - b.place || (a.id < b.id ? -1 : 1)).map(({ itemIndex }) => itemIndex);
   }
 
-  writeTimers(timerIndexes: readonly number[]): void {
+  writeItems(itemIndexes: readonly number[]): void {
     const { progress, withSecrets } = this.#options;
-    progress.begin("writing timers", "timers", timerIndexes.length);
+    progress.begin("writing timers", "timers", itemIndexes.length);
 
-    for (const timerIndex of timerIndexes) {
-      const line = timerLine(this.#state, timerIndex, withSecrets);
-      const id = this.#state.timers.ids.read(timerIndex);
+    for (const itemIndex of itemIndexes) {
+      const line = itemLine(this.#state, itemIndex, withSecrets);
+      const id = this.#state.items.ids.read(itemIndex);
       if (line.redacted !== undefined) this.omissions.redactedTimers += 1;
 
-      if (this.#selection.hasTimer(timerIndex)) {
-        const state = exportedStateOf(this.#state, timerIndex);
+      if (this.#selection.hasItem(itemIndex)) {
+        const state = exportedStateOf(this.#state, itemIndex);
         const isOversized = state.runs !== undefined && !isEncodedState(encodeTrusted(state));
         this.write({ ...line, state: toJsonValue(state, "tagged") }, id, isOversized);
       } else {
@@ -226,7 +226,7 @@ class ExportWriter {
   /** Returns the options of a job that has no line of its own, on the rows that a retry would take them from. */
   #describe(row: FinishedRun, undescribed: Set<string>): object | undefined {
     const { timerId, isOneShot, hasOwnPayload } = row;
-    if (!isOneShot || this.#state.timers.indexOf(timerId) !== undefined) return undefined;
+    if (!isOneShot || this.#state.items.indexOf(timerId) !== undefined) return undefined;
 
     const status = jobStatusOf(this.#state, row);
     if (status === undefined && !undescribed.delete(timerId)) return undefined;

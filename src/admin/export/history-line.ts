@@ -96,13 +96,13 @@ export function subjectOf(row: FinishedRun, withSecrets: boolean): object | unde
 
 /** Returns the status of a row's job, if the job has finished and this is its last row. The row mustn't be a removed one. */
 export function jobStatusOf(state: State, row: FinishedRun): number | undefined {
-  const { timers, tombstones } = state;
+  const { items, tombstones } = state;
   if (!row.isOneShot && row.outcome !== "DEAD") return statusAfter(row.outcome);
 
-  const timerIndex = row.isOneShot ? timers.indexOf(row.timerId) : undefined;
-  if (timerIndex !== undefined) {
-    const isLast = state.evictable.has(timerIndex) && timers.lastRow.get(timerIndex) === row.seq;
-    return isLast ? timers.status.get(timerIndex) : undefined;
+  const itemIndex = row.isOneShot ? items.indexOf(row.timerId) : undefined;
+  if (itemIndex !== undefined) {
+    const isLast = state.evictable.has(itemIndex) && items.lastRow.get(itemIndex) === row.seq;
+    return isLast ? items.status.get(itemIndex) : undefined;
   }
 
   const tombstone = row.isOneShot ? tombstones.get(row.timerId) : tombstones.ofTimerJob(jobIdOfRow(row));

@@ -18,7 +18,7 @@ export class Selection {
   readonly inputRows = new Set<number>();
   readonly #state: State;
   readonly #hasHistory: boolean;
-  /** The selected jobs that may have rows, and the timers of selected jobs. */
+  /** The selected jobs that may have rows, and the items of selected jobs. */
   readonly #ids = new Set<string>();
   /** The evicted jobs of which a scan has only seen superseded runs so far. */
   readonly #superseded = new Set<string>();
@@ -47,10 +47,10 @@ export class Selection {
     return this.#hasHistory || this.#ids.size + this.inputRows.size > 0 || this.#hasEvictedFailures;
   }
 
-  /** Whether a timer in the state is exported whole. Any other has finished, and only gets a line for people to read. */
-  hasTimer(timerIndex: number): boolean {
-    const { evictable, timers } = this.#state;
-    return this.#hasHistory || !evictable.has(timerIndex) || this.#ids.has(timers.ids.read(timerIndex));
+  /** Whether an item in the state is exported whole. Any other has finished, and only gets a line for people to read. */
+  hasItem(itemIndex: number): boolean {
+    const { evictable, items } = this.#state;
+    return this.#hasHistory || !evictable.has(itemIndex) || this.#ids.has(items.ids.read(itemIndex));
   }
 
   hasRow(row: FinishedRun): boolean {
@@ -68,26 +68,26 @@ export class Selection {
 
   #addResident(): void {
     const state = this.#state;
-    const { timers, evictable, tombstones } = state;
-    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-      const id = timers.idOf(timerIndex);
-      if (id === undefined || state.definitionOf(timerIndex).notification !== undefined) continue;
+    const { items, evictable, tombstones } = state;
+    for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+      const id = items.idOf(itemIndex);
+      if (id === undefined || state.definitionOf(itemIndex).notification !== undefined) continue;
 
-      if (!evictable.has(timerIndex)) {
-        const hasRows = timers.historyCount.get(timerIndex) > 0 || tombstones.get(id) !== undefined;
-        if (hasRows && state.isJob(timerIndex)) this.#ids.add(id);
-        this.#add(this.#readReferences(this.#referrersOf(timerIndex)));
+      if (!evictable.has(itemIndex)) {
+        const hasRows = items.historyCount.get(itemIndex) > 0 || tombstones.get(id) !== undefined;
+        if (hasRows && state.isJob(itemIndex)) this.#ids.add(id);
+        this.#add(this.#readReferences(this.#referrersOf(itemIndex)));
       } else if (
         this.#hasHistory ||
-        failedStatuses.includes(timers.status.get(timerIndex)) ||
-        state.mustRetain(timerIndex)
+        failedStatuses.includes(items.status.get(itemIndex)) ||
+        state.mustRetain(itemIndex)
       )
         this.#add([id]);
     }
   }
 
   #addEvicted(row: FinishedRun): void {
-    const { timers, tombstones } = this.#state;
+    const { items, tombstones } = this.#state;
     if (row.definition?.notification !== undefined) return;
 
     if (!row.isOneShot) {
@@ -96,7 +96,7 @@ export class Selection {
       return;
     }
 
-    const tombstone = timers.indexOf(row.timerId) === undefined ? tombstones.get(row.timerId) : undefined;
+    const tombstone = items.indexOf(row.timerId) === undefined ? tombstones.get(row.timerId) : undefined;
     if (tombstone === undefined || tombstone.status === Status.COMPLETED) return;
     if (!this.hasRow(row) && !failedStatuses.includes(tombstone.status)) return;
 
@@ -111,25 +111,25 @@ export class Selection {
 
   /** Selects jobs, along with the ones that they refer to. */
   #add(ids: readonly string[]): void {
-    const { timers, evictable } = this.#state;
+    const { items, evictable } = this.#state;
     const remaining = [...ids];
     for (let id = remaining.pop(); id !== undefined; id = remaining.pop()) {
-      const timerIndex = timers.indexOf(id);
+      const itemIndex = items.indexOf(id);
       // An unfinished job is selected anyway.
-      if (this.#ids.has(id) || (timerIndex !== undefined && !evictable.has(timerIndex))) continue;
+      if (this.#ids.has(id) || (itemIndex !== undefined && !evictable.has(itemIndex))) continue;
 
       this.#ids.add(id);
-      if (timerIndex === undefined || timers.status.get(timerIndex) === Status.COMPLETED) continue;
-      for (const other of this.#readReferences(this.#referrersOf(timerIndex))) remaining.push(other);
+      if (itemIndex === undefined || items.status.get(itemIndex) === Status.COMPLETED) continue;
+      for (const other of this.#readReferences(this.#referrersOf(itemIndex))) remaining.push(other);
     }
   }
 
-  #referrersOf(timerIndex: number): RowReferrer[] {
-    const { timers, dependencies, runs } = this.#state;
-    const ledger = timers.reopenLedgers.get(timerIndex);
-    const dependent = dependencies.stored(timerIndex);
+  #referrersOf(itemIndex: number): RowReferrer[] {
+    const { items, dependencies, runs } = this.#state;
+    const ledger = items.reopenLedgers.get(itemIndex);
+    const dependent = dependencies.stored(itemIndex);
     const own = { ...(ledger && { ledger }), ...(dependent && { dependencies: dependent }) };
-    return [own, ...runs.ofTimer(timerIndex).map(({ metadata }) => encodeMetadata(metadata ?? {}))];
+    return [own, ...runs.ofItem(itemIndex).map(({ metadata }) => encodeMetadata(metadata ?? {}))];
   }
 
   /** Notes the rows that they refer to, and returns those jobs' IDs. */

@@ -7,7 +7,7 @@ import { mapDependencies } from "../../core/model/runs/row-references.ts";
 import { parseRunId } from "../../core/model/runs/run.ts";
 import { formatProcess, type WaitReason, waitCode } from "../../core/model/runs/run-details.ts";
 import { optionError, parseInteger, parseString } from "../../core/options/option-parser.ts";
-import { isStoredDependent } from "../../core/state/timers/dependency-table.ts";
+import { isStoredDependent } from "../../core/state/items/dependency-table.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { encodeValue } from "../../core/values/encoded-value.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";

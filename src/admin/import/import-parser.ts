@@ -17,10 +17,10 @@ import { DiskPayloadFiles } from "../../snapshot/payloads/disk-payload-files.ts"
 import { pluralize } from "../../text/format.ts";
 import { exportFormat } from "../export/export-format.ts";
 import { ImportedHistory, type StoredLine } from "./imported-history.ts";
+import { type ImportedItem, ItemParser } from "./imported-item.ts";
 import { ImportedSettings } from "./imported-settings.ts";
-import { type ImportedTimer, TimerParser } from "./imported-timer.ts";
+import { replacementOf, stateOfLine, withImportedRows } from "./item-state.ts";
 import { optionsOf, parseLine, parseTime } from "./line-fields.ts";
-import { replacementOf, stateOfLine, withImportedRows } from "./timer-state.ts";
 
 /** A line and its 1-based line number. */
 export interface NumberedLine {
@@ -45,7 +45,7 @@ const headerFields: ReadonlySet<string> = new Set([
 ]);
 
 export interface Destination {
-  /** Whether it already has a timer with this ID, which the line is to replace. */
+  /** Whether it already has an item with this ID, which the line is to replace. */
   readonly exists: boolean;
   /** Returns its number for one of the export's history rows, or 0 if it doesn't have that row. */
   readonly rowOf: (sourceRow: number) => number;
@@ -53,16 +53,16 @@ export interface Destination {
 
 /** Parses an export line by line. The caller must close it. */
 export class ImportParser {
-  readonly timers: ImportedTimer[] = [];
+  readonly items: ImportedItem[] = [];
   readonly settings = new ImportedSettings();
   readonly history: ImportedHistory;
   readonly problems: LineProblem[] = [];
   problemCount = 0;
-  /** Timers that had already finished, and have no state. They only come back through their history. */
+  /** Items that had already finished, and have no state. They only come back through their history. */
   finishedTimers = 0;
   readonly #recurrences: Recurrences;
   readonly #files = new DiskPayloadFiles();
-  #timerParser: TimerParser;
+  #itemParser: ItemParser;
   #storedLength = 0;
   #lastNumber = 0;
   #header: { readonly format: number; readonly timerCount?: number; readonly hasHistory?: boolean } | undefined;
@@ -70,7 +70,7 @@ export class ImportParser {
 
   constructor(recurrences: Recurrences) {
     this.#recurrences = recurrences;
-    this.#timerParser = new TimerParser(recurrences, exportFormat, undefined);
+    this.#itemParser = new ItemParser(recurrences, exportFormat, undefined);
     this.history = new ImportedHistory({ recurrences, read: (line) => this.#read(line) });
   }
 
@@ -78,9 +78,9 @@ export class ImportParser {
     return this.#header?.hasHistory === true;
   }
 
-  /** Timers whose next due time differs under this machine's time zone rules. */
+  /** Items whose next due time differs under this machine's time zone rules. */
   get rescheduled(): number {
-    return this.#timerParser.rescheduled;
+    return this.#itemParser.rescheduled;
   }
 
   addLine({ number, text }: NumberedLine): void {
@@ -101,7 +101,7 @@ export class ImportParser {
     }
 
     const { format, timerCount } = this.#header;
-    const { count } = this.#timerParser;
+    const { count } = this.#itemParser;
     if (format >= closedSinceFormat && !this.#hasEnded) {
       this.#addProblem(this.#lastNumber, 'The file was cut off: expected a last line of kind "end". Export it again');
     } else if (timerCount !== undefined && timerCount !== count && this.problemCount === 0) {
@@ -112,10 +112,10 @@ export class ImportParser {
     }
   }
 
-  /** Returns the call that writes a timer. */
-  scheduleInputOf(timer: ImportedTimer, { exists, rowOf }: Destination): InputOf<"timer.schedule"> {
-    const { id, imported, isJob } = timer;
-    const line = this.#read(timer.line);
+  /** Returns the call that writes an item. */
+  scheduleInputOf(item: ImportedItem, { exists, rowOf }: Destination): InputOf<"timer.schedule"> {
+    const { id, imported, isJob } = item;
+    const line = this.#read(item.line);
     const input = { id, options: optionsOf(line), isDeclared: true };
     if (line.state === undefined) return { ...input, imported };
 
@@ -165,7 +165,7 @@ export class ImportParser {
     }
 
     if (this.#hasEnded) throw optionError("kind", 'Expected nothing after the line of kind "end"');
-    if (kind === "timer") this.#addTimer(line, number, text);
+    if (kind === "timer") this.#addItem(line, number, text);
     else if (kind === "history") this.history.addLine(line, this.#store(text));
     else if (kind === "queue") this.settings.addQueue(line);
     else if (kind === "pause") this.settings.addPause(line);
@@ -188,7 +188,7 @@ export class ImportParser {
       hasHistory: history === true,
       ...(timers !== undefined && { timerCount: parseInteger(timers, "timers", 0, Number.MAX_SAFE_INTEGER) }),
     };
-    this.#timerParser = new TimerParser(this.#recurrences, format as number, parseTime(asOfMs, "asOfMs"));
+    this.#itemParser = new ItemParser(this.#recurrences, format as number, parseTime(asOfMs, "asOfMs"));
     if (stored !== undefined) this.settings.setSource(stored);
   }
 
@@ -202,11 +202,11 @@ export class ImportParser {
     throw optionError("historyLines", message);
   }
 
-  #addTimer(fields: RawOptions, number: number, text: string): void {
-    const { id, definition, timer } = this.#timerParser.parse(fields, number, text.length);
+  #addItem(fields: RawOptions, number: number, text: string): void {
+    const { id, definition, item } = this.#itemParser.parse(fields, number, text.length);
     const line = this.#store(text);
     const task = taskOf(definition);
-    this.history.addTimer(id, {
+    this.history.addItem(id, {
       line,
       task,
       isJob: isOneShot(definition),
@@ -214,8 +214,8 @@ export class ImportParser {
       hasState: fields.state !== undefined,
     });
 
-    if (timer === undefined) this.finishedTimers += 1;
-    else this.timers.push({ ...timer, line });
+    if (item === undefined) this.finishedTimers += 1;
+    else this.items.push({ ...item, line });
   }
 }
 

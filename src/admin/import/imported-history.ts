@@ -1,19 +1,19 @@
 /**
  * Turns an export's history lines back into rows.
  *
- * A line doesn't say what its job was. That comes from its timer's line or, if the job had been evicted, from the line's
+ * A line doesn't say what its job was. That comes from its item's line or, if the job had been evicted, from the line's
  * own `timer`. Format 1 has neither for an evicted job, so that gets `unknownTask`.
  */
 
 import { parseOptionalGroup } from "../../core/model/group.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../../core/model/ids.ts";
+import { encodeDefinition } from "../../core/model/items/definition-codec.ts";
 import { noPayload } from "../../core/model/payload.ts";
 import { findInvalidField, type ImportedRow, lostLedger } from "../../core/model/runs/imported-row.ts";
-import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { optionError, parseBoolean, parseInteger, parseString } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
-import type { Location } from "../../core/state/timers/payload-files.ts";
+import type { Location } from "../../core/state/items/payload-files.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
 import { rejectRedacted } from "../../core/views/redact.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
@@ -42,7 +42,7 @@ interface Dependencies {
 
 type Subject = Pick<ImportedRow, "definition" | "payload" | "tags" | "group" | "createdAtMs" | "anchorMs">;
 
-interface Timer {
+interface Item {
   readonly line: StoredLine;
   readonly task: string | undefined;
   readonly isJob: boolean;
@@ -76,13 +76,13 @@ interface Run {
   readonly isSelected: boolean;
 }
 
-/** Collects an export's history, and what its timers' lines say about it. */
+/** Collects an export's history, and what its items' lines say about it. */
 export class ImportedHistory {
   lineCount = 0;
   readonly #runs: Run[] = [];
   readonly #jobs = new Map<string, Job>();
-  readonly #timers = new Map<string, Timer>();
-  /** By timer ID, without the rows that are only another job's input. */
+  readonly #items = new Map<string, Item>();
+  /** By item ID, without the rows that are only another job's input. */
   readonly #rows = new Map<string, { rowCount: number; readonly lastRow: number }>();
   /** The subjects that many rows share. */
   readonly #shared = new Map<string, Subject>();
@@ -110,14 +110,14 @@ export class ImportedHistory {
     return this.#runs.flatMap((run) => (run.job.isOneShot && isFinished(run) ? run.job.timerId : []));
   }
 
-  /** Returns how many rows a timer has, and the export's number for the newest one. */
+  /** Returns how many rows an item has, and the export's number for the newest one. */
   rowsOf(timerId: string): { readonly rowCount: number; readonly lastRow: number } {
     return this.#rows.get(timerId) ?? { rowCount: 0, lastRow: 0 };
   }
 
   /** Takes a line that has already been validated. */
-  addTimer(id: string, timer: Timer): void {
-    this.#timers.set(id, timer);
+  addItem(id: string, item: Item): void {
+    this.#items.set(id, item);
   }
 
   /** Takes the lines newest first. Throws a `KronError` if the line is invalid. */
@@ -142,7 +142,7 @@ export class ImportedHistory {
 
     // A notification belongs to the old runtime's rules.
     const isNotification =
-      stored === undefined && name.startsWith(reservedPrefix) && !isDescribed && !this.#timers.has(timerId);
+      stored === undefined && name.startsWith(reservedPrefix) && !isDescribed && !this.#items.has(timerId);
     const status = isNotification ? null : fields.jobStatus;
     const job = known ?? {
       timerId,
@@ -185,15 +185,15 @@ export class ImportedHistory {
   #isImported({ job, isSelected }: Run): boolean {
     if (isSelected || !job.isOneShot) return isSelected || job.status !== null;
 
-    const timer = this.#timers.get(job.timerId);
-    return job.status !== null && timer?.status !== "active" && timer?.status !== "paused";
+    const item = this.#items.get(job.timerId);
+    return job.status !== null && item?.status !== "active" && item?.status !== "paused";
   }
 
   #rowOf({ line, job, isLast, isCurrent }: Run): ImportedRow {
     const { timerId, isOneShot } = job;
     const fields = this.#deps.read(line);
     const stored = parseStored(fields);
-    const timer = this.#timers.get(timerId);
+    const item = this.#items.get(timerId);
 
     const described = stored?.isInput ? undefined : this.#subjectOf(job, stored);
     const subject = described ?? this.#unknownSubject(isOneShot, stored?.task);
@@ -206,14 +206,14 @@ export class ImportedHistory {
       : fields.canRetry === true && described !== undefined;
     const isFailure = row.outcome !== "SUCCEEDED" && (isOneShot || row.outcome === "DEAD");
     const isLost = isFailure && !isWhole && (isOneShot ? isCurrent : isLast);
-    const hasTombstone = isLast && job.status !== null && !(isOneShot && timer?.hasState);
+    const hasTombstone = isLast && job.status !== null && !(isOneShot && item?.hasState);
 
     return {
       ...row,
       createdAtMs: subject.createdAtMs || Math.min(row.scheduledAtMs, row.dueAtMs),
       anchorMs: subject.anchorMs || row.scheduledAtMs,
       jobRowCount: hasTombstone ? this.rowsOf(timerId).rowCount : 0,
-      isDismissed: (job.status ?? (isOneShot && timer?.status)) === "dismissed",
+      isDismissed: (job.status ?? (isOneShot && item?.status)) === "dismissed",
       detail: isLost ? { ...row.detail, ledger: lostLedger } : row.detail,
     };
   }
@@ -222,10 +222,10 @@ export class ImportedHistory {
     if (described !== undefined) return this.#parseSubject(this.#deps.read(described).timer, isOneShot);
 
     // The timer may have had another task at the time.
-    const timer = this.#timers.get(timerId);
-    if (timer?.isJob !== isOneShot || (stored !== undefined && stored.task !== timer.task)) return undefined;
+    const item = this.#items.get(timerId);
+    if (item?.isJob !== isOneShot || (stored !== undefined && stored.task !== item.task)) return undefined;
 
-    const parse = (): Subject => this.#parseSubject(this.#deps.read(timer.line), isOneShot);
+    const parse = (): Subject => this.#parseSubject(this.#deps.read(item.line), isOneShot);
     return isOneShot ? parse() : this.#share(timerId, parse);
   }
 

@@ -10,8 +10,8 @@ import { optionError, validateOptions } from "../../core/options/option-parser.t
 import { parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import type { QueuePart } from "../../core/policy/queue.ts";
+import { parseReservations } from "../../core/state/items/exported-reservations.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
-import { parseReservations } from "../../core/state/timers/exported-reservations.ts";
 import { type LoggedToken, maxTokens, type Token, toLoggedToken } from "../../core/state/tokens.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { parseTime } from "./line-fields.ts";

@@ -17,7 +17,7 @@ import { type ExistingTimer, inBatches, type OpenStore } from "../timer-store.ts
 import type { ImportParser } from "./import-parser.ts";
 import { splitIntoStages } from "./import-stages.ts";
 import type { NumberedRow } from "./imported-history.ts";
-import type { ImportedTimer } from "./imported-timer.ts";
+import type { ImportedItem } from "./imported-item.ts";
 
 export type OnConflict = "fail" | "skip" | "replace";
 
@@ -51,7 +51,7 @@ export class Importer {
   readonly displacedIds = new Set<string>();
   readonly #parser: ImportParser;
   readonly #options: ImportOptions;
-  readonly #remaining: Set<ImportedTimer>;
+  readonly #remaining: Set<ImportedItem>;
   /** The destination's number for each of the export's history rows. */
   readonly #rows = new Map<number, number>();
   #existing: ReadonlyMap<string, ExistingTimer> = new Map();
@@ -61,7 +61,7 @@ export class Importer {
   constructor(parser: ImportParser, options: ImportOptions) {
     this.#parser = parser;
     this.#options = options;
-    this.#remaining = new Set(parser.timers);
+    this.#remaining = new Set(parser.items);
   }
 
   /** Resolves to the conflicts if there are any that `onConflict` doesn't settle, in which case it has changed nothing. */
@@ -73,7 +73,7 @@ export class Importer {
     const { history, settings } = this.#parser;
     if (this.#options.isDryRun) {
       this.counts.historyImported = history.rowCount;
-      await this.#importTimers(store);
+      await this.#importItems(store);
       return undefined;
     }
 
@@ -82,7 +82,7 @@ export class Importer {
     // Pauses and limits go before timers, or a job could start despite them.
     await this.#importControls(caller);
     await this.#importHistory(caller);
-    await this.#importTimers(store);
+    await this.#importItems(store);
     await this.#importTokens(caller);
 
     const isOurs = (id: string): boolean => this.#options.onConflict === "replace" || !this.#isInUse(id);
@@ -91,19 +91,19 @@ export class Importer {
   }
 
   async #findConflicts(store: OpenStore): Promise<Conflicts | undefined> {
-    const { timers, history, settings } = this.#parser;
+    const { items, history, settings } = this.#parser;
     const { onConflict } = this.#options;
-    this.#existing = await store.findExisting(new Set([...timers.map(({ id }) => id), ...history.jobIds]));
+    this.#existing = await store.findExisting(new Set([...items.map(({ id }) => id), ...history.jobIds]));
     this.#existingTokens = settings.tokens?.length ? await store.tokenNames() : [];
     this.#hasChecked = true;
 
-    const existing = timers.filter(({ id, isFinished }) => !isFinished && this.#isInUse(id));
+    const existing = items.filter(({ id, isFinished }) => !isFinished && this.#isInUse(id));
     const finishedIds = [
       ...history.finishedIds,
-      ...timers.flatMap((each) => (each.isFinished && each.isJob ? each.id : [])),
+      ...items.flatMap((each) => (each.isFinished && each.isJob ? each.id : [])),
     ];
     const pendingIds = [...new Set(finishedIds)].filter((id) => this.#existing.get(id)?.isFinished === false);
-    const irreplaceable = existing.filter((timer) => timer.hasProgress && !this.#isImported(timer));
+    const irreplaceable = existing.filter((item) => item.hasProgress && !this.#isImported(item));
     const tokenNames = new Set(
       settings.tokens?.map(([name]) => name).filter((name) => this.#existingTokens.includes(name)),
     );
@@ -119,13 +119,13 @@ export class Importer {
     return Object.values(conflicts).some(({ length }) => length > 0) ? conflicts : undefined;
   }
 
-  /** A cancelled timer's ID is free. */
+  /** A cancelled item's ID is free. */
   #isInUse(id: string): boolean {
     return this.#existing.get(id)?.isCancelled === false;
   }
 
-  /** Whether the timer that has its ID is the same one, from an earlier try. */
-  #isImported({ id, createdAtMs }: ImportedTimer): boolean {
+  /** Whether the item that has its ID is the same one, from an earlier try. */
+  #isImported({ id, createdAtMs }: ImportedItem): boolean {
     return this.#isInUse(id) && this.#existing.get(id)?.createdAtMs === createdAtMs;
   }
 
@@ -189,37 +189,37 @@ export class Importer {
     }
   }
 
-  async #importTimers(store: OpenStore): Promise<void> {
+  async #importItems(store: OpenStore): Promise<void> {
     const { progress } = this.#options;
     progress.begin("writing timers", "timers", this.#remaining.size);
 
-    const largestBytes = this.#parser.timers.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
+    const largestBytes = this.#parser.items.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
     const concurrency = Math.min(store.concurrency, Math.ceil(maxBatchBytes / largestBytes));
     for (const stage of splitIntoStages([...this.#remaining])) {
-      await inBatches(stage, concurrency, async (timer) => {
-        const change = await this.#importTimer(store, timer);
-        if (!timer.isFinished) this.counts[change] += 1;
-        this.#remaining.delete(timer);
+      await inBatches(stage, concurrency, async (item) => {
+        const change = await this.#importItem(store, item);
+        if (!item.isFinished) this.counts[change] += 1;
+        this.#remaining.delete(item);
         progress.add(1, "timers");
       });
     }
   }
 
-  async #importTimer(store: OpenStore, timer: ImportedTimer): Promise<"created" | "replaced" | "skipped"> {
+  async #importItem(store: OpenStore, item: ImportedItem): Promise<"created" | "replaced" | "skipped"> {
     const { caller } = store;
     const { onConflict, isDryRun } = this.#options;
-    const { id, isFinished, hasProgress, isPaused } = timer;
+    const { id, isFinished, hasProgress, isPaused } = item;
     const exists = isFinished ? this.#existing.has(id) : this.#isInUse(id);
     if (exists && (onConflict === "skip" || isFinished || hasProgress)) return "skipped";
     if (isDryRun) return exists ? "replaced" : "created";
 
-    const input = this.#parser.scheduleInputOf(timer, { exists, rowOf: (source) => this.#rows.get(source) ?? 0 });
-    if (!exists) return this.#createTimer(store, timer, input);
+    const input = this.#parser.scheduleInputOf(item, { exists, rowOf: (source) => this.#rows.get(source) ?? 0 });
+    if (!exists) return this.#createItem(store, item, input);
 
     // Send both calls together, so that the timer can't fire between them.
     const scheduled = caller.call("timer.schedule", input);
     const verb = isPaused ? "pause" : "resume";
-    const status = timer.isJob
+    const status = item.isJob
       ? caller.call("job.act", { id, action: verb })
       : caller.call(`timer.${verb}`, { id, ...(!isPaused && { catchUp: true }) });
     const [{ action }, { changed }] = await Promise.all([scheduled, status.catch(ignoreFinished)]);
@@ -227,12 +227,12 @@ export class Importer {
   }
 
   /** Another import may have created it since the check, and so may a call of this one's whose response was lost. */
-  async #createTimer(
+  async #createItem(
     store: OpenStore,
-    timer: ImportedTimer,
+    item: ImportedItem,
     input: InputOf<"timer.schedule">,
   ): Promise<"created" | "skipped"> {
-    const { id, createdAtMs } = timer;
+    const { id, createdAtMs } = item;
     try {
       const { action } = await store.caller.call("timer.schedule", {
         ...input,

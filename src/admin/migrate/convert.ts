@@ -3,13 +3,13 @@
  * replays nothing, so it needs none of the rules that `apply` had then.
  */
 
+import { isOneTimeSchedule } from "../../core/model/items/definition.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import { outcomeCode, Status } from "../../core/model/runs/outcome.ts";
 import { keyRunOf } from "../../core/model/runs/run.ts";
 import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
-import { isOneTimeSchedule } from "../../core/model/timers/definition.ts";
-import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
-import type { NamedTombstone } from "../../core/state/timers/tombstones.ts";
+import type { NamedTombstone } from "../../core/state/items/tombstones.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { type Archive, readAllBlocks } from "../../history/archive.ts";
 import { type Block, minBlockBytes, verifyBlock } from "../../history/block.ts";
@@ -35,10 +35,10 @@ import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { type OpenedBackup, openBackup } from "../backup.ts";
 import { BlockBuilder, type ConvertedRow, readOldBlock } from "./old-blocks.ts";
-import { type DefinedTimer, readOldChunks } from "./old-chunks.ts";
-import { convertEarlyTimer, type LastRun } from "./old-lifecycle.ts";
+import { type DefinedItem, readOldChunks } from "./old-chunks.ts";
+import { convertEarlyItem, type LastRun } from "./old-lifecycle.ts";
 import { convertAuxiliaryState, convertTombstones, type SideFiles } from "./old-lists.ts";
-import { extraField, jobIdOfRun, readPages, type TimerRow, writePage } from "./old-pages.ts";
+import { extraField, type ItemRow, jobIdOfRun, readPages, writePage } from "./old-pages.ts";
 import { isEarly, type OldSnapshot, unconvertibleError } from "./old-snapshot.ts";
 import { convertDefinition } from "./old-values.ts";
 
@@ -74,10 +74,10 @@ class Conversion {
   readonly #batch: SnapshotBatch;
   readonly #progress: Progress;
   /** By old number. Two definitions can become equal, and then share one. */
-  readonly #definitions = new Map<number, { readonly number: number; readonly definition: TimerDefinition }>();
-  /** The timers that have history, by index. */
-  readonly #timers = new Map<number, DefinedTimer>();
-  /** By row number, for the rows that are a timer's last. */
+  readonly #definitions = new Map<number, { readonly number: number; readonly definition: ItemDefinition }>();
+  /** The items that have history, by index. */
+  readonly #items = new Map<number, DefinedItem>();
+  /** By row number, for the rows that are an item's last. */
   readonly #lastRuns = new Map<number, LastRun | undefined>();
   /** The last row of each recurring timer's job that died or was retried, by job ID. */
   readonly #timerJobs = new Map<string, { readonly seq: number; readonly isDead: boolean }>();
@@ -91,7 +91,7 @@ class Conversion {
   async run(slice: TimeSlice): Promise<void> {
     const { snapshot, files = {} } = this.#data;
     const definitionCount = this.#convertDefinitions();
-    this.#findTimersWithHistory();
+    this.#findItemsWithHistory();
 
     this.#progress.begin("converting history", "bytes");
     const historyCount = snapshot.layout === "unnumbered" ? this.#convertChunks() : await this.#convertBlocks();
@@ -118,24 +118,24 @@ class Conversion {
     return numbers.size;
   }
 
-  #definitionOf({ id, numbers }: TimerRow): { readonly number: number; readonly definition: TimerDefinition } {
+  #definitionOf({ id, numbers }: ItemRow): { readonly number: number; readonly definition: ItemDefinition } {
     const found = this.#definitions.get(numbers.definition);
     if (found === undefined) throw incompleteSnapshotError(`the definition of "${id}"`);
     return found;
   }
 
-  #findTimersWithHistory(): void {
+  #findItemsWithHistory(): void {
     for (const rows of readPages(this.#data.snapshot)) {
-      for (const timer of rows) {
-        if (timer.kind === "timer" && timer.numbers.historyCount > 0)
-          this.#timers.set(timer.index, { timer, definition: this.#definitionOf(timer).definition });
+      for (const item of rows) {
+        if (item.kind === "timer" && item.numbers.historyCount > 0)
+          this.#items.set(item.index, { item, definition: this.#definitionOf(item).definition });
       }
     }
   }
 
   /** Returns the number of rows. */
   #convertChunks(): number {
-    const rows = readOldChunks(this.#data.snapshot, this.#timers);
+    const rows = readOldChunks(this.#data.snapshot, this.#items);
     this.#expectLastRuns();
 
     for (const series of seriesNames) {
@@ -184,7 +184,7 @@ class Conversion {
   }
 
   #expectLastRuns(): void {
-    for (const { timer } of this.#timers.values()) this.#lastRuns.set(timer.numbers.lastRow, undefined);
+    for (const { item } of this.#items.values()) this.#lastRuns.set(item.numbers.lastRow, undefined);
   }
 
   #addRow(builder: BlockBuilder, row: ConvertedRow): void {
@@ -213,21 +213,21 @@ class Conversion {
     let page = 0;
 
     for (const stored of readPages(snapshot)) {
-      const rows = stored.map((row) => (row.kind === "timer" ? this.#convertTimer(row) : row));
+      const rows = stored.map((row) => (row.kind === "timer" ? this.#convertItem(row) : row));
       writePage(put, page++, rows);
     }
   }
 
-  #convertTimer(stored: TimerRow): TimerRow {
-    const timer = this.#timers.get(stored.index)?.timer ?? stored;
-    const { numbers } = timer;
-    const { number, definition } = this.#definitionOf(timer);
+  #convertItem(stored: ItemRow): ItemRow {
+    const item = this.#items.get(stored.index)?.item ?? stored;
+    const { numbers } = item;
+    const { number, definition } = this.#definitionOf(item);
     const isJob = isOneTimeSchedule(definition.schedule);
 
     numbers.definition = number;
-    if (isEarly(this.#data.snapshot.layout)) convertEarlyTimer(timer, isJob, this.#lastRuns.get(numbers.lastRow));
-    if (!isJob && isFailing(timer)) timer.extras[extraField.failingSinceMs] = numbers.lastFinishedAtMs;
-    return timer;
+    if (isEarly(this.#data.snapshot.layout)) convertEarlyItem(item, isJob, this.#lastRuns.get(numbers.lastRow));
+    if (!isJob && isFailing(item)) item.extras[extraField.failingSinceMs] = numbers.lastFinishedAtMs;
+    return item;
   }
 
   /**
@@ -235,12 +235,12 @@ class Conversion {
    * ones dismissed jobs, so that old failures don't raise new alarms.
    */
   #deadTimerJobs(): NamedTombstone[] {
-    const failing = [...this.#timers.values()].filter(({ timer }) => isFailing(timer));
-    const failingRows = new Set(failing.map(({ timer }) => timer.numbers.lastRow));
+    const failing = [...this.#items.values()].filter(({ item }) => isFailing(item));
+    const failingRows = new Set(failing.map(({ item }) => item.numbers.lastRow));
     const tombstones: NamedTombstone[] = [];
 
-    for (const { timer } of this.#timers.values())
-      for (const run of timer.runs) this.#timerJobs.delete(jobIdOfRun(timer.id, run));
+    for (const { item } of this.#items.values())
+      for (const run of item.runs) this.#timerJobs.delete(jobIdOfRun(item.id, run));
 
     for (const [id, { seq, isDead }] of this.#timerJobs) {
       const status = failingRows.has(seq) ? Status.DEAD : Status.DISMISSED;
@@ -251,7 +251,7 @@ class Conversion {
   }
 }
 
-function isFailing({ numbers: { lastOutcome, dismissedAtMs, status } }: TimerRow): boolean {
+function isFailing({ numbers: { lastOutcome, dismissedAtMs, status } }: ItemRow): boolean {
   return lastOutcome === outcomeCode("DEAD") && dismissedAtMs === 0 && status !== Status.CANCELLED;
 }
 

@@ -1,12 +1,12 @@
 /** Rewrites the history blocks of formats 1 and 2. One block can have rows from both, so each row speaks for itself. */
 
 import { inflateRawSync } from "node:zlib";
+import { defaultMisfire } from "../../core/model/items/definition.ts";
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
+import { defaultRetry } from "../../core/model/items/retry.ts";
 import { noPayload } from "../../core/model/payload.ts";
 import type { HistoryDetail, HistoryRow } from "../../core/model/runs/history.ts";
 import { outcomeOf, type RunOutcome } from "../../core/model/runs/outcome.ts";
-import { defaultMisfire } from "../../core/model/timers/definition.ts";
-import { defaultRetry } from "../../core/model/timers/retry.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { State } from "../../core/state/state.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { type Block, deflateBlockSync, OpenBlock, trustedBlock } from "../../history/block.ts";
@@ -18,11 +18,11 @@ import { ByteReader } from "../../snapshot/codec/byte-codec.ts";
 import { unconvertibleError } from "./old-snapshot.ts";
 import { convertDefinition, convertPackedValue, convertTermination, convertValue } from "./old-values.ts";
 
-/** A history row, with everything that a block stores about its timer. */
+/** A history row, with everything that a block stores about its item. */
 export interface ConvertedRow extends HistoryRow {
   readonly seq: number;
   readonly timerId: string;
-  readonly definition: TimerDefinition;
+  readonly definition: ItemDefinition;
   readonly tags: readonly string[];
   readonly group: string | undefined;
   readonly createdAtMs: number;
@@ -155,7 +155,7 @@ function toRow(
 }
 
 /** A block keeps nothing else of a recurring timer's definition. */
-function recurringDefinition(task: string | undefined, ageMs: number): TimerDefinition {
+function recurringDefinition(task: string | undefined, ageMs: number): ItemDefinition {
   return {
     schedule: { kind: "every", everyMs: 1 },
     target: task === undefined ? { kind: "callback" } : { kind: "task", task },
@@ -200,7 +200,7 @@ function renameFailure(failure: object): object {
 /** Builds the blocks of one series. */
 export class BlockBuilder {
   readonly #block: OpenBlock;
-  /** A block reads each row's timer from a state. */
+  /** A block reads each row's item from a state. */
   readonly #scratch = new State();
 
   constructor(series: Series) {
@@ -212,20 +212,20 @@ export class BlockBuilder {
   }
 
   add(row: ConvertedRow): void {
-    const { timers, definitions } = this.#scratch;
-    const timerIndex = timers.insert(row.timerId);
+    const { items, definitions } = this.#scratch;
+    const itemIndex = items.insert(row.timerId);
     const number = definitions.retain(row.definition);
 
     this.#scratch.historyCount = row.seq;
-    timers.definition.set(timerIndex, number);
-    timers.createdAtMs.set(timerIndex, row.createdAtMs);
-    timers.anchorMs.set(timerIndex, row.anchorMs);
-    timers.groups.set(timerIndex, row.group);
-    timers.setTags(timerIndex, row.tags);
-    if (!row.hasOwnPayload) timers.payloads.set(timerIndex, row.payload);
-    this.#block.add(this.#scratch, timerIndex, row, row.hasOwnPayload ? (row.payload ?? noPayload) : null);
+    items.definition.set(itemIndex, number);
+    items.createdAtMs.set(itemIndex, row.createdAtMs);
+    items.anchorMs.set(itemIndex, row.anchorMs);
+    items.groups.set(itemIndex, row.group);
+    items.setTags(itemIndex, row.tags);
+    if (!row.hasOwnPayload) items.payloads.set(itemIndex, row.payload);
+    this.#block.add(this.#scratch, itemIndex, row, row.hasOwnPayload ? (row.payload ?? noPayload) : null);
 
-    timers.remove([timerIndex]);
+    items.remove([itemIndex]);
     definitions.release(number);
   }
 

@@ -1,61 +1,61 @@
-/** Reads an unnumbered snapshot's history, where each timer has its own chunks, and numbers its own rows. */
+/** Reads an unnumbered snapshot's history, where each item has its own chunks, and numbers its own rows. */
 
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import { outcomeOf, type RunOutcome } from "../../core/model/runs/outcome.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { ByteReader } from "../../snapshot/codec/byte-codec.ts";
 import { keyRangeOf, numberOfKey } from "../../snapshot/codec/keys.ts";
 import { type ConvertedRow, convertDetail } from "./old-blocks.ts";
-import { extraField, type TimerRow } from "./old-pages.ts";
+import { extraField, type ItemRow } from "./old-pages.ts";
 import type { OldSnapshot } from "./old-snapshot.ts";
 import { convertFailures, convertValue } from "./old-values.ts";
 
 const flag = { isManual: 8, hasCounts: 16, hasDetail: 32 } as const;
 const maxIndexes = 2 ** 24;
 
-export interface DefinedTimer {
-  readonly timer: TimerRow;
-  readonly definition: TimerDefinition;
+export interface DefinedItem {
+  readonly item: ItemRow;
+  readonly definition: ItemDefinition;
 }
 
 /**
- * Returns the rows of `timers`, numbered in the order that they finished, and updates each timer to refer to them. Until
- * then, its `lastRow` is the row that has its last error. Chunks of any other timer were only waiting to be deleted.
+ * Returns the rows of `timers`, numbered in the order that they finished, and updates each item to refer to them. Until
+ * then, its `lastRow` is the row that has its last error. Chunks of any other item were only waiting to be deleted.
  */
-export function readOldChunks({ backend }: OldSnapshot, timers: ReadonlyMap<number, DefinedTimer>): ConvertedRow[] {
-  const found: { readonly row: ConvertedRow; readonly timer: TimerRow; readonly orderMs: number }[] = [];
+export function readOldChunks({ backend }: OldSnapshot, items: ReadonlyMap<number, DefinedItem>): ConvertedRow[] {
+  const found: { readonly row: ConvertedRow; readonly item: ItemRow; readonly orderMs: number }[] = [];
 
   backend.visit(keyRangeOf("history"), (key, value) => {
     const reference = numberOfKey(key.subarray(0, 8));
-    const owner = timers.get(reference % maxIndexes);
-    if (owner?.timer.numbers.generation !== Math.floor(reference / maxIndexes)) return true;
+    const owner = items.get(reference % maxIndexes);
+    if (owner?.item.numbers.generation !== Math.floor(reference / maxIndexes)) return true;
 
-    const { timer } = owner;
-    const reader = new ByteReader(Uint8Array.from(value), `the history of "${timer.id}"`);
+    const { item } = owner;
+    const reader = new ByteReader(Uint8Array.from(value), `the history of "${item.id}"`);
     reader.byte();
     reader.number();
 
     const lastNumber = numberOfKey(key.subarray(7));
     for (let number = lastNumber - reader.number() + 1; number <= lastNumber; number++) {
       const row = readRow(reader, owner);
-      if (number === timer.numbers.lastRow) timer.extras[extraField.lastError] = row.detail?.failures?.at(-1)?.error;
+      if (number === item.numbers.lastRow) item.extras[extraField.lastError] = row.detail?.failures?.at(-1)?.error;
 
-      // A timer's rows keep their order, even if the clock was set back.
+      // An item's rows keep their order, even if the clock was set back.
       const previous = found.at(-1);
-      found.push({ row, timer, orderMs: Math.max(row.finishedAtMs, previous?.timer === timer ? previous.orderMs : 0) });
+      found.push({ row, item, orderMs: Math.max(row.finishedAtMs, previous?.item === item ? previous.orderMs : 0) });
     }
     return true;
   });
 
-  for (const { timer } of timers.values()) timer.numbers.lastRow = 0;
+  for (const { item } of items.values()) item.numbers.lastRow = 0;
   return found
     .sort((a, b) => a.orderMs - b.orderMs)
-    .map(({ row, timer }, at) => {
-      timer.numbers.lastRow = at + 1;
+    .map(({ row, item }, at) => {
+      item.numbers.lastRow = at + 1;
       return { ...row, seq: at + 1 };
     });
 }
 
-function readRow(reader: ByteReader, { timer, definition }: DefinedTimer): ConvertedRow {
+function readRow(reader: ByteReader, { item, definition }: DefinedItem): ConvertedRow {
   const flags = reader.byte();
   const run = reader.number();
   const attempts = reader.number();
@@ -74,13 +74,13 @@ function readRow(reader: ByteReader, { timer, definition }: DefinedTimer): Conve
 
   return {
     seq: 0,
-    timerId: timer.id,
+    timerId: item.id,
     definition,
     tags: [],
     group: undefined,
-    createdAtMs: timer.numbers.createdAtMs,
-    anchorMs: timer.numbers.anchorMs,
-    payload: convertValue(payload) ?? timer.payload,
+    createdAtMs: item.numbers.createdAtMs,
+    anchorMs: item.numbers.anchorMs,
+    payload: convertValue(payload) ?? item.payload,
     hasOwnPayload: payload !== undefined,
     outcome: outcomeOf(flags & 7) as RunOutcome,
     run,

@@ -1,11 +1,11 @@
 /**
- * Brings a timer under today's rules for jobs. In the early layouts, a one-time timer's status said little about its runs:
+ * Brings an item under today's rules for jobs. In the early layouts, a one-time item's status said little about its runs:
  * it could be finished or cancelled while they went on, and a trigger added one beside the rest.
  */
 
 import { noPayload } from "../../core/model/payload.ts";
 import { outcomeCode, outcomeOf, Status, statusAfter } from "../../core/model/runs/outcome.ts";
-import { runField, type TimerRow } from "./old-pages.ts";
+import { type ItemRow, runField } from "./old-pages.ts";
 
 /** The status of an early job whose last run was cancelled. The number now means `DISMISSED`. */
 const runCancelled = 7;
@@ -30,19 +30,19 @@ export function convertFinished(status: number, lastOutcome: number): { status: 
   return { status: statusAfter(outcome), lastOutcome };
 }
 
-export function convertEarlyTimer(timer: TimerRow, isJob: boolean, lastRun: LastRun | undefined): void {
-  const { numbers, runs } = timer;
+export function convertEarlyItem(item: ItemRow, isJob: boolean, lastRun: LastRun | undefined): void {
+  const { numbers, runs } = item;
   numbers.rank = numbers.revision;
   if (numbers.status === Status.CANCELLED) for (const run of runs) cancelIfRunning(run);
   if (!isJob) return;
 
   if (runs.length > 0) {
     if (numbers.status !== Status.PAUSED) numbers.status = Status.ACTIVE;
-    timer.evictableSince = undefined;
+    item.evictableSince = undefined;
 
     // A job has one current run. Each of the others gets its own payload, like a run that a later request has followed.
     const earlier = numbers.nextAtMs === 0 ? runs.slice(0, -1) : runs;
-    for (const run of earlier) run[runField.payload] ??= timer.payload ?? noPayload;
+    for (const run of earlier) run[runField.payload] ??= item.payload ?? noPayload;
     return;
   }
 
@@ -54,7 +54,7 @@ export function convertEarlyTimer(timer: TimerRow, isJob: boolean, lastRun: Last
   numbers.reopenKeyRun = lastRun?.keyRun ?? 0;
 }
 
-/** A cancelled timer's last attempt could finish, but not be retried. */
+/** A cancelled item's last attempt could finish, but not be retried. */
 function cancelIfRunning(run: unknown[]): void {
   if (run[runField.state] !== runningState) return;
 

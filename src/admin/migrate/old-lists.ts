@@ -1,8 +1,8 @@
-/** Converts what an old snapshot has besides timers and history: its auxiliary state and its tombstones. */
+/** Converts what an old snapshot has besides items and history: its auxiliary state and its tombstones. */
 
+import { entryBytes } from "../../core/state/items/tombstone-entries.ts";
+import { type NamedTombstone, Tombstones, type TombstonesHeader } from "../../core/state/items/tombstones.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
-import { entryBytes } from "../../core/state/timers/tombstone-entries.ts";
-import { type NamedTombstone, Tombstones, type TombstonesHeader } from "../../core/state/timers/tombstones.ts";
 import type { LoggedToken } from "../../core/state/tokens.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { SnapshotBatch } from "../../ports.ts";

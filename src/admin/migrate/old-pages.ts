@@ -1,10 +1,10 @@
-/** Reads the timers in an old snapshot's pages, and writes them as format 3 does. */
+/** Reads the items in an old snapshot's pages, and writes them as format 3 does. */
 
 import { Failures } from "../../core/model/runs/failures.ts";
 import { keyRunOf } from "../../core/model/runs/run.ts";
 import type { RunMetadata } from "../../core/model/runs/run-details.ts";
 import { timerJobIdOf } from "../../core/model/runs/timer-job-id.ts";
-import { maxSmallBytes } from "../../core/state/timers/payload-table.ts";
+import { maxSmallBytes } from "../../core/state/items/payload-table.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { ByteReader, ByteWriter } from "../../snapshot/codec/byte-codec.ts";
@@ -49,19 +49,19 @@ const columns = [
   "dismissedAtMs",
 ] as const;
 
-/** The positions of the fields in a timer's extras, and in a run, that a conversion changes. */
+/** The positions of the fields in an item's extras, and in a run, that a conversion changes. */
 export const extraField = { failingSinceMs: 0, lastError: 2 } as const;
 export const runField = { payload: 5, state: 6, failures: 11, metadata: 16, cancellation: 18 } as const;
 
 const flag = { timer: 1, evictable: 2, extras: 4, largePayload: 8, labels: 16, smallPayload: 32, keyedByRank: 64 };
 /** The early layouts kept the flags from `evictable` to `labels` in a row's last four bits. */
 const earlyColumnCount = 28;
-const timersPerPage = 32;
+const itemsPerPage = 32;
 const pageVersion = 2;
 const noBytes = new Uint8Array(0);
 
-/** A timer in the shape of format 3. Its numbers still mean what they did in its own layout. */
-export interface TimerRow {
+/** An item in the shape of format 3. Its numbers still mean what they did in its own layout. */
+export interface ItemRow {
   readonly kind: "timer";
   readonly index: number;
   readonly id: string;
@@ -75,18 +75,18 @@ export interface TimerRow {
   readonly runs: unknown[][];
 }
 
-export type Row = TimerRow | { readonly kind: "free"; readonly generation: number; readonly position: number };
+export type Row = ItemRow | { readonly kind: "free"; readonly generation: number; readonly position: number };
 
 /** Yields each page's rows. Throws `KRON_SNAPSHOT_CORRUPT`. */
 export function* readPages(snapshot: OldSnapshot): Generator<Row[], void> {
-  for (let page = 0; page * timersPerPage < snapshot.meta.timerIndexCount; page++) {
+  for (let page = 0; page * itemsPerPage < snapshot.meta.timerIndexCount; page++) {
     const bytes = snapshot.backend.get(pageKeyOf(page));
     if (bytes === undefined) throw incompleteSnapshotError(`page ${page}`);
 
     const reader = new ByteReader(Uint8Array.from(bytes), `page ${page}`);
     const isInline = reader.byte() < pageVersion;
     const rows: Row[] = [];
-    while (!reader.isAtEnd) rows.push(readRow(snapshot, reader, page * timersPerPage + rows.length, isInline));
+    while (!reader.isAtEnd) rows.push(readRow(snapshot, reader, page * itemsPerPage + rows.length, isInline));
     yield rows;
   }
 }
@@ -102,7 +102,7 @@ function readRow(snapshot: OldSnapshot, reader: ByteReader, index: number, isInl
   const isStored = (bit: number): boolean => ((bits >>> bit) & 1) === 1 && !(hasEarlyFlags && bit >= earlyColumnCount);
 
   const id = Buffer.from(reader.block()).toString();
-  const numbers = {} as TimerRow["numbers"];
+  const numbers = {} as ItemRow["numbers"];
   for (const [bit, name] of columns.entries()) numbers[name] = isStored(bit) ? reader.number() : 0;
 
   const evictableSince = has(flag.evictable) ? reader.number() : undefined;
@@ -163,13 +163,13 @@ export function writePage(put: (key: Uint8Array, value: Uint8Array) => void, pag
 
     const payload = row.payload ?? noBytes;
     if (payload.length > maxSmallBytes) put(payloadKeyOf(row.index), payload);
-    writeTimer(writer, row, payload);
+    writeItem(writer, row, payload);
   }
   put(pageKeyOf(page), writer.bytes());
 }
 
-function writeTimer(writer: ByteWriter, timer: TimerRow, payload: Uint8Array): void {
-  const { id, numbers, isKeyedByRank, evictableSince, tags, group, extras, runs } = timer;
+function writeItem(writer: ByteWriter, item: ItemRow, payload: Uint8Array): void {
+  const { id, numbers, isKeyedByRank, evictableSince, tags, group, extras, runs } = item;
   const isLarge = payload.length > maxSmallBytes;
   const isSmall = payload.length > 0 && !isLarge;
   const hasLabels = tags.length + group.length > 0;

@@ -1,7 +1,7 @@
 /**
  * Identifies a snapshot from before format 3. There are four layouts, because format 1 changed without a new number:
  *
- *     unnumbered   The metadata starts with a number. Each timer's history is in the snapshot, under its reference.
+ *     unnumbered   The metadata starts with a number. Each item's history is in the snapshot, under its reference.
  *     early-1      History is in blocks, but there are no queues or groups, and a row's flags are among its bits.
  *     1            The rows of format 3, with payloads and failed attempts inline.
  *     2            Differs from format 3 only in its streaks and tombstones, and can still have history from format 1.
@@ -89,7 +89,7 @@ function toMeta(fields: readonly unknown[]): SnapshotMeta {
   };
 }
 
-/** Goes by the first timer. In the later layout, it either has a flag besides the first, or is pending and has a rank. */
+/** Goes by the first item. In the later layout, it either has a flag besides the first, or is pending and has a rank. */
 function hasEarlyRows(backend: SnapshotBackend): boolean {
   const rankBit = 1 << 27;
   let isEarlyRow: boolean | undefined;

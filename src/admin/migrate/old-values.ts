@@ -1,12 +1,12 @@
-/** Converts the values that both timers and history rows have: payloads, definitions, and failed attempts. */
+/** Converts the values that both items and history rows have: payloads, definitions, and failed attempts. */
 
+import { decodeDefinition } from "../../core/model/items/definition-codec.ts";
+import { type ItemDefinition, isEnqueued } from "../../core/model/items/item-definition.ts";
+import { allRetryInheritBits } from "../../core/model/items/retry.ts";
 import { noPayload } from "../../core/model/payload.ts";
 import type { AttemptRecord } from "../../core/model/runs/failures.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/runs/outcome.ts";
-import { decodeDefinition } from "../../core/model/timers/definition-codec.ts";
-import { allRetryInheritBits } from "../../core/model/timers/retry.ts";
-import { isEnqueued, type TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import { convertedFormat } from "./old-snapshot.ts";
 
@@ -26,7 +26,7 @@ export function convertPackedValue(bytes: Uint8Array): EncodedValue | null {
   return value[0] === float64Type ? convertValue(decodeValue(value)) : value;
 }
 
-export function convertDefinition(value: unknown, isEarly: boolean): TimerDefinition {
+export function convertDefinition(value: unknown, isEarly: boolean): ItemDefinition {
   const stored = value as readonly unknown[];
   const definition = decodeDefinition(typeof stored[0] === "number" ? numbered(stored) : stored, convertedFormat);
   if (!isEarly) return definition;
@@ -41,7 +41,7 @@ export function convertDefinition(value: unknown, isEarly: boolean): TimerDefini
   };
 }
 
-/** An unnumbered definition has its own version, ends early, and may limit its history's size, which a timer no longer can. */
+/** An unnumbered definition has its own version, ends early, and may limit its history's size, which an item no longer can. */
 function numbered([, ...fields]: readonly unknown[]): unknown[] {
   const [history, maxInterruptions = null, inherited = null] = fields.slice(13);
   const limits = Array.isArray(history) ? history.slice(0, 2) : [];

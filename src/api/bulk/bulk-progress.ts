@@ -45,11 +45,11 @@ export const changedSinceSelected = rejected("KRON_TIMER_STATE", "It has changed
 export class BulkProgress {
   /** Set once the change begins. */
   cutoff: Cutoff | undefined;
-  /** Where the scan of the timers has got to. */
+  /** Where the scan of the items has got to. */
   nextTimerIndex = 0;
   matchedCount = 0;
   changedCount = 0;
-  /** References to the timers that the latest batch removes, which can take a second write. */
+  /** References to the items that the latest batch removes, which can take a second write. */
   removing: readonly number[] = [];
   /** The matches that the response lists, by name. */
   readonly listed = new Map<string, MatchOutcome>();

@@ -3,8 +3,8 @@
  * with `on: "finished"` even run, before their batch is written.
  */
 
+import type { Dependent } from "../../core/state/items/dependency-table.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Dependent } from "../../core/state/timers/dependency-table.ts";
 
 /** Visits each dependent once during one bulk change. */
 export class DependentsFirst {
@@ -16,8 +16,8 @@ export class DependentsFirst {
   }
 
   /** Marks a job as visited. Returns false if it already was. */
-  visit(timerIndex: number): boolean {
-    const dependent = this.#state.dependencies.get(timerIndex);
+  visit(itemIndex: number): boolean {
+    const dependent = this.#state.dependencies.get(itemIndex);
     if (dependent === undefined) return true;
     if (this.#visited.has(dependent)) return false;
 
@@ -29,7 +29,7 @@ export class DependentsFirst {
    * Visits the jobs that are blocked behind `id`, and yields their IDs, deepest first. The state may change in between.
    */
   *blockedBy(id: string): Generator<string> {
-    const { dependencies, timers } = this.#state;
+    const { dependencies, items } = this.#state;
     const stepAt = (id: string) => ({ id, remaining: dependencies.dependentsOf(id).keys() });
     const path = [stepAt(id)];
 
@@ -38,8 +38,8 @@ export class DependentsFirst {
       if (dependent === undefined) {
         path.pop();
         if (path.length > 0) yield top.id;
-      } else if (dependent.phase === "blocked" && this.visit(dependent.timerIndex)) {
-        path.push(stepAt(timers.ids.read(dependent.timerIndex)));
+      } else if (dependent.phase === "blocked" && this.visit(dependent.itemIndex)) {
+        path.push(stepAt(items.ids.read(dependent.itemIndex)));
       }
     }
   }

@@ -1,6 +1,6 @@
 /** Counts the jobs that a cancellation would leave to die, for a dry run. */
 
-import { canFail } from "../../core/apply/timers/apply-dependencies.ts";
+import { canFail } from "../../core/apply/items/apply-dependencies.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 
@@ -15,8 +15,8 @@ export class FailingDependents {
   }
 
   add(id: string): void {
-    const { dependencies, timers } = this.#state;
-    const isLinked = dependencies.dependentsOf(id).size > 0 || dependencies.isBlocked(timers.indexOf(id) ?? -1);
+    const { dependencies, items } = this.#state;
+    const isLinked = dependencies.dependentsOf(id).size > 0 || dependencies.isBlocked(items.indexOf(id) ?? -1);
     if (isLinked) this.#cancelled.add(id);
   }
 
@@ -27,7 +27,7 @@ export class FailingDependents {
     for (const id of ended) {
       for (const [dependent, { status }] of state.dependencies.dependentsOf(id)) {
         if (status !== Status.COMPLETED && canFail(state, dependent))
-          ended.add(state.timers.ids.read(dependent.timerIndex));
+          ended.add(state.items.ids.read(dependent.itemIndex));
       }
     }
     return ended.size - this.#cancelled.size;

@@ -29,8 +29,8 @@ export function failedCallsOf(state: State, ledger: EncodedValue | undefined): F
 
 /** Undefined for a child that's already running again, which the parent would wait for. */
 function fateOf(state: State, id: string, outcome: number) {
-  const timerIndex = childIndexOf(state, id);
-  const status = timerIndex === undefined ? state.tombstones.get(id)?.status : state.timers.status.get(timerIndex);
+  const itemIndex = childIndexOf(state, id);
+  const status = itemIndex === undefined ? state.tombstones.get(id)?.status : state.items.status.get(itemIndex);
   if (status === undefined) return "stuckCount";
   if (!isFinishedStatus(status)) return undefined;
   if (status === Status.COMPLETED) return "completedCount";

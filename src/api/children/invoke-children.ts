@@ -101,7 +101,7 @@ function createChildren(engine: Engine, line: readonly Run[], input: Input, reco
   const nowMs = engine.clock.nowMs();
   const { tenant, name: prefix } = splitScopedId(fieldsOf(record).prefix);
   const traceparent = parseTraceparent(input.traceparent);
-  const inherited = line.map(({ timerIndex }) => engine.state.timers.groups.get(timerIndex)).find(Boolean);
+  const inherited = line.map(({ itemIndex }) => engine.state.items.groups.get(itemIndex)).find(Boolean);
   const jobs = parseJobs(input.jobs, systemRandom()).map(({ options }, index) => {
     const job = parseJobRegistration(prefix + index, options, engine.recurrences, nowMs);
     return withGroup(engine, { ...job, id: scopedId(tenant, job.id), traceparent }, inherited);

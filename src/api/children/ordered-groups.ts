@@ -58,18 +58,18 @@ export function rejectDeadlock(
   }
 }
 
-/** Yields the timer index of each unfinished job that a run is waiting for, unless the run has been `visited`. */
+/** Yields the item index of each unfinished job that a run is waiting for, unless the run has been `visited`. */
 function* descendantsOf(engine: Engine, parent: Run | undefined, visited: Set<Run>): Generator<number> {
   if (parent?.metadata?.children === undefined || visited.has(parent)) return;
   visited.add(parent);
 
   for (const child of unfinishedChildrenOf(engine.state, parent)) {
     yield child;
-    yield* descendantsOf(engine, engine.state.runs.ofTimer(child)[0], visited);
+    yield* descendantsOf(engine, engine.state.runs.ofItem(child)[0], visited);
   }
 }
 
-/** Returns the timer indexes of the children that a run is waiting for. */
+/** Returns the item indexes of the children that a run is waiting for. */
 export function unfinishedChildrenOf(state: State, parent: Run): number[] {
   if (parent.metadata?.children === undefined) return [];
 
@@ -82,19 +82,19 @@ export function unfinishedChildrenOf(state: State, parent: Run): number[] {
 function byHeldGroup(engine: Engine, runs: Iterable<Run>): Map<string, Run> {
   const holders = new Map<string, Run>();
   for (const run of runs) {
-    const group = heldGroupOf(engine, run.timerIndex);
+    const group = heldGroupOf(engine, run.itemIndex);
     if (group !== undefined) holders.set(group, run);
   }
   return holders;
 }
 
 /** Like `orderedGroupOf`, for a job that exists. */
-export function heldGroupOf(engine: Engine, timerIndex: number): string | undefined {
+export function heldGroupOf(engine: Engine, itemIndex: number): string | undefined {
   if (!engine.scheduler.router.hasOrderedQueues) return undefined;
 
-  const { ids, groups } = engine.state.timers;
-  const definition = engine.state.definitionOf(timerIndex);
-  return orderedGroupOf(engine, { id: ids.read(timerIndex), definition, group: groups.get(timerIndex) });
+  const { ids, groups } = engine.state.items;
+  const definition = engine.state.definitionOf(itemIndex);
+  return orderedGroupOf(engine, { id: ids.read(itemIndex), definition, group: groups.get(itemIndex) });
 }
 
 /** Returns a key for a job's queue and group, if the queue is ordered. */

@@ -3,16 +3,16 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { isCancelled } from "../../core/apply/steps/apply-steps.ts";
 import { childIndexOf } from "../../core/apply/steps/end-children.ts";
+import { ownDefinition } from "../../core/model/items/definition-codec.ts";
 import { atomicBatch, type LogRecord, type RecordOf } from "../../core/model/record.ts";
 import { type Children, isCompleted } from "../../core/model/runs/children.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { Run } from "../../core/model/runs/run.ts";
-import { ownDefinition } from "../../core/model/timers/definition-codec.ts";
 import { jobPlanOf } from "../../core/plan/change-plans.ts";
 import { type AllowedTasks, checkMayInvoke } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
+import { ignoreOutcome } from "../../engine/commands/item-locks.ts";
 import { taskOf } from "../../engine/commands/registration.ts";
-import { ignoreOutcome } from "../../engine/commands/timer-locks.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { heldGroupOf, rejectDeadlock } from "./ordered-groups.ts";
@@ -33,12 +33,12 @@ export function retryChildren(
   invocable: AllowedTasks,
 ): Promise<Outcome | undefined> {
   const { engine } = context;
-  const { state, finishedTimers, evictedDependents, admission } = engine;
+  const { state, finishedItems, evictedDependents, admission } = engine;
   const ids = outcomes.flatMap((outcome, index) => (isCompleted(outcome) ? [] : [prefix + index]));
 
   const retry = async (): Promise<Outcome | undefined> => {
     // `apply` can only tell that a job is a child while it's in memory.
-    await Promise.all(ids.map((id) => finishedTimers.restore(id)));
+    await Promise.all(ids.map((id) => finishedItems.restore(id)));
     await evictedDependents.restore(ids);
 
     const children = ids.flatMap((id) => childIndexOf(state, id) ?? []);
@@ -58,19 +58,19 @@ export function retryChildren(
     );
     return commit(engine, [...retries.values()].flat(), invoked);
   };
-  return finishedTimers.withPinned(new Set(ids), () => admission.run({ keys: ids }, retry));
+  return finishedItems.withPinned(new Set(ids), () => admission.run({ keys: ids }, retry));
 }
 
-function isStopping(state: State, timerIndex: number): boolean {
-  const { timers, runs } = state;
-  return timers.children.abandoned.has(timerIndex) || runs.ofTimer(timerIndex).some((run) => isCancelled(state, run));
+function isStopping(state: State, itemIndex: number): boolean {
+  const { items, runs } = state;
+  return items.children.abandoned.has(itemIndex) || runs.ofItem(itemIndex).some((run) => isCancelled(state, run));
 }
 
 /** A child that refuses a plain retry, because it would only die the same way, keeps its outcome. */
-function planRetry({ engine, commands }: QueryContext, timerIndex: number): readonly LogRecord[] {
-  if (!retriedStatuses.includes(engine.state.timers.status.get(timerIndex))) return [];
+function planRetry({ engine, commands }: QueryContext, itemIndex: number): readonly LogRecord[] {
+  if (!retriedStatuses.includes(engine.state.items.status.get(itemIndex))) return [];
 
-  const records = commands.tryPlan((context) => jobPlanOf("retry", false, undefined)(context, timerIndex));
+  const records = commands.tryPlan((context) => jobPlanOf("retry", false, undefined)(context, itemIndex));
   return "kind" in records ? [] : records;
 }
 

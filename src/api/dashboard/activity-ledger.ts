@@ -15,7 +15,7 @@ import { isBackingOff, type Run } from "../../core/model/runs/run.ts";
 import { lateMsOf } from "../../core/model/runs/run-details.ts";
 import type { PlainMetadata } from "../../core/model/runs/stored-metadata.ts";
 import type { State } from "../../core/state/state.ts";
-import { statusOf } from "../../core/views/timer-status.ts";
+import { statusOf } from "../../core/views/item-status.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 
 /** One bucket's counts. In a ledger, `waiting` and `retrying` are net changes. `sumLedgers` turns them into levels. */
@@ -71,14 +71,14 @@ export class Ledger {
     }
   }
 
-  /** Adds a timer's unfinished work as of `nowMs`. It's counted in the same state as in its queue's counts. */
-  addUnfinished(state: State, timerIndex: number, nowMs: number): void {
-    const { state: phase, atMs: dueMs } = statusOf(state, timerIndex, nowMs);
-    const createdAtMs = state.timers.createdAtMs.get(timerIndex);
+  /** Adds an item's unfinished work as of `nowMs`. It's counted in the same state as in its queue's counts. */
+  addUnfinished(state: State, itemIndex: number, nowMs: number): void {
+    const { state: phase, atMs: dueMs } = statusOf(state, itemIndex, nowMs);
+    const createdAtMs = state.items.createdAtMs.get(itemIndex);
     const pendingUntilMs = phase === "waiting" ? dueMs : nowMs;
 
     let hasStarted = false;
-    for (const run of state.runs.ofTimer(timerIndex)) {
+    for (const run of state.runs.ofItem(itemIndex)) {
       if (run.startedAtMs === 0) continue;
       hasStarted = true;
       const untilMs = isBackingOff(run) ? pendingUntilMs : 0;
@@ -93,11 +93,11 @@ export class Ledger {
   }
 
   /**
-   * Adds a job that finished after `nowMs`, while the timers were being scanned. Its history row is left for the next
+   * Adds a job that finished after `nowMs`, while the items were being scanned. Its history row is left for the next
    * scan.
    */
-  addJustFinished({ timers }: State, timerIndex: number, nowMs: number): void {
-    const dueMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
+  addJustFinished({ items }: State, itemIndex: number, nowMs: number): void {
+    const dueMs = Math.max(items.lastScheduledAtMs.get(itemIndex), items.createdAtMs.get(itemIndex));
     if (dueMs <= nowMs) this.#addWait(dueMs, nowMs);
   }
 

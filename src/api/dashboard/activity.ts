@@ -1,6 +1,6 @@
 /**
  * Implements `activity`: throughput, failures, and backlog over time. Finished runs come from an incremental aggregate
- * over the history, and unfinished ones from a scan of the timers. `activity-ledger.ts` does the counting.
+ * over the history, and unfinished ones from a scan of the items. `activity-ledger.ts` does the counting.
  */
 
 import type { InputOf } from "../../contract/operations.ts";
@@ -36,9 +36,9 @@ import {
   IncrementalAggregate,
 } from "../shared/aggregates.ts";
 import { type DashboardContext, downtimes, lossesOf, processesOf, startsOf } from "../shared/processes.ts";
-import { isAlive } from "../shared/scan-timers.ts";
+import { isAlive } from "../shared/scan-items.ts";
 import { type BucketWindow, Ledger, sumLedgers, type Tally } from "./activity-ledger.ts";
-import { scanAllTimers } from "./groups.ts";
+import { scanAllItems } from "./groups.ts";
 
 const maxQueues = 200;
 const maxEvents = 50;
@@ -105,7 +105,7 @@ export async function activity(
  * queue.
  */
 class TaskLedgers implements Aggregate {
-  /** Keyed by `queueKey(tenant, task)`. Timers without a task share the empty key. */
+  /** Keyed by `queueKey(tenant, task)`. Items without a task share the empty key. */
   readonly byTask = new Map<string, Ledger>();
   /** The earliest finish time among the rows added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
@@ -146,16 +146,16 @@ function scanUnfinished(context: DashboardContext, tenant: TenantScope): Promise
     const historyCount = history.count;
     const ledgers = new TaskLedgers(tenant, minuteMs, windowOf("7d", atMs).fromMs);
 
-    await scanAllTimers(context, (timerIndex) => {
-      const isUnfinished = isAlive(state, timerIndex);
-      if (!isUnfinished && state.timers.lastRow.get(timerIndex) <= historyCount) return;
+    await scanAllItems(context, (itemIndex) => {
+      const isUnfinished = isAlive(state, itemIndex);
+      if (!isUnfinished && state.items.lastRow.get(itemIndex) <= historyCount) return;
 
-      const owner = state.timers.tenantOf(timerIndex);
+      const owner = state.items.tenantOf(itemIndex);
       if (!isInScope(owner, tenant)) return;
-      const { target } = state.definitionOf(timerIndex);
+      const { target } = state.definitionOf(itemIndex);
       const ledger = ledgers.of(owner, target.kind === "task" ? target.task : undefined);
-      if (isUnfinished) ledger.addUnfinished(state, timerIndex, atMs);
-      else ledger.addJustFinished(state, timerIndex, atMs);
+      if (isUnfinished) ledger.addUnfinished(state, itemIndex, atMs);
+      else ledger.addJustFinished(state, itemIndex, atMs);
     });
 
     return { atMs, historyCount, ledgers };

@@ -14,7 +14,7 @@ import { type DashboardContext, isLive } from "../shared/processes.ts";
 import { activity } from "./activity.ts";
 import { explainRun } from "./explain-run.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
-import { allTenants, type Scope, scanAllTimers, TimerGrouping } from "./groups.ts";
+import { allTenants, ItemGrouping, type Scope, scanAllItems } from "./groups.ts";
 import { getJobStates } from "./job-states.ts";
 import { matchGroups } from "./match-groups.ts";
 import { overview } from "./overview.ts";
@@ -73,12 +73,12 @@ function withoutUndefined(value: unknown): unknown {
 
 /** Wraps a query that needs the tenant's timer groups. The time spent finding them counts against `wait`. */
 function withGrouping<Input extends InputOf<"overview"> & { readonly id?: string }, Output>(
-  query: (context: DashboardContext, grouping: TimerGrouping, input: Input, deadline: Deadline) => Promise<Output>,
+  query: (context: DashboardContext, grouping: ItemGrouping, input: Input, deadline: Deadline) => Promise<Output>,
 ): (context: DashboardContext, input: Input) => Promise<Output> {
   return async (context, input) => {
     const deadline = deadlineOf(input);
     const tenant = input.id === undefined ? decodeTenant(input.tenant) : tenantOf(input.id);
-    return query(context, await TimerGrouping.of(context, tenant), input, deadline);
+    return query(context, await ItemGrouping.of(context, tenant), input, deadline);
   };
 }
 
@@ -99,11 +99,11 @@ function deadlineOf({ wait = 2_000 }: InputOf<"overview">): Deadline {
 const maxTenants = 1_000;
 
 function listTenants(context: DashboardContext): Promise<readonly string[]> {
-  const { timers } = context.engine.state;
+  const { items } = context.engine.state;
   return cachedScan(context.engine, null, ["tenants"], async () => {
     const tenants = new Set<string>();
-    await scanAllTimers(context, (timerIndex) => {
-      const tenant = timers.tenantOf(timerIndex);
+    await scanAllItems(context, (itemIndex) => {
+      const tenant = items.tenantOf(itemIndex);
       if (tenant !== null && tenants.size < maxTenants) tenants.add(tenant);
     });
     return [...tenants].sort();

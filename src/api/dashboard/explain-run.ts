@@ -2,9 +2,9 @@
 
 import type { InputOf } from "../../contract/operations.ts";
 import type { FailureList, RunExplanation } from "../../contract/results/dashboard-views.ts";
+import { isHandlerTarget } from "../../core/model/items/definition.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
 import { formatRunId, parseRunId } from "../../core/model/runs/run.ts";
-import { isHandlerTarget } from "../../core/model/timers/definition.ts";
 import { payloadOfRun } from "../../core/state/state.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
@@ -17,16 +17,16 @@ import { RemovedJobs } from "../shared/removed-jobs.ts";
 import { tailOutput } from "../shared/run-output.ts";
 import { getTimer } from "../timers/read-timers.ts";
 import { errorOf, lastPeriod, listFailures } from "./failures.ts";
-import type { TimerGrouping } from "./groups.ts";
+import type { ItemGrouping } from "./groups.ts";
 import { lastRunsOf, typicalDurationMs } from "./last-runs.ts";
 
 const maxSuccessStreak = 100;
 const maxOutputLines = 200;
 
-/** `runId` defaults to the timer's oldest unfinished run, or else its latest. Rejects with `KRON_RUN_NOT_FOUND`. */
+/** `runId` defaults to the item's oldest unfinished run, or else its latest. Rejects with `KRON_RUN_NOT_FOUND`. */
 export async function explainRun(
   context: DashboardContext,
-  grouping: TimerGrouping,
+  grouping: ItemGrouping,
   { id, runId }: InputOf<"run.explain">,
   deadline: Deadline,
 ): Promise<RunExplanation> {
@@ -34,17 +34,17 @@ export async function explainRun(
   const { state } = engine;
   const timerId = grouping.nameOf(id);
   const wantedRunId = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
-  const timerIndex = state.timers.indexOf(id);
-  const liveRuns = timerIndex === undefined ? [] : state.runs.ofTimer(timerIndex);
+  const itemIndex = state.items.indexOf(id);
+  const liveRuns = itemIndex === undefined ? [] : state.runs.ofItem(itemIndex);
   const live = liveRuns.find((run) => (wantedRunId ?? run.id) === run.id);
 
   // Capture the live run first, because the state can change while we read the history.
   const liveDetails = live && {
     run: viewRun(engine, live),
-    timerGroup: grouping.ofTimerIndex(live.timerIndex),
+    timerGroup: grouping.ofItemIndex(live.itemIndex),
     payload: decodeValue(payloadOfRun(state, live)),
   };
-  const liveTarget = live && state.definitionOf(live.timerIndex).target;
+  const liveTarget = live && state.definitionOf(live.itemIndex).target;
 
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
@@ -82,7 +82,7 @@ export async function explainRun(
 
 function similarFailures(
   context: DashboardContext,
-  grouping: TimerGrouping,
+  grouping: ItemGrouping,
   row: FinishedRun,
   deadline: Deadline,
 ): Promise<FailureList> {

@@ -16,7 +16,7 @@ import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/ru
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
 import { errorFields } from "../../core/model/runs/logged-error.ts";
 import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
-import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
+import { stateOfTombstone } from "../../core/state/items/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import { systemClock } from "../../system/system.ts";
@@ -26,7 +26,7 @@ import { startsOf } from "../shared/processes.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { RemovedJobs } from "../shared/removed-jobs.ts";
 import { timerOfJob } from "../shared/timer-jobs.ts";
-import { formatGroupKey, isDead, overflowGroup, type TimerGrouping } from "./groups.ts";
+import { formatGroupKey, type ItemGrouping, isDead, overflowGroup } from "./groups.ts";
 
 /** How far before a period to look for timers that are still failing, and for earlier occurrences of an error. */
 const lookbackMs = 7 * dayMs;
@@ -76,10 +76,10 @@ export function errorOf(row: FinishedRun): { readonly key: string; readonly name
 class FailureAggregate implements Aggregate {
   readonly groups = new Map<string, ErrorGroup>();
   readonly unresolved = new Map<string, UnresolvedFailure>();
-  readonly #grouping: TimerGrouping;
+  readonly #grouping: ItemGrouping;
   readonly #detailsFromMs: number;
 
-  constructor(grouping: TimerGrouping, detailsFromMs: number) {
+  constructor(grouping: ItemGrouping, detailsFromMs: number) {
     this.#grouping = grouping;
     this.#detailsFromMs = detailsFromMs;
   }
@@ -149,7 +149,7 @@ export function lastPeriod({ engine }: QueryContext, spanMs: number): Period {
  */
 export async function listFailures(
   context: QueryContext,
-  grouping: TimerGrouping,
+  grouping: ItemGrouping,
   period: Period,
   deadline: Deadline,
   key?: string,
@@ -214,15 +214,15 @@ async function findUnresolved(
   const { state } = engine;
   const unresolved = new Map<GroupFailures, DeadRun[]>();
   for (const [id, { seq, failures, run }] of aggregate.unresolved) {
-    const timerIndex = state.timers.indexOf(id);
+    const itemIndex = state.items.indexOf(id);
     const tombstone =
-      timerIndex === undefined ? (state.tombstones.get(id) ?? state.tombstones.ofTimerJob(id)) : undefined;
+      itemIndex === undefined ? (state.tombstones.get(id) ?? state.tombstones.ofTimerJob(id)) : undefined;
     const isUnresolved =
-      timerIndex === undefined
+      itemIndex === undefined
         ? tombstone?.lastRow === seq && stateOfTombstone(tombstone) === "dead"
-        : isDead(state, timerIndex) && state.timers.lastRow.get(timerIndex) === seq;
+        : isDead(state, itemIndex) && state.items.lastRow.get(itemIndex) === seq;
     const creator = timerOfJob(state, id);
-    const isStillFailing = creator !== undefined && state.timers.lastRow.get(creator) === seq;
+    const isStillFailing = creator !== undefined && state.items.lastRow.get(creator) === seq;
 
     if (!isUnresolved) aggregate.unresolved.delete(id);
     else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isStillFailing)) {
@@ -319,18 +319,18 @@ const maxSuccessesToScan = 5_000;
  */
 async function findRecovery(
   { engine, history }: QueryContext,
-  tenant: TimerGrouping["tenant"],
+  tenant: ItemGrouping["tenant"],
   failures: GroupFailures,
 ): Promise<number | undefined> {
   const { timerGroup, last } = failures;
   const timerId = lookupId(tenant, last.timerId) as string;
-  const timerIndex = engine.state.timers.indexOf(timerId);
-  if (timerGroup.kind !== "timer" || timerIndex === undefined || isDead(engine.state, timerIndex)) return undefined;
+  const itemIndex = engine.state.items.indexOf(timerId);
+  if (timerGroup.kind !== "timer" || itemIndex === undefined || isDead(engine.state, itemIndex)) return undefined;
 
-  const deadCount = engine.state.timers.deadCount.get(timerIndex);
+  const deadCount = engine.state.items.deadCount.get(itemIndex);
   if (failures.recovery?.deadCount === deadCount) return failures.recovery.sinceMs;
 
-  const lastMs = engine.state.timers.lastFinishedAtMs.get(timerIndex);
+  const lastMs = engine.state.items.lastFinishedAtMs.get(itemIndex);
   const cacheResult = (sinceMs: number | undefined): number | undefined => {
     failures.recovery = { deadCount, sinceMs };
     return sinceMs;
@@ -360,7 +360,7 @@ async function findRecovery(
  */
 async function findPrecedingStart(
   { history }: QueryContext,
-  { tenant }: TimerGrouping,
+  { tenant }: ItemGrouping,
   group: ErrorGroup,
   view: FailureGroup,
   starts: readonly ProcessStart[],

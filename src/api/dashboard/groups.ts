@@ -1,5 +1,5 @@
 /**
- * Groups timers and runs by task or ID prefix, so that a million timers fit on one screen. A `GroupKey` identifies a
+ * Groups items and runs by task or ID prefix, so that a million items fit on one screen. A `GroupKey` identifies a
  * group.
  */
 
@@ -11,15 +11,15 @@ import { outcomeCode, Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 import { cachedScan } from "../shared/aggregates.ts";
 import type { QueryContext } from "../shared/query-context.ts";
-import { scanTimers } from "../shared/scan-timers.ts";
+import { scanItems } from "../shared/scan-items.ts";
 import { type Prefix, PrefixIndex } from "./prefixes.ts";
 
-/** A prefix becomes a group once this many timers share it. */
+/** A prefix becomes a group once this many items share it. */
 const minPrefixGroupSize = 20;
 const maxPrefixGroups = 100;
 const maxTasks = 10_000;
 
-/** How a timer was classified. Unless it's a task's job, its prefix number is added to `TIMER`. */
+/** How an item was classified. Unless it's a task's job, its prefix number is added to `TIMER`. */
 const Classification = { OTHER_TENANT: 1, JOB: 2, TIMER: 3 } as const;
 const generationUnit = 2 ** 14;
 
@@ -30,20 +30,17 @@ export function formatGroupKey({ kind, id }: GroupKey): string {
   return `${kind} ${id}`;
 }
 
-/** The timers that a query covers: one tenant's (`TimerGrouping`), or everyone's (`allTenants`). */
+/** The items that a query covers: one tenant's (`ItemGrouping`), or everyone's (`allTenants`). */
 export interface Scope {
   /** Converts an ID in the log to the name that the response uses. */
   nameOf(id: string): string;
   /** The inverse of `nameOf`. */
   idOf(name: string): string;
   /**
-   * Visits each timer in time slices, passing its group if it shares one. Resolves to the milliseconds spent, excluding
+   * Visits each item in time slices, passing its group if it shares one. Resolves to the milliseconds spent, excluding
    * yields.
    */
-  forEachTimer(
-    context: QueryContext,
-    visit: (timerIndex: number, shared: GroupKey | undefined) => void,
-  ): Promise<number>;
+  forEachItem(context: QueryContext, visit: (itemIndex: number, shared: GroupKey | undefined) => void): Promise<number>;
   /** Runs `scan`, or reuses the result of a recent scan with the same `key`. */
   shareScan<Result>(context: QueryContext, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result>;
 }
@@ -56,13 +53,13 @@ export function allTenants(signal: AbortSignal): Scope {
   return {
     nameOf: (id) => id,
     idOf: (name) => name,
-    forEachTimer: (context, visit) => scanAllTimers(context, (timerIndex) => visit(timerIndex, undefined), signal),
+    forEachItem: (context, visit) => scanAllItems(context, (itemIndex) => visit(itemIndex, undefined), signal),
     shareScan: (_context, _key, scan) => scan(),
   };
 }
 
-/** One tenant's timer groups. The keys of task and prefix groups are interned. */
-export class TimerGrouping implements Scope {
+/** One tenant's item groups. The keys of task and prefix groups are interned. */
+export class ItemGrouping implements Scope {
   readonly tenant: Tenant;
   /** The prefixes that form groups, sorted. */
   prefixes: readonly string[] = [];
@@ -71,7 +68,7 @@ export class TimerGrouping implements Scope {
   readonly #nameOffset: number;
   readonly #byTask = new Map<string, GroupKey>();
   /**
-   * Each timer's classification from the first scan, so later scans can skip the ID. Encoded as
+   * Each item's classification from the first scan, so later scans can skip the ID. Encoded as
    * `generation * generationUnit + kind`.
    */
   readonly #classifications: Uint32Array;
@@ -80,25 +77,25 @@ export class TimerGrouping implements Scope {
     this.tenant = tenant;
     this.#state = state;
     this.#prefixIndex = new PrefixIndex(tenant);
-    this.#classifications = new Uint32Array(state.timers.indexCount);
+    this.#classifications = new Uint32Array(state.items.indexCount);
     this.#nameOffset = (lookupId(tenant, "") as string).length;
   }
 
-  /** Scans a tenant's timers to find its groups. */
-  static of(context: QueryContext, tenant: Tenant): Promise<TimerGrouping> {
+  /** Scans a tenant's items to find its groups. */
+  static of(context: QueryContext, tenant: Tenant): Promise<ItemGrouping> {
     const { state } = context.engine;
     return cachedScan(context.engine, tenant, ["grouping"], async () => {
-      const grouping = new TimerGrouping(state, tenant);
+      const grouping = new ItemGrouping(state, tenant);
       const prefixIndex = grouping.#prefixIndex;
-      const classify = (timerIndex: number): number => {
-        if (!prefixIndex.load(state.timers.ids, timerIndex)) return Classification.OTHER_TENANT;
-        if (taskOfJob(state, timerIndex) !== undefined) return Classification.JOB;
+      const classify = (itemIndex: number): number => {
+        if (!prefixIndex.load(state.items.ids, itemIndex)) return Classification.OTHER_TENANT;
+        if (taskOfJob(state, itemIndex) !== undefined) return Classification.JOB;
         return Classification.TIMER + prefixIndex.count();
       };
 
-      await scanAllTimers(context, (timerIndex) => {
-        const kind = classify(timerIndex);
-        grouping.#classifications[timerIndex] = generationOf(state, timerIndex) * generationUnit + kind;
+      await scanAllItems(context, (itemIndex) => {
+        const kind = classify(itemIndex);
+        grouping.#classifications[itemIndex] = generationOf(state, itemIndex) * generationUnit + kind;
       });
 
       const shared = prefixIndex.all
@@ -115,7 +112,7 @@ export class TimerGrouping implements Scope {
   }
 
   idOf(name: string): string {
-    // A name can't reach into another tenant, and no timer has the empty ID.
+    // A name can't reach into another tenant, and no item has the empty ID.
     return lookupId(this.tenant, name) ?? "";
   }
 
@@ -124,32 +121,32 @@ export class TimerGrouping implements Scope {
   }
 
   /**
-   * Visits each of the tenant's timers in time slices. `shared` is the timer's group, or undefined if it's listed
+   * Visits each of the tenant's items in time slices. `shared` is the item's group, or undefined if it's listed
    * individually.
    */
-  forEachTimer(
+  forEachItem(
     context: QueryContext,
-    visit: (timerIndex: number, shared: GroupKey | undefined) => void,
+    visit: (itemIndex: number, shared: GroupKey | undefined) => void,
   ): Promise<number> {
     const state = this.#state;
-    return scanAllTimers(context, (timerIndex) => {
-      const kind = (this.#classifications[timerIndex] ?? 0) - generationOf(state, timerIndex) * generationUnit;
-      if (kind === Classification.TIMER) visit(timerIndex, undefined);
+    return scanAllItems(context, (itemIndex) => {
+      const kind = (this.#classifications[itemIndex] ?? 0) - generationOf(state, itemIndex) * generationUnit;
+      if (kind === Classification.TIMER) visit(itemIndex, undefined);
       else if (kind > Classification.TIMER && kind < generationUnit)
-        visit(timerIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.timerGroup);
-      else if (kind !== Classification.OTHER_TENANT && this.#prefixIndex.load(state.timers.ids, timerIndex))
-        visit(timerIndex, this.#sharedGroup(taskOfJob(state, timerIndex)));
+        visit(itemIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.timerGroup);
+      else if (kind !== Classification.OTHER_TENANT && this.#prefixIndex.load(state.items.ids, itemIndex))
+        visit(itemIndex, this.#sharedGroup(taskOfJob(state, itemIndex)));
     });
   }
 
-  /** Returns the key for a timer that's listed individually. */
-  ungroupedKeyOf(timerIndex: number): GroupKey {
-    return { kind: "timer", id: this.nameOf(this.#state.timers.idOf(timerIndex) ?? "") };
+  /** Returns the key for an item that's listed individually. */
+  ungroupedKeyOf(itemIndex: number): GroupKey {
+    return { kind: "timer", id: this.nameOf(this.#state.items.idOf(itemIndex) ?? "") };
   }
 
-  ofTimerIndex(timerIndex: number): GroupKey {
-    this.#prefixIndex.load(this.#state.timers.ids, timerIndex);
-    return this.#sharedGroup(taskOfJob(this.#state, timerIndex)) ?? this.ungroupedKeyOf(timerIndex);
+  ofItemIndex(itemIndex: number): GroupKey {
+    this.#prefixIndex.load(this.#state.items.ids, itemIndex);
+    return this.#sharedGroup(taskOfJob(this.#state, itemIndex)) ?? this.ungroupedKeyOf(itemIndex);
   }
 
   ofRow(row: Pick<FinishedRun, "timerId" | "task" | "isOneShot">): GroupKey {
@@ -171,32 +168,32 @@ export class TimerGrouping implements Scope {
   }
 }
 
-/** Visits every timer in time slices. See `scanTimers`. */
-export function scanAllTimers(
+/** Visits every item in time slices. See `scanItems`. */
+export function scanAllItems(
   { engine }: QueryContext,
-  visit: (timerIndex: number) => void,
+  visit: (itemIndex: number) => void,
   signal?: AbortSignal,
 ): Promise<number> {
   // A recurring timer may take a search for its next due times, but a job takes less than reading the clock.
-  return scanTimers(engine.state, visit, { signal, isCheap: (timerIndex) => engine.state.isJob(timerIndex) });
+  return scanItems(engine.state, visit, { signal, isCheap: (itemIndex) => engine.state.isJob(itemIndex) });
 }
 
-/** Returns a number below 2^16 that changes when the index is reused for another timer. */
-function generationOf({ timers }: State, timerIndex: number): number {
-  return timers.reference(timerIndex) % 65_521;
+/** Returns a number below 2^16 that changes when the index is reused for another item. */
+function generationOf({ items }: State, itemIndex: number): number {
+  return items.reference(itemIndex) % 65_521;
 }
 
 const dead = outcomeCode("DEAD");
 
 /**
- * Whether the timer's latest run is dead, and nobody has dealt with that. A recurring timer stays dead until another run
+ * Whether the item's latest run is dead, and nobody has dealt with that. A recurring timer stays dead until another run
  * finishes, but a job only until it's retried.
  */
-export function isDead(state: State, timerIndex: number): boolean {
-  const { timers } = state;
-  if (timers.lastOutcome.get(timerIndex) !== dead || timers.dismissedAtMs.get(timerIndex) !== 0) return false;
+export function isDead(state: State, itemIndex: number): boolean {
+  const { items } = state;
+  if (items.lastOutcome.get(itemIndex) !== dead || items.dismissedAtMs.get(itemIndex) !== 0) return false;
 
-  const status = timers.status.get(timerIndex);
-  if (state.isJob(timerIndex)) return status === Status.DEAD;
+  const status = items.status.get(itemIndex);
+  if (state.isJob(itemIndex)) return status === Status.DEAD;
   return status !== Status.CANCELLED && status !== Status.DISMISSED;
 }

@@ -8,7 +8,7 @@ import type { JobSummary } from "../../contract/results/dashboard-views.ts";
 import type { JobState } from "../../contract/results/job-views.ts";
 import { hasJobPage } from "../../contract/text/job-text.ts";
 import { decodeTenant, lookupId } from "../../core/model/ids.ts";
-import { isFinishedState } from "../../core/views/timer-status.ts";
+import { isFinishedState } from "../../core/views/item-status.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { getTimer } from "../timers/read-timers.ts";
 

@@ -57,10 +57,10 @@ export function typicalDurationMs(runs: readonly LastRun[]): number | undefined 
 }
 
 function historyOf({ engine }: QueryContext, timerId: string): { readonly rowCount: number; readonly lastRow: number } {
-  const { timers, tombstones } = engine.state;
-  const timerIndex = timers.indexOf(timerId);
-  if (timerIndex === undefined) return tombstones.get(timerId) ?? { rowCount: 0, lastRow: 0 };
-  return { rowCount: timers.historyCount.get(timerIndex), lastRow: timers.lastRow.get(timerIndex) };
+  const { items, tombstones } = engine.state;
+  const itemIndex = items.indexOf(timerId);
+  if (itemIndex === undefined) return tombstones.get(timerId) ?? { rowCount: 0, lastRow: 0 };
+  return { rowCount: items.historyCount.get(itemIndex), lastRow: items.lastRow.get(itemIndex) };
 }
 
 function cacheOf({ engine }: QueryContext): Map<string, CachedRuns> {

@@ -25,8 +25,8 @@ export function matchGroups(
     let isKnown = false;
 
     const matcher = await JobMatcher.create(context, "jobs", { queue, tenant });
-    await matcher.scan((timerIndex) => {
-      const group = engine.state.timers.groups.get(timerIndex);
+    await matcher.scan((itemIndex) => {
+      const group = engine.state.items.groups.get(itemIndex);
       if (group === undefined) return;
 
       isKnown ||= group === match;

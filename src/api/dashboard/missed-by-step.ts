@@ -48,9 +48,9 @@ export function missedByStep(
 /** Returns the timer's recurrence, if it's still the one that produced the row. */
 function findRecurrence({ state, recurrences }: Engine, row: FinishedRun): Recurrence | undefined {
   const { timerId, scheduledAtMs: firstMs, lastScheduledAtMs: lastMs, count } = row;
-  const timerIndex = state.timers.indexOf(timerId);
+  const itemIndex = state.items.indexOf(timerId);
   // This machine may not know the time zone.
-  const recurrence = timerIndex === undefined ? undefined : ignoreErrors(() => recurrences.of(state, timerIndex));
+  const recurrence = itemIndex === undefined ? undefined : ignoreErrors(() => recurrences.of(state, itemIndex));
   if (recurrence === undefined || nextOccurrence(recurrence, lastMs - 1) !== lastMs) return undefined;
   return countOccurrences(recurrence, firstMs, lastMs) === count ? recurrence : undefined;
 }

@@ -1,5 +1,5 @@
 /**
- * Extracts the tenant and prefix from raw ID bytes. Decoding them to strings would make a scan of a million timers
+ * Extracts the tenant and prefix from raw ID bytes. Decoding them to strings would make a scan of a million items
  * three times slower.
  *
  * A prefix ends at a name's first colon or slash. Failing that, it ends just before the first digit, provided one of
@@ -8,10 +8,10 @@
 
 import type { GroupKey } from "../../contract/results/dashboard-views.ts";
 import { lookupId, maxTimerIdBytes, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
-import type { IdTable } from "../../core/state/timers/id-table.ts";
+import type { IdTable } from "../../core/state/items/id-table.ts";
 import { writeUtf8 } from "../../primitives/bytes.ts";
 
-/** A prefix and the number of timers that have it. */
+/** A prefix and the number of items that have it. */
 export interface Prefix {
   /** Starts at 1. */
   readonly number: number;
@@ -43,9 +43,9 @@ export class PrefixIndex {
     this.#tenantPrefix = Buffer.from(lookupId(tenant, "") as string);
   }
 
-  /** Loads a timer's ID, and returns whether it belongs to this tenant. */
-  load(ids: IdTable, timerIndex: number): boolean {
-    return this.#scan(ids.copyInto(timerIndex, this.#view, 0));
+  /** Loads an item's ID, and returns whether it belongs to this tenant. */
+  load(ids: IdTable, itemIndex: number): boolean {
+    return this.#scan(ids.copyInto(itemIndex, this.#view, 0));
   }
 
   /** Loads a tenant-scoped ID from a string. */

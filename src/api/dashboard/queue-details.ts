@@ -8,7 +8,7 @@ import { decodeTenantScope, noTenant, type Tenant, type TenantScope, tenantOf } 
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { errorFields, type LoggedError } from "../../core/model/runs/logged-error.ts";
 import { formatQueueLimits } from "../../core/options/queue-options.ts";
-import { currentRunOf, lastErrorOf } from "../../core/views/timer-status.ts";
+import { currentRunOf, lastErrorOf } from "../../core/views/item-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -77,7 +77,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   const errors = new Map<string, Mutable<QueueError>>();
   const runningByWorker = new Map<number, number>();
   const tenants = new Map<string, Mutable<TenantLoad>>();
-  const oldest = { timerIndex: -1, sinceMs: Number.POSITIVE_INFINITY };
+  const oldest = { itemIndex: -1, sinceMs: Number.POSITIVE_INFINITY };
 
   /** Returns whether the job belongs to a tenant that's only counted. */
   const countTenant = (owner: Tenant, state: TimerState): boolean => {
@@ -97,16 +97,16 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   };
 
   const filter = await JobMatcher.create(context, "jobs", { queue, tenant: tenant === noTenant ? undefined : tenant });
-  const visit: Visit = (timerIndex, { state, atMs }, timerJob) => {
-    const running = state === "running" ? (timerJob?.run ?? currentRunOf(engineState, timerIndex)) : undefined;
+  const visit: Visit = (itemIndex, { state, atMs }, timerJob) => {
+    const running = state === "running" ? (timerJob?.run ?? currentRunOf(engineState, itemIndex)) : undefined;
     if (running !== undefined) increment(runningByWorker, running.worker);
-    if (state === "waiting" && atMs < oldest.sinceMs) Object.assign(oldest, { timerIndex, sinceMs: atMs });
-    if (countTenant(engineState.timers.tenantOf(timerIndex), state)) return;
+    if (state === "waiting" && atMs < oldest.sinceMs) Object.assign(oldest, { itemIndex, sinceMs: atMs });
+    if (countTenant(engineState.items.tenantOf(itemIndex), state)) return;
 
     if (state === "retrying" || state === "dead")
-      countError(timerJob?.run?.failures?.latest().error ?? lastErrorOf(engineState, timerIndex), state);
+      countError(timerJob?.run?.failures?.latest().error ?? lastErrorOf(engineState, itemIndex), state);
 
-    const group = engineState.timers.groups.get(timerIndex);
+    const group = engineState.items.groups.get(itemIndex);
     if (group === undefined || (state !== "waiting" && state !== "retrying" && state !== "running")) return;
     const counts = getOrCreate(groups, group, () => ({ group, waitingCount: 0, retryingCount: 0, runningCount: 0 }));
     if (state === "waiting") counts.waitingCount += 1;
@@ -114,8 +114,8 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     else counts.runningCount += 1;
   };
   await filter.scan(visit, { isCheap: false });
-  const isStillThere = oldest.timerIndex >= 0 && engineState.timers.has(oldest.timerIndex);
-  const delayedBy = isStillThere ? context.engine.scheduler.delayedBy(oldest.timerIndex) : undefined;
+  const isStillThere = oldest.itemIndex >= 0 && engineState.items.has(oldest.itemIndex);
+  const delayedBy = isStillThere ? context.engine.scheduler.delayedBy(oldest.itemIndex) : undefined;
 
   const timeSlice = new TimeSlice(systemClock());
   let hasAllErrors = true;

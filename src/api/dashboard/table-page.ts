@@ -53,8 +53,8 @@ export class TablePager {
   }
 
   /** Adds a row. Decoding an ID is slow, so `idOf` is called only if the key alone doesn't rule the row out. */
-  add(key: number, timerIndex: number, idOf: (timerIndex: number) => string): void {
-    const tied = key === this.#cursor.key ? { key, id: idOf(timerIndex) } : undefined;
+  add(key: number, itemIndex: number, idOf: (itemIndex: number) => string): void {
+    const tied = key === this.#cursor.key ? { key, id: idOf(itemIndex) } : undefined;
     const isBefore = tied === undefined ? key < this.#cursor.key : this.#compare(tied, this.#cursor) < 0;
     this.#total += 1;
     if (isBefore) this.#precedingCount += 1;
@@ -62,7 +62,7 @@ export class TablePager {
 
     const nearest = isBefore ? this.#before : this.#after;
     const farthestKey = nearest.cutoff?.key ?? key;
-    if (isBefore ? key >= farthestKey : key <= farthestKey) nearest.add(tied ?? { key, id: idOf(timerIndex) });
+    if (isBefore ? key >= farthestKey : key <= farthestKey) nearest.add(tied ?? { key, id: idOf(itemIndex) });
   }
 
   finish(): TablePage {

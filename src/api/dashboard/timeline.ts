@@ -3,7 +3,7 @@
  * the number of runs.
  *
  * The past is an incremental aggregate over the history (`aggregates.ts`), and the future comes from one scan of the
- * timers. Both look up rows in the same table, so a timer has its own row in both or in neither.
+ * items. Both look up rows in the same table, so an item has its own row in both or in neither.
  *
  * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest
  * seconds.
@@ -19,10 +19,10 @@ import type {
   TimelineView,
 } from "../../contract/results/dashboard-views.ts";
 import { isMissedOnPurpose } from "../../contract/text/history-text.ts";
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import { formatRunId, type Run } from "../../core/model/runs/run.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";
@@ -42,11 +42,11 @@ import {
   withFirstRequestDeadline,
 } from "../shared/aggregates.ts";
 import { type DashboardContext, downtimes, isLive, startsOf } from "../shared/processes.ts";
-import { isAlive } from "../shared/scan-timers.ts";
+import { isAlive } from "../shared/scan-items.ts";
 import type { BucketWindow } from "./activity-ledger.ts";
 import { DueCounts, dueTimes, PeakFinder } from "./due-counts.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
-import { formatGroupKey, overflowGroup, type Scope, TimerGrouping } from "./groups.ts";
+import { formatGroupKey, ItemGrouping, overflowGroup, type Scope } from "./groups.ts";
 import { missedByStep, type StepRange } from "./missed-by-step.ts";
 
 const maxTimerRows = 120;
@@ -65,7 +65,7 @@ class PastRow {
   readonly missed = new Map<number, number>();
   readonly dropped = new Map<number, number>();
   readonly dead = new Map<number, number>();
-  /** Undefined if there are too many, or if the row covers several timers. */
+  /** Undefined if there are too many, or if the row covers several items. */
   marks: Mark[] | undefined;
   tag: string | undefined;
 
@@ -77,15 +77,15 @@ class PastRow {
 
 class PastAggregate implements Aggregate {
   readonly rows = new Map<string, PastRow>();
-  /** Looks up shared groups by identity, to avoid building a key for each of a million timers. */
+  /** Looks up shared groups by identity, to avoid building a key for each of a million items. */
   readonly #shared = new Map<GroupKey, PastRow>();
   readonly #engine: Engine;
-  readonly #grouping: TimerGrouping;
+  readonly #grouping: ItemGrouping;
   /** Covers every window that uses this aggregate. */
   readonly #range: StepRange;
   readonly #match: string | undefined;
 
-  constructor(engine: Engine, grouping: TimerGrouping, range: StepRange, match: string | undefined) {
+  constructor(engine: Engine, grouping: ItemGrouping, range: StepRange, match: string | undefined) {
     this.#engine = engine;
     this.#grouping = grouping;
     this.#range = range;
@@ -147,7 +147,7 @@ function seriesOf(run: FinishedRun): PastSeries | undefined {
   return run.isOneShot ? undefined : "dropped";
 }
 
-/** Picks a tag to file the row under. Tags like `customer:4711` identify a single timer, so they make poor headings. */
+/** Picks a tag to file the row under. Tags like `customer:4711` identify a single item, so they make poor headings. */
 function headingOf(tags: readonly string[]): string | undefined {
   return tags.find((tag) => !tag.includes(":"));
 }
@@ -158,7 +158,7 @@ function firstStartOf(run: FinishedRun): number {
   return Math.round(first.endedAtMs - first.durationUs / 1_000);
 }
 
-/** The current state of a row's timers. */
+/** The current state of a row's items. */
 interface PresentRow {
   readonly due: DueCounts;
   readonly running: Mark[];
@@ -167,7 +167,7 @@ interface PresentRow {
   waitingCount: number;
   waitingSinceMs?: number;
   tag?: string | undefined;
-  schedule?: TimerDefinition["schedule"];
+  schedule?: ItemDefinition["schedule"];
   dueTimes?: readonly number[] | undefined;
 }
 
@@ -187,7 +187,7 @@ export async function timeline(
   // Rounding down can start the first step before the window, so we add one more step.
   const startMs = since === undefined ? atMs - spanMs / 2 : parseUtcMoment(since, "since", atMs);
   const window = { fromMs: floorToMultiple(startMs, stepMs), stepMs, steps: wanted + 1 };
-  if (!(grouping instanceof TimerGrouping)) return forecast(context, grouping, window, atMs);
+  if (!(grouping instanceof ItemGrouping)) return forecast(context, grouping, window, atMs);
 
   const { tenant, prefixes } = grouping;
   const toMs = window.fromMs + window.steps * stepMs;
@@ -209,8 +209,8 @@ export async function timeline(
   );
 
   const pendingScan = grouping.shareScan(context, [...key, window.fromMs], () =>
-    scanPresent(context, grouping, window, (timerIndex, shared) =>
-      aggregate.rowOf(shared ?? grouping.ungroupedKeyOf(timerIndex)),
+    scanPresent(context, grouping, window, (itemIndex, shared) =>
+      aggregate.rowOf(shared ?? grouping.ungroupedKeyOf(itemIndex)),
     ),
   );
   const present = await withFirstRequestDeadline(engine, tenant, key, pendingScan, deadline);
@@ -253,8 +253,8 @@ async function forecast(
 ): Promise<TimelineView> {
   const past = new PastRow(overflowGroup);
   const peaks = new PeakFinder(context.engine.state, { ...window, nowMs: atMs });
-  const { rows, scanMs } = await scanPresent(context, scope, window, (timerIndex) => {
-    peaks.add(timerIndex);
+  const { rows, scanMs } = await scanPresent(context, scope, window, (itemIndex) => {
+    peaks.add(itemIndex);
     return past;
   });
 
@@ -263,16 +263,16 @@ async function forecast(
   return { ...timeline, starts: [], downtimes: [], peaks: peaks.finish() };
 }
 
-/** Scans the active timers. `rowOf` assigns each one to a row, or returns undefined to skip it. */
+/** Scans the active items. `rowOf` assigns each one to a row, or returns undefined to skip it. */
 async function scanPresent(
   context: DashboardContext,
   scope: Scope,
   window: BucketWindow,
-  rowOf: (timerIndex: number, shared: GroupKey | undefined) => PastRow | undefined,
+  rowOf: (itemIndex: number, shared: GroupKey | undefined) => PastRow | undefined,
 ): Promise<{ readonly rows: Map<PastRow, PresentRow>; readonly scanMs: number }> {
   const { engine } = context;
   const { state } = engine;
-  const { timers } = state;
+  const { items } = state;
   const { fromMs, stepMs, steps } = window;
   const nowMs = engine.clock.nowMs();
 
@@ -282,36 +282,36 @@ async function scanPresent(
     return { due, running: [], timerCount: 0, pausedCount: 0, waitingCount: 0 };
   };
 
-  const markRunning = (row: PresentRow, timerIndex: number): void => {
-    for (const run of state.runs.ofTimer(timerIndex)) {
+  const markRunning = (row: PresentRow, itemIndex: number): void => {
+    for (const run of state.runs.ofItem(itemIndex)) {
       if (run.state !== "running" || row.running.length >= maxRunningMarks) continue;
-      const named = { timerId: scope.nameOf(timers.idOf(timerIndex) ?? ""), runId: formatRunId(run.id) };
+      const named = { timerId: scope.nameOf(items.idOf(itemIndex) ?? ""), runId: formatRunId(run.id) };
       const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
       row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
     }
   };
 
-  const scanMs = await scope.forEachTimer(context, (timerIndex, shared) => {
-    const past = isAlive(state, timerIndex) ? rowOf(timerIndex, shared) : undefined;
+  const scanMs = await scope.forEachItem(context, (itemIndex, shared) => {
+    const past = isAlive(state, itemIndex) ? rowOf(itemIndex, shared) : undefined;
     if (past === undefined) return;
 
     const row = getOrCreate(rows, past, newRow);
     row.timerCount += 1;
-    if (row.timerCount === 1) row.tag = headingOf(state.tagsOf(timerIndex));
-    if (timers.status.get(timerIndex) === Status.PAUSED) row.pausedCount += 1;
+    if (row.timerCount === 1) row.tag = headingOf(state.tagsOf(itemIndex));
+    if (items.status.get(itemIndex) === Status.PAUSED) row.pausedCount += 1;
 
     // A delay of under a second doesn't count as waiting.
-    const sinceMs = waitingSince(state, timerIndex, nowMs - 1_000);
+    const sinceMs = waitingSince(state, itemIndex, nowMs - 1_000);
     if (sinceMs !== undefined) {
       row.waitingCount += 1;
       row.waitingSinceMs = Math.min(sinceMs, row.waitingSinceMs ?? sinceMs);
     }
 
-    if (timers.runningRuns.get(timerIndex) > 0) markRunning(row, timerIndex);
-    row.due.add(timerIndex);
+    if (items.runningRuns.get(itemIndex) > 0) markRunning(row, itemIndex);
+    row.due.add(itemIndex);
     if (past.group.kind !== "timer") return;
-    row.schedule = state.definitionOf(timerIndex).schedule;
-    row.dueTimes = dueTimes(engine, timerIndex, Math.max(nowMs, fromMs), fromMs + steps * stepMs, maxMarks);
+    row.schedule = state.definitionOf(itemIndex).schedule;
+    row.dueTimes = dueTimes(engine, itemIndex, Math.max(nowMs, fromMs), fromMs + steps * stepMs, maxMarks);
   });
 
   const timeSlice = new TimeSlice(systemClock());
@@ -320,21 +320,21 @@ async function scanPresent(
 }
 
 /**
- * Returns the time since which a timer has been due without starting an attempt, if that's before `beforeMs`. A timer
+ * Returns the time since which an item has been due without starting an attempt, if that's before `beforeMs`. An item
  * that's waiting on its own running attempt doesn't count, because it's following its overlap policy.
  */
-function waitingSince(state: State, timerIndex: number, beforeMs: number): number | undefined {
-  const { timers } = state;
-  let sinceMs = timers.nextAtMs.get(timerIndex) || beforeMs;
-  const hasRun = timers.liveRuns.get(timerIndex) > 0;
-  if (!hasRun && (sinceMs >= beforeMs || state.dependencies.isBlocked(timerIndex))) return undefined;
-  if (timers.runningRuns.get(timerIndex) > 0 || timers.status.get(timerIndex) === Status.PAUSED) return undefined;
+function waitingSince(state: State, itemIndex: number, beforeMs: number): number | undefined {
+  const { items } = state;
+  let sinceMs = items.nextAtMs.get(itemIndex) || beforeMs;
+  const hasRun = items.liveRuns.get(itemIndex) > 0;
+  if (!hasRun && (sinceMs >= beforeMs || state.dependencies.isBlocked(itemIndex))) return undefined;
+  if (items.runningRuns.get(itemIndex) > 0 || items.status.get(itemIndex) === Status.PAUSED) return undefined;
 
   if (hasRun) {
-    const runs = state.runs.ofTimer(timerIndex);
+    const runs = state.runs.ofItem(itemIndex);
     const retrying = runs.find((run) => run.state === "retrying");
     sinceMs = retrying?.retryAtMs ?? (runs[0] as Run).dueAtMs;
-  } else sinceMs += jitterOf(state, timerIndex, sinceMs);
+  } else sinceMs += jitterOf(state, itemIndex, sinceMs);
 
   return sinceMs < beforeMs ? sinceMs : undefined;
 }

@@ -13,19 +13,19 @@ import type {
   TimerTable,
 } from "../../contract/results/dashboard-views.ts";
 import { taskOfJob } from "../../core/apply/alerts/apply-alerts.ts";
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
-import { jitteredDueMs, timerStateOf } from "../../engine/views.ts";
+import { itemStateOf, jitteredDueMs } from "../../engine/views.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { Deadline } from "../shared/aggregates.ts";
 import type { QueryContext } from "../shared/query-context.ts";
-import { isAlive } from "../shared/scan-timers.ts";
+import { isAlive } from "../shared/scan-items.ts";
 import { isDead, type Scope } from "./groups.ts";
 import { lastRunsOf, peekLastRuns, typicalDurationMs } from "./last-runs.ts";
 import { formatCursor, type TablePage, TablePager } from "./table-page.ts";
@@ -58,11 +58,11 @@ export async function timerTable(
 
   const view = createTimerViewer(state, 0);
   const rows = page.positions.flatMap((position): TableTimer | [] => {
-    const timerIndex = state.timers.indexOf(scope.idOf(position.id));
+    const itemIndex = state.items.indexOf(scope.idOf(position.id));
     // The timer was removed after the scan.
-    if (timerIndex === undefined) return [];
+    if (itemIndex === undefined) return [];
 
-    const { definition, anchorMs, timer } = view(timerIndex, timerStateOf(context.engine, timerIndex));
+    const { definition, anchorMs, timer } = view(itemIndex, itemStateOf(context.engine, itemIndex));
     const lastRuns = history?.runs.get(position.id) ?? [];
     return {
       id: position.id,
@@ -76,7 +76,7 @@ export async function timerTable(
       lastOutcome: timer.lastOutcome,
       lastDurationMs: timer.lastDurationMs,
       runningCount: timer.runningCount,
-      isDead: isDead(state, timerIndex),
+      isDead: isDead(state, itemIndex),
       lastRuns,
       typicalMs: typicalDurationMs(lastRuns),
     };
@@ -95,31 +95,31 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
   const summary = query.summary === true ? new SummaryCollector(engine.state, query) : undefined;
 
   const keyOf = sortKeys[sort];
-  const nameOf = (timerIndex: number): string => scope.nameOf(engine.state.timers.idOf(timerIndex) ?? "");
-  const visit = (timerIndex: number, group?: GroupKey): void => {
-    if (summary?.add(timerIndex, group) === false) return;
-    if (query.omitJobs === true && isOmitted(engine.state, timerIndex, state !== undefined)) return;
-    if (show !== undefined && !conditions[show](engine.state, timerIndex)) return;
-    if (task !== undefined && engine.scheduler.router.taskOf(timerIndex) !== task) return;
-    if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
-    if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
+  const nameOf = (itemIndex: number): string => scope.nameOf(engine.state.items.idOf(itemIndex) ?? "");
+  const visit = (itemIndex: number, group?: GroupKey): void => {
+    if (summary?.add(itemIndex, group) === false) return;
+    if (query.omitJobs === true && isOmitted(engine.state, itemIndex, state !== undefined)) return;
+    if (show !== undefined && !conditions[show](engine.state, itemIndex)) return;
+    if (task !== undefined && engine.scheduler.router.taskOf(itemIndex) !== task) return;
+    if (match !== undefined && !nameOf(itemIndex).toLowerCase().includes(match)) return;
+    if (state?.includes(itemStateOf(engine, itemIndex)) === false) return;
 
-    const key = keyOf(engine, timerIndex);
-    if (key === undefined) collector.add(noKey, timerIndex, nameOf);
-    else collector.add(descending ? -key : key, timerIndex, nameOf);
+    const key = keyOf(engine, itemIndex);
+    if (key === undefined) collector.add(noKey, itemIndex, nameOf);
+    else collector.add(descending ? -key : key, itemIndex, nameOf);
   };
 
   for (const name of new Set(query.ids)) {
-    const timerIndex = engine.state.timers.indexOf(scope.idOf(name));
-    if (timerIndex !== undefined) visit(timerIndex);
+    const itemIndex = engine.state.items.indexOf(scope.idOf(name));
+    if (itemIndex !== undefined) visit(itemIndex);
   }
-  const scanMs = query.ids === undefined ? await scope.forEachTimer(context, visit) : 0;
+  const scanMs = query.ids === undefined ? await scope.forEachItem(context, visit) : 0;
   return { atMs, scanMs, page: collector.finish(), summary: summary?.finish() };
 }
 
-function isOmitted(state: State, timerIndex: number, hasStateFilter: boolean): boolean {
-  if (taskOfJob(state, timerIndex) !== undefined) return true;
-  return !hasStateFilter && state.isJob(timerIndex) && !isDead(state, timerIndex) && !isAlive(state, timerIndex);
+function isOmitted(state: State, itemIndex: number, hasStateFilter: boolean): boolean {
+  if (taskOfJob(state, itemIndex) !== undefined) return true;
+  return !hasStateFilter && state.isJob(itemIndex) && !isDead(state, itemIndex) && !isAlive(state, itemIndex);
 }
 
 /** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
@@ -142,8 +142,8 @@ async function readLastRuns(context: QueryContext, scope: Scope, { positions }: 
 
 const conditions = {
   dead: isDead,
-  running: ({ timers }: State, timerIndex: number) => timers.runningRuns.get(timerIndex) > 0,
-  paused: ({ timers }: State, timerIndex: number) => timers.status.get(timerIndex) === Status.PAUSED,
+  running: ({ items }: State, itemIndex: number) => items.runningRuns.get(itemIndex) > 0,
+  paused: ({ items }: State, itemIndex: number) => items.status.get(itemIndex) === Status.PAUSED,
 };
 
 /** Active states come first, then those that need attention. */
@@ -152,16 +152,16 @@ const stateOrder: readonly TimerState[] = [
   ...(["blocked", "scheduled", "completed", "dismissed", "cancelled"] as const),
 ];
 
-const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: number) => number | undefined> = {
+const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, itemIndex: number) => number | undefined> = {
   id: () => 0,
-  next: ({ state }, timerIndex) => state.timers.nextAtMs.get(timerIndex) || undefined,
-  last: ({ state }, timerIndex) => state.timers.lastFinishedAtMs.get(timerIndex) || undefined,
-  duration: ({ state: { timers } }, timerIndex) =>
-    timers.lastFinishedAtMs.get(timerIndex) === 0 ? undefined : timers.lastTookUs.get(timerIndex),
-  state: (engine, timerIndex) => stateOrder.indexOf(timerStateOf(engine, timerIndex)),
-  attention({ state }, timerIndex) {
-    if (conditions.dead(state, timerIndex)) return -2;
-    return conditions.running(state, timerIndex) ? -1 : jitteredDueMs(state, timerIndex);
+  next: ({ state }, itemIndex) => state.items.nextAtMs.get(itemIndex) || undefined,
+  last: ({ state }, itemIndex) => state.items.lastFinishedAtMs.get(itemIndex) || undefined,
+  duration: ({ state: { items } }, itemIndex) =>
+    items.lastFinishedAtMs.get(itemIndex) === 0 ? undefined : items.lastTookUs.get(itemIndex),
+  state: (engine, itemIndex) => stateOrder.indexOf(itemStateOf(engine, itemIndex)),
+  attention({ state }, itemIndex) {
+    if (conditions.dead(state, itemIndex)) return -2;
+    return conditions.running(state, itemIndex) ? -1 : jitteredDueMs(state, itemIndex);
   },
 };
 
@@ -171,7 +171,7 @@ interface Group {
   readonly counts: Counts;
   nextAtMs: number;
   /** Undefined once two of its timers differ. */
-  schedule: TimerDefinition["schedule"] | undefined;
+  schedule: ItemDefinition["schedule"] | undefined;
 }
 
 /**
@@ -192,22 +192,22 @@ class SummaryCollector {
   }
 
   /** Returns whether the timer may have a row of its own. */
-  add(timerIndex: number, groupKey: GroupKey | undefined): boolean {
+  add(itemIndex: number, groupKey: GroupKey | undefined): boolean {
     const state = this.#state;
-    if (isOmitted(state, timerIndex, false)) return false;
+    if (isOmitted(state, itemIndex, false)) return false;
 
-    this.#count(this.#counts, timerIndex);
+    this.#count(this.#counts, itemIndex);
     if (!this.#isGrouped || groupKey === undefined) return true;
 
-    const { schedule } = state.definitionOf(timerIndex);
+    const { schedule } = state.definitionOf(itemIndex);
     const group = getOrCreate(
       this.#groups,
       groupKey,
       (): Group => ({ counts: zeroCounts(), nextAtMs: noKey, schedule }),
     );
 
-    this.#count(group.counts, timerIndex);
-    group.nextAtMs = Math.min(group.nextAtMs, jitteredDueMs(state, timerIndex) ?? noKey);
+    this.#count(group.counts, itemIndex);
+    group.nextAtMs = Math.min(group.nextAtMs, jitteredDueMs(state, itemIndex) ?? noKey);
     if (group.schedule !== undefined && group.schedule !== schedule)
       group.schedule = JSON.stringify(group.schedule) === JSON.stringify(schedule) ? schedule : undefined;
     return false;
@@ -225,12 +225,12 @@ class SummaryCollector {
     return { counts: this.#counts, groups };
   }
 
-  #count(counts: Counts, timerIndex: number): void {
+  #count(counts: Counts, itemIndex: number): void {
     counts.all += 1;
-    if (conditions.dead(this.#state, timerIndex)) counts.dead += 1;
-    if (conditions.running(this.#state, timerIndex)) counts.running += 1;
-    if (conditions.paused(this.#state, timerIndex)) counts.paused += 1;
-    if (this.#state.timers.status.get(timerIndex) === Status.CANCELLED) counts.cancelled += 1;
+    if (conditions.dead(this.#state, itemIndex)) counts.dead += 1;
+    if (conditions.running(this.#state, itemIndex)) counts.running += 1;
+    if (conditions.paused(this.#state, itemIndex)) counts.paused += 1;
+    if (this.#state.items.status.get(itemIndex) === Status.CANCELLED) counts.cancelled += 1;
   }
 }
 

@@ -18,7 +18,7 @@ export type Deadlock = "slots" | "order";
 /** The deadlocks at one moment. */
 export class Deadlocks {
   readonly #engine: Engine;
-  /** The stuck waiters, each with the timer indexes of the jobs that it's waiting for. */
+  /** The stuck waiters, each with the item indexes of the jobs that it's waiting for. */
   readonly #awaited = new Map<Run, readonly number[]>();
   /** How many of each queue's and group's slots they hold. */
   readonly #heldCounts = new Map<QueueState | GroupState, number>();
@@ -35,15 +35,15 @@ export class Deadlocks {
   }
 
   /** Returns the deadlock that a job is in, or is waiting behind, if any. */
-  of(timerIndex: number): Deadlock | undefined {
+  of(itemIndex: number): Deadlock | undefined {
     if (this.#awaited.size === 0) return undefined;
 
     // The set grows as we follow what each waiter is waiting for.
-    const jobs = new Set([timerIndex]);
+    const jobs = new Set([itemIndex]);
     for (const job of jobs) {
       const deadlock = this.#blockerOf(job);
       if (deadlock !== undefined) return deadlock;
-      for (const run of this.#engine.state.runs.ofTimer(job))
+      for (const run of this.#engine.state.runs.ofItem(job))
         for (const next of this.#awaited.get(run) ?? []) jobs.add(next);
     }
     return undefined;
@@ -52,7 +52,7 @@ export class Deadlocks {
   #findWaiters(): void {
     const { state, scheduler } = this.#engine;
     for (const { run, awaitedId = "" } of scheduler.slots.awaiting) {
-      const job = state.timers.indexOf(awaitedId) ?? state.runs.get(parseRunId(awaitedId) ?? 0)?.timerIndex;
+      const job = state.items.indexOf(awaitedId) ?? state.runs.get(parseRunId(awaitedId) ?? 0)?.itemIndex;
       if (run !== undefined && job !== undefined) this.#awaited.set(run, [job]);
     }
 
@@ -62,10 +62,10 @@ export class Deadlocks {
     };
     if (scheduler.router.hasOrderedQueues)
       for (const run of state.runs.parents())
-        if (heldGroupOf(this.#engine, run.timerIndex) !== undefined) addParent(run);
+        if (heldGroupOf(this.#engine, run.itemIndex) !== undefined) addParent(run);
 
     // Any other parent holds nothing, so it only matters if a waiter is waiting for it.
-    for (const jobs of this.#awaited.values()) for (const job of jobs) state.runs.ofTimer(job).forEach(addParent);
+    for (const jobs of this.#awaited.values()) for (const job of jobs) state.runs.ofItem(job).forEach(addParent);
   }
 
   #countHeldSlots(): void {
@@ -77,21 +77,21 @@ export class Deadlocks {
     }
   }
 
-  #isStuck(timerIndex: number): boolean {
-    return this.#isWaiter(timerIndex) || this.#blockerOf(timerIndex) !== undefined;
+  #isStuck(itemIndex: number): boolean {
+    return this.#isWaiter(itemIndex) || this.#blockerOf(itemIndex) !== undefined;
   }
 
-  #isWaiter(timerIndex: number): boolean {
-    return this.#engine.state.runs.ofTimer(timerIndex).some((run) => this.#awaited.has(run));
+  #isWaiter(itemIndex: number): boolean {
+    return this.#engine.state.runs.ofItem(itemIndex).some((run) => this.#awaited.has(run));
   }
 
   /** Returns what a due job needs, if only stuck waiters could give it up. */
-  #blockerOf(timerIndex: number): Deadlock | undefined {
+  #blockerOf(itemIndex: number): Deadlock | undefined {
     const { scheduler } = this.#engine;
-    const lane = scheduler.dueLaneOf(timerIndex);
+    const lane = scheduler.dueLaneOf(itemIndex);
     if (lane === undefined) return undefined;
 
-    const ahead = scheduler.lanes.jobAheadOf(lane, timerIndex);
+    const ahead = scheduler.lanes.jobAheadOf(lane, itemIndex);
     if (ahead !== undefined && this.#isWaiter(ahead)) return "order";
     return this.#areSlotsHeld(lane) ? "slots" : undefined;
   }

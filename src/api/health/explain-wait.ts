@@ -15,18 +15,18 @@ type Processes = ReturnType<typeof listTaskProcesses>;
 const maxNames = 10;
 
 /** Says why a late job hasn't started. This only affects what an issue says, and not whether there is one. */
-export function explainWait(engine: Engine, processes: Processes, subject: IssueSubject, timer = -1): Cause {
+export function explainWait(engine: Engine, processes: Processes, subject: IssueSubject, item = -1): Cause {
   const { scheduler, state } = engine;
-  const timerIndex = state.timers.resolve(timer);
-  if (timerIndex === undefined) return { cause: "waiting" };
-  if (subject.task === undefined && !engine.canRun(timerIndex)) return { cause: "no-process" };
+  const itemIndex = state.items.resolve(item);
+  if (itemIndex === undefined) return { cause: "waiting" };
+  if (subject.task === undefined && !engine.canRun(itemIndex)) return { cause: "no-process" };
 
   const missing = explainMissingHandler(engine, processes, subject);
   if (missing !== undefined) return missing;
 
-  const lane = scheduler.dueLaneOf(timerIndex);
-  const isBehindItself = lane === undefined && state.timers.liveRuns.get(timerIndex) > 0;
-  const delay = isBehindItself ? "the previous job hasn't finished" : scheduler.delayedBy(timerIndex);
+  const lane = scheduler.dueLaneOf(itemIndex);
+  const isBehindItself = lane === undefined && state.items.liveRuns.get(itemIndex) > 0;
+  const delay = isBehindItself ? "the previous job hasn't finished" : scheduler.delayedBy(itemIndex);
   const holder = lane && findSlotHolder(engine, lane);
   const rival = holder === undefined || holder === subject.task ? [] : `${holder} holds the most slots`;
   const reason = [delay ?? [], rival].flat().join("; ");
@@ -65,8 +65,8 @@ function findSlotHolder({ scheduler, state }: Engine, lane: Lane): string | unde
     const isRival = group?.queue === queue || (needsSharedSlot && shared !== undefined);
     if (run === undefined || !isRival || !isCounted) continue;
 
-    const { tenant, name } = splitScopedId(state.timers.idOf(run.timerIndex) ?? "");
-    if (tenant === lane.tenant) increment(counts, scheduler.router.taskOf(run.timerIndex) ?? name);
+    const { tenant, name } = splitScopedId(state.items.idOf(run.itemIndex) ?? "");
+    if (tenant === lane.tenant) increment(counts, scheduler.router.taskOf(run.itemIndex) ?? name);
   }
   return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
 }

@@ -7,7 +7,7 @@ import { fingerprintOf, fingerprintTerm } from "../../core/model/runs/error-fing
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import type { FinishedState } from "../../core/model/runs/outcome.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { lastErrorOf } from "../../core/views/timer-status.ts";
+import { lastErrorOf } from "../../core/views/item-status.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 import { runInSlices } from "../../system/time-slice.ts";
@@ -28,17 +28,17 @@ export async function countJobs(
     throw optionError("limit", "A limit only applies to a count by group, task, or error", "Pass `by` too");
 
   const { state, scheduler } = context.engine;
-  const { timers } = state;
+  const { items } = state;
   const matcher = await matchJobs(context, filter);
   const tally = new Tally();
 
-  const visit: Visit = (timerIndex, _, timerJob) => {
+  const visit: Visit = (itemIndex, _, timerJob) => {
     if (by === undefined) return tally.addToTotal(1);
 
-    const tenant = timers.tenantOf(timerIndex);
-    if (by === "group") return tally.add(tenant, timers.groups.get(timerIndex), 1);
-    if (by === "task") return tally.add(tenant, scheduler.router.taskOf(timerIndex), 1);
-    return tally.addError(tenant, timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex));
+    const tenant = items.tenantOf(itemIndex);
+    if (by === "group") return tally.add(tenant, items.groups.get(itemIndex), 1);
+    if (by === "task") return tally.add(tenant, scheduler.router.taskOf(itemIndex), 1);
+    return tally.addError(tenant, timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, itemIndex));
   };
   const visitEvicted = ({ row }: EvictedJob): void => {
     if (by === undefined) tally.addToTotal(1);
@@ -80,18 +80,18 @@ export async function countKept(
   const gaps = evicted.count(matcher, clock.nowMs(), add);
   const countedRows = evicted.findRowsInMemory(gaps);
 
-  const visit: Visit = (timerIndex, { state: jobState }) =>
-    add({ task: scheduler.router.taskOf(timerIndex), tenant: state.timers.tenantOf(timerIndex) }, jobState, 1);
+  const visit: Visit = (itemIndex, { state: jobState }) =>
+    add({ task: scheduler.router.taskOf(itemIndex), tenant: state.items.tenantOf(itemIndex) }, jobState, 1);
   await matcher.scanSome(unindexed, visit, options.signal);
   return evicted.countGaps(context, matcher, gaps, add, { ...options, countedRows });
 }
 
-type Item = { -readonly [Name in keyof JobCountItem]: JobCountItem[Name] };
+type Count = { -readonly [Name in keyof JobCountItem]: JobCountItem[Name] };
 
 /** Counts by tenant and key. */
 class Tally {
   total = 0;
-  readonly #byTenant = new Map<Tenant, Map<string | undefined, Item>>();
+  readonly #byTenant = new Map<Tenant, Map<string | undefined, Count>>();
   #size = 0;
 
   addToTotal(count: number): void {
@@ -99,8 +99,8 @@ class Tally {
   }
 
   /** Throws `KRON_LIMIT_REACHED`. */
-  add(tenant: Tenant, key: string | undefined, count: number, describe?: () => Partial<Item>): void {
-    const items = getOrCreate(this.#byTenant, tenant, () => new Map<string | undefined, Item>());
+  add(tenant: Tenant, key: string | undefined, count: number, describe?: () => Partial<Count>): void {
+    const items = getOrCreate(this.#byTenant, tenant, () => new Map<string | undefined, Count>());
     const item = items.get(key) ?? { key: key ?? null, count: 0, ...(tenant !== null && { tenant }), ...describe?.() };
     if (item.count === 0) this.#requireRoom();
 

@@ -2,7 +2,7 @@ import type { InputOf } from "../../contract/operations.ts";
 import { type JobHistoryEntry, toJobHistoryEntry } from "../../contract/results/job-views.ts";
 import { timerIdOfJob } from "../../core/model/ids.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";
-import { jobNotFoundError, requireJob, rethrowForJob } from "../../engine/commands/find-timer.ts";
+import { jobNotFoundError, requireJob, rethrowForJob } from "../../engine/commands/find-item.ts";
 import { viewRow } from "../../engine/views.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import type { Chunk, OnGaps } from "../shared/handler-table.ts";

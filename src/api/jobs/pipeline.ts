@@ -4,8 +4,8 @@ import type { JobRow, JobState, Pipeline, PipelineEntry } from "../../contract/r
 import { splitScopedId } from "../../core/model/ids.ts";
 import { finishedStateOf, isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import { maxDependencies } from "../../core/options/depends-on.ts";
-import type { Dependency } from "../../core/state/timers/dependency-table.ts";
-import { isFinishedState } from "../../core/views/timer-status.ts";
+import type { Dependency } from "../../core/state/items/dependency-table.ts";
+import { isFinishedState } from "../../core/views/item-status.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { liveStatusOf } from "../../engine/views.ts";
 
@@ -18,11 +18,11 @@ const maxEdges = 2 * maxDependencies;
 
 /** Returns undefined if the job has neither dependencies nor dependents. `scopedId` includes its tenant. */
 export function pipelineOf(engine: Engine, scopedId: string, job: JobRow): Pipeline | undefined {
-  const { timers, dependencies } = engine.state;
-  const before = walk(scopedId, (id) => dependencies.get(timers.indexOf(id) ?? -1)?.dependencies ?? []);
+  const { items, dependencies } = engine.state;
+  const before = walk(scopedId, (id) => dependencies.get(items.indexOf(id) ?? -1)?.dependencies ?? []);
   const after = walk(scopedId, function* (id) {
-    for (const { timerIndex } of dependencies.dependentsOf(id).keys())
-      yield { id: timers.ids.read(timerIndex), status: timers.status.get(timerIndex) };
+    for (const { itemIndex } of dependencies.dependentsOf(id).keys())
+      yield { id: items.ids.read(itemIndex), status: items.status.get(itemIndex) };
   });
   if (before.levels.length + after.levels.length === 0) return undefined;
 
@@ -64,8 +64,8 @@ function walk(
 function summarize(engine: Engine, level: readonly Neighbor[]): PipelineEntry[] {
   const nowMs = engine.clock.nowMs();
   const jobs = level.map(({ id, status }) => {
-    const timerIndex = isFinishedStatus(status) ? undefined : engine.state.timers.indexOf(id);
-    const state = timerIndex === undefined ? finishedStateOf(status) : liveStatusOf(engine, timerIndex, nowMs).state;
+    const itemIndex = isFinishedStatus(status) ? undefined : engine.state.items.indexOf(id);
+    const state = itemIndex === undefined ? finishedStateOf(status) : liveStatusOf(engine, itemIndex, nowMs).state;
     return { id: splitScopedId(id).name, state };
   });
   if (jobs.length <= maxNamedJobs) return jobs;

@@ -5,7 +5,7 @@ import { timerIdOfJob } from "../../core/model/ids.ts";
 import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";
-import { jobNotFoundError } from "../../engine/commands/find-timer.ts";
+import { jobNotFoundError } from "../../engine/commands/find-item.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -16,38 +16,38 @@ import { findFinishedJob, findLiveJob } from "../shared/timer-jobs.ts";
 
 type WaitContext = Omit<QueryContext, "commands">;
 
-/** Pending waits, keyed by timer index. They share one subscription. */
-class TimerWaiters {
+/** Pending waits, keyed by item index. They share one subscription. */
+class ItemWaiters {
   readonly #events: EventHub;
-  readonly #byTimer = new Map<number, Set<() => void>>();
+  readonly #byItem = new Map<number, Set<() => void>>();
   #unsubscribe: (() => void) | undefined;
 
   constructor(events: EventHub) {
     this.#events = events;
   }
 
-  /** Calls `wake` for each record that changes the timer or its runs, until the returned function is called. */
-  add(timerIndex: number, wake: () => void): () => void {
-    const callbacks = this.#byTimer.get(timerIndex) ?? new Set();
-    this.#byTimer.set(timerIndex, callbacks.add(wake));
+  /** Calls `wake` for each record that changes the item or its runs, until the returned function is called. */
+  add(itemIndex: number, wake: () => void): () => void {
+    const callbacks = this.#byItem.get(itemIndex) ?? new Set();
+    this.#byItem.set(itemIndex, callbacks.add(wake));
     this.#unsubscribe ??= this.#events.tapRecords((_atMs, _record, outcome) => {
-      if (outcome.kind !== "run" && outcome.kind !== "timer") return;
-      for (const callback of [...(this.#byTimer.get(outcome.timerIndex) ?? [])]) callback();
+      if (outcome.kind !== "run" && outcome.kind !== "item") return;
+      for (const callback of [...(this.#byItem.get(outcome.itemIndex) ?? [])]) callback();
     });
 
     return () => {
-      if (callbacks.delete(wake) && callbacks.size === 0) this.#byTimer.delete(timerIndex);
-      if (this.#byTimer.size > 0) return;
+      if (callbacks.delete(wake) && callbacks.size === 0) this.#byItem.delete(itemIndex);
+      if (this.#byItem.size > 0) return;
       this.#unsubscribe?.();
       this.#unsubscribe = undefined;
     };
   }
 }
 
-const waitersByHub = new WeakMap<EventHub, TimerWaiters>();
+const waitersByHub = new WeakMap<EventHub, ItemWaiters>();
 
-/** Each change to a timer wakes all of its waiters, so the total cost is quadratic. */
-const maxWaitsPerTimer = 1_000;
+/** Each change to an item wakes all of its waiters, so the total cost is quadratic. */
+const maxWaitsPerItem = 1_000;
 const waitCountsByHub = new WeakMap<EventHub, Map<string, number>>();
 
 /**
@@ -76,27 +76,27 @@ async function waitForOneTimeJob(
   signal: AbortSignal,
 ): Promise<FinishedRun | undefined> {
   const { state, clock } = engine;
-  const { timers } = state;
-  const timerIndex = timers.indexOf(id);
-  if (timerIndex === undefined) return readRow(history, id, state.tombstones.get(id)?.lastRow);
-  if (!state.isJob(timerIndex)) return undefined;
+  const { items } = state;
+  const itemIndex = items.indexOf(id);
+  if (itemIndex === undefined) return readRow(history, id, state.tombstones.get(id)?.lastRow);
+  if (!state.isJob(itemIndex)) return undefined;
 
   // The job may be evicted or removed while we wait, and its index reused. The reference detects that.
-  const reference = timers.reference(timerIndex);
-  const exists = (): boolean => timers.resolve(reference) === timerIndex;
+  const reference = items.reference(itemIndex);
+  const exists = (): boolean => items.resolve(reference) === itemIndex;
 
   // The first success answers the caller, even if there has been another request since. An earlier run's doesn't count.
-  const earlierRun = state.earlierRunOf(timerIndex)?.id ?? 0;
+  const earlierRun = state.earlierRunOf(itemIndex)?.id ?? 0;
 
   // Older rows may belong to a removed or expired job that had the same ID.
   const startRow = state.historyCount;
   let seenRow = startRow;
-  while (exists() && isUnfinished(state, timerIndex)) {
-    if (isImmediateRerun(state, timerIndex, clock.nowMs())) clock.tick?.();
+  while (exists() && isUnfinished(state, itemIndex)) {
+    if (isImmediateRerun(state, itemIndex, clock.nowMs())) clock.tick?.();
 
     const above = seenRow;
-    seenRow = Math.max(above, timers.lastRow.get(timerIndex));
-    if (seenRow === above) await nextChange(events, timerIndex, signal);
+    seenRow = Math.max(above, items.lastRow.get(itemIndex));
+    if (seenRow === above) await nextChange(events, itemIndex, signal);
     else {
       const success = await trackRead(engine, id, newestRun(history, { timerId: id, above, outcomes: ["SUCCEEDED"] }));
       if (success !== undefined && success.run > earlierRun) return success;
@@ -105,7 +105,7 @@ async function waitForOneTimeJob(
 
   // Whoever was already waiting when a job was removed still learns how it ended.
   if (!exists()) return newestRun(history, { timerId: id, above: startRow });
-  return readRow(history, id, timers.lastRow.get(timerIndex));
+  return readRow(history, id, items.lastRow.get(itemIndex));
 }
 
 function readRow(history: HistorySource, timerId: string, seq = 0): Promise<FinishedRun | undefined> {
@@ -113,8 +113,8 @@ function readRow(history: HistorySource, timerId: string, seq = 0): Promise<Fini
 }
 
 /** Whether the job would be due now, if its last run hadn't used this millisecond. See `unusedDueMs`. */
-function isImmediateRerun({ timers }: State, timerIndex: number, nowMs: number): boolean {
-  return timers.lastScheduledAtMs.get(timerIndex) === nowMs && timers.nextAtMs.get(timerIndex) === nowMs + 1;
+function isImmediateRerun({ items }: State, itemIndex: number, nowMs: number): boolean {
+  return items.lastScheduledAtMs.get(itemIndex) === nowMs && items.nextAtMs.get(itemIndex) === nowMs + 1;
 }
 
 async function withinWaitLimit<Result>(
@@ -123,8 +123,8 @@ async function withinWaitLimit<Result>(
   wait: () => Promise<Result>,
 ): Promise<Result> {
   const counts = getOrCreate(waitCountsByHub, events, () => new Map());
-  if (counts.get(timerId) === maxWaitsPerTimer) {
-    const message = `Too many calls are waiting for this timer's jobs (limit: ${maxWaitsPerTimer})`;
+  if (counts.get(timerId) === maxWaitsPerItem) {
+    const message = `Too many calls are waiting for this timer's jobs (limit: ${maxWaitsPerItem})`;
     throw new KronError("KRON_LIMIT_REACHED", message, {
       hint: "Wait for fewer at a time, or enqueue the jobs instead",
     });
@@ -152,15 +152,15 @@ async function waitForTimerJob(
       const finished = await findFinishedJob(context, id);
       if (finished !== undefined || findLiveJob(engine, id) === undefined) return finished?.row;
     } else {
-      do await nextChange(events, live.timerIndex, signal);
+      do await nextChange(events, live.itemIndex, signal);
       while (live.run !== undefined && engine.state.runs.has(live.run.id));
     }
   }
 }
 
-/** Resolves on the timer's next change. Rejects if `signal` is aborted. */
-function nextChange(events: EventHub, timerIndex: number, signal: AbortSignal): Promise<void> {
-  const waiters = waitersByHub.get(events) ?? new TimerWaiters(events);
+/** Resolves on the item's next change. Rejects if `signal` is aborted. */
+function nextChange(events: EventHub, itemIndex: number, signal: AbortSignal): Promise<void> {
+  const waiters = waitersByHub.get(events) ?? new ItemWaiters(events);
   waitersByHub.set(events, waiters);
 
   return new Promise((resolve, reject) => {
@@ -171,7 +171,7 @@ function nextChange(events: EventHub, timerIndex: number, signal: AbortSignal): 
       if (signal.aborted) reject(signal.reason);
       else resolve();
     };
-    const unsubscribe = waiters.add(timerIndex, settle);
+    const unsubscribe = waiters.add(itemIndex, settle);
     signal.addEventListener("abort", settle);
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Pauses and resumes all timers, or one tenant's, and reports the effect.
+ * Pauses and resumes all items, or one tenant's, and reports the effect.
  *
  * During a pause, due times pass without an outcome, just as they do during downtime. When it ends, each timer's
  * misfire policy applies.
@@ -23,7 +23,7 @@ import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Handlers } from "../shared/handler-table.ts";
 import type { QueryContext } from "../shared/query-context.ts";
-import { scanTimers } from "../shared/scan-timers.ts";
+import { scanItems } from "../shared/scan-items.ts";
 
 export const pauseHandlers: Handlers<typeof pauseOperations> = {
   "all.pause": pauseAll,
@@ -42,7 +42,7 @@ const maxPauses = 1_000;
 async function pauseAll({ engine, call }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
   const tenant = parseTenant(input.tenant);
   const { changed, pause, endMs } = await inCallOrder(engine, tenant, () => startPause(engine, tenant, input, call));
-  return { changed, pause, ...(await computeEffect(engine, endMs, (timerTenant) => isCoveredBy(timerTenant, tenant))) };
+  return { changed, pause, ...(await computeEffect(engine, endMs, (itemTenant) => isCoveredBy(itemTenant, tenant))) };
 }
 
 interface StartedPause {
@@ -96,9 +96,9 @@ async function endPause(
 ): Promise<PauseResult> {
   const { pauses } = engine.state;
   let changed = pauses.get(tenant) !== undefined;
-  const otherPause = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
-  const isResumed = (timerTenant: Tenant): boolean =>
-    changed && isCoveredBy(timerTenant, tenant) && (timerTenant === null || otherPause(timerTenant) === undefined);
+  const otherPause = (itemTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? itemTenant : null);
+  const isResumed = (itemTenant: Tenant): boolean =>
+    changed && isCoveredBy(itemTenant, tenant) && (itemTenant === null || otherPause(itemTenant) === undefined);
 
   const effect = await computeEffect(engine, engine.clock.nowMs(), isResumed);
   const pause = tenant === null ? undefined : otherPause(tenant);
@@ -181,23 +181,23 @@ type Effect = Omit<PauseResult, "changed" | "pause">;
 
 /** Computes what happens to the selected tenants' timers if their pause ends at `asOfMs`. */
 async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: Tenant) => boolean): Promise<Effect> {
-  const { timers, runs } = engine.state;
+  const { items, runs } = engine.state;
   const totals = { timerCount: 0, pausedCount: 0, runningCount: 0, waitingCount: 0, runCount: 0, missedCount: 0 };
   let mostAffected: readonly PausedTimer[] = [];
 
-  await scanTimers(engine.state, (timerIndex) => {
-    if (!isWanted(timers.tenantOf(timerIndex))) return;
-    for (const { state, retryAtMs } of runs.ofTimer(timerIndex)) {
+  await scanItems(engine.state, (itemIndex) => {
+    if (!isWanted(items.tenantOf(itemIndex))) return;
+    for (const { state, retryAtMs } of runs.ofItem(itemIndex)) {
       if (state === "running") totals.runningCount += 1;
       else if (retryAtMs <= asOfMs) totals.waitingCount += 1;
     }
 
-    const status = timers.status.get(timerIndex);
+    const status = items.status.get(itemIndex);
     if (status === Status.PAUSED) totals.pausedCount += 1;
     if (status === Status.PAUSED || isFinishedStatus(status)) return;
     totals.timerCount += 1;
 
-    const misfires = forecastMisfires(engine, timerIndex, asOfMs);
+    const misfires = forecastMisfires(engine, itemIndex, asOfMs);
     if (misfires === undefined) return;
     totals.runCount += misfires.runCount;
     totals.missedCount += misfires.missedCount;
@@ -213,15 +213,15 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
 }
 
 /** Applies the misfire policy to a timer's due times up to `asOfMs`. Returns undefined if there are none. */
-function forecastMisfires({ state, recurrences }: Engine, timerIndex: number, asOfMs: number): PausedTimer | undefined {
-  const firstMs = state.timers.nextAtMs.get(timerIndex);
-  if (firstMs === 0 || state.dependencies.isBlocked(timerIndex)) return undefined;
-  const untilMs = asOfMs - jitterOf(state, timerIndex, firstMs);
+function forecastMisfires({ state, recurrences }: Engine, itemIndex: number, asOfMs: number): PausedTimer | undefined {
+  const firstMs = state.items.nextAtMs.get(itemIndex);
+  if (firstMs === 0 || state.dependencies.isBlocked(itemIndex)) return undefined;
+  const untilMs = asOfMs - jitterOf(state, itemIndex, firstMs);
   if (firstMs > untilMs) return undefined;
 
   let recurrence: Recurrence;
   try {
-    recurrence = recurrences.of(state, timerIndex);
+    recurrence = recurrences.of(state, itemIndex);
   } catch (error) {
     // A time zone that this machine doesn't know must not block the pause.
     if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
@@ -231,7 +231,7 @@ function forecastMisfires({ state, recurrences }: Engine, timerIndex: number, as
   const { lastAtMs, count } = occurrencesUntil(recurrence, firstMs, untilMs);
   const runAtMs = firstToRunMs(recurrence, firstMs, untilMs, lastAtMs);
   const eligibleCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);
-  const runCount = Math.min(eligibleCount, state.runsLeftOf(timerIndex));
-  const { name, tenant } = splitScopedId(state.timers.idOf(timerIndex) ?? "");
+  const runCount = Math.min(eligibleCount, state.runsLeftOf(itemIndex));
+  const { name, tenant } = splitScopedId(state.items.idOf(itemIndex) ?? "");
   return { timerId: name, tenant, runCount, missedCount: count - eligibleCount };
 }

@@ -4,7 +4,7 @@ import type { NodePrerequisiteReport, PrerequisiteReport } from "../../contract/
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { createPreflightCheck } from "../../runners/preflight.ts";
 import type { Handlers } from "../shared/handler-table.ts";
-import { scanTimers } from "../shared/scan-timers.ts";
+import { scanItems } from "../shared/scan-items.ts";
 import { clusterOf, type ServedRuntime } from "../shared/served-runtime.ts";
 
 export const clusterHandlers: Handlers<typeof clusterOperations, ServedRuntime> = {
@@ -54,11 +54,11 @@ async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrer
 
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
-  await scanTimers(runtime.engine.state, (timerIndex) => {
-    const missing = findMissingPrerequisite(timerIndex);
+  await scanItems(runtime.engine.state, (itemIndex) => {
+    const missing = findMissingPrerequisite(itemIndex);
     if (missing === undefined) return;
     count += 1;
-    if (timers.length < maxListedTimers) timers.push({ timerId: state.timers.idOf(timerIndex) ?? "", missing });
+    if (timers.length < maxListedTimers) timers.push({ timerId: state.items.idOf(itemIndex) ?? "", missing });
   });
 
   return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };

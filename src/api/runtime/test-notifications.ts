@@ -1,10 +1,10 @@
 import type { TestNotification } from "../../contract/results/results.ts";
+import type { TargetSpec } from "../../core/model/items/definition.ts";
+import { decodeDefinition, definitionKey } from "../../core/model/items/definition-codec.ts";
+import { noRetry } from "../../core/model/items/retry.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule, ruleFields } from "../../core/model/record.ts";
-import type { TargetSpec } from "../../core/model/timers/definition.ts";
-import { decodeDefinition, definitionKey } from "../../core/model/timers/definition-codec.ts";
-import { noRetry } from "../../core/model/timers/retry.ts";
 import { Enqueuer } from "../../engine/commands/enqueuer.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";

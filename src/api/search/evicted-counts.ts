@@ -11,8 +11,8 @@ import { tenantOf } from "../../core/model/ids.ts";
 import { type FinishedRun, type HistorySource, retentionMsOf } from "../../core/model/runs/history.ts";
 import { type FinishedState, finishedStates } from "../../core/model/runs/outcome.ts";
 import { correctedMs } from "../../core/state/clock-corrections.ts";
+import { stateOfTombstone, type Tombstone } from "../../core/state/items/tombstones.ts";
 import type { State } from "../../core/state/state.ts";
-import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
 import type { Clock } from "../../ports.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { CountedSpans, type RowSpan, SpanDraft } from "./counted-spans.ts";
@@ -115,13 +115,13 @@ export class EvictedCounts {
 
   /** Returns the last rows of the finished jobs in memory that may be in these gaps. */
   findRowsInMemory(gaps: Gaps): ReadonlySet<number> {
-    const { timers, evictable } = this.#state;
+    const { items, evictable } = this.#state;
     const lowestRow = Math.min(...Array.from(gaps.values(), (spans) => (spans.at(-1) as RowSpan).above));
 
     const rows = new Set<number>();
-    for (const timerIndex of gaps.size > 0 ? evictable.keys() : []) {
-      const row = timers.lastRow.get(timerIndex);
-      if (row > lowestRow && this.#state.isJob(timerIndex)) rows.add(row);
+    for (const itemIndex of gaps.size > 0 ? evictable.keys() : []) {
+      const row = items.lastRow.get(itemIndex);
+      if (row > lowestRow && this.#state.isJob(itemIndex)) rows.add(row);
     }
     return rows;
   }

@@ -19,23 +19,23 @@ import {
   tenantOf,
   timerIdOfJob,
 } from "../../core/model/ids.ts";
+import { isOneTimeSchedule } from "../../core/model/items/definition.ts";
+import { isEnqueued } from "../../core/model/items/item-definition.ts";
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/runs/history.ts";
 import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/runs/outcome.ts";
 import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
 import { hasTags } from "../../core/model/tags.ts";
-import { isOneTimeSchedule } from "../../core/model/timers/definition.ts";
-import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
+import { stateOfTombstone, type Tombstone } from "../../core/state/items/tombstones.ts";
+import { type ItemStatus, isFinishedState, lastErrorOf, pinnedRunOf } from "../../core/views/item-status.ts";
 import type { SearchFilter } from "../../core/views/search-syntax.ts";
-import { isFinishedState, lastErrorOf, pinnedRunOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
-import { currentRowOf } from "../../engine/retention/evicted-timers.ts";
-import { liveStatusOf, timerStateOf } from "../../engine/views.ts";
+import { currentRowOf } from "../../engine/retention/evicted-items.ts";
+import { itemStateOf, liveStatusOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueryContext } from "../shared/query-context.ts";
-import { type ScanOptions, scanTimers, visitTimers } from "../shared/scan-timers.ts";
+import { type ScanOptions, scanItems, visitItems } from "../shared/scan-items.ts";
 import {
   type FinishedTimerJob,
   findLastRows,
@@ -72,7 +72,7 @@ export interface EvictedJob extends FinishedTimerJob {
 }
 
 /** Receives a match that's in memory. With `timerJob`, the match is that job, and not its timer. */
-export type Visit = (timerIndex: number, status: TimerStatus, timerJob?: LiveTimerJob) => Promise<void> | void;
+export type Visit = (itemIndex: number, status: ItemStatus, timerJob?: LiveTimerJob) => Promise<void> | void;
 
 type EvictedBatches = AsyncGenerator<{ readonly jobs: readonly EvictedJob[]; readonly below: number }, void>;
 
@@ -144,8 +144,8 @@ export class JobMatcher implements JobSelection {
     // As in a search, `id:` finds a recurring timer's jobs.
     const terms = new Matcher(filter, decodeTenantScope(tenant));
     const { timerId = "", tenant: owner = null } = terms;
-    const timerIndex = context.engine.state.timers.indexOf(timerId);
-    const namesTimer = scope === "jobs" && timerIndex !== undefined && !context.engine.state.isJob(timerIndex);
+    const itemIndex = context.engine.state.items.indexOf(timerId);
+    const namesTimer = scope === "jobs" && itemIndex !== undefined && !context.engine.state.isJob(itemIndex);
     const { timer } = input;
     const timerIds = intersect(
       timer ? [lookupId(owner, timer) ?? timer] : undefined,
@@ -193,28 +193,28 @@ export class JobMatcher implements JobSelection {
   }
 
   /** Returns the status of a timer or one-time job that's in memory, if it meets every condition besides `ids`. */
-  match(timerIndex: number, nowMs: number): TimerStatus | undefined {
+  match(itemIndex: number, nowMs: number): ItemStatus | undefined {
     const { engine } = this.#context;
-    if (this.#omitsEnqueued && engine.state.isEnqueued(timerIndex)) return undefined;
-    if (this.#timerIds?.every((id) => engine.state.timers.indexOf(id) !== timerIndex)) return undefined;
+    if (this.#omitsEnqueued && engine.state.isEnqueued(itemIndex)) return undefined;
+    if (this.#timerIds?.every((id) => engine.state.items.indexOf(id) !== itemIndex)) return undefined;
 
-    const { schedule, target, notification } = engine.state.definitionOf(timerIndex);
+    const { schedule, target, notification } = engine.state.definitionOf(itemIndex);
     const task = target.kind === "task" ? target.task : undefined;
     if (this.#scope === "jobs" && !isOneTimeSchedule(schedule)) return undefined;
-    if (!this.#covers(task, engine.state.timers.tenantOf(timerIndex), notification !== undefined)) return undefined;
+    if (!this.#covers(task, engine.state.items.tenantOf(itemIndex), notification !== undefined)) return undefined;
 
-    const status = liveStatusOf(engine, timerIndex, nowMs);
-    const state = this.#scope === "timers" ? timerStateOf(engine, timerIndex) : status.state;
+    const status = liveStatusOf(engine, itemIndex, nowMs);
+    const state = this.#scope === "timers" ? itemStateOf(engine, itemIndex) : status.state;
     if (!this.states.includes(state)) return undefined;
-    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status.atMs) ? status : undefined;
+    return !this.hasTerms || this.#matchesTerms(itemIndex, task, status.atMs) ? status : undefined;
   }
 
   /** Whether a recurring timer's unfinished job meets every condition besides `ids`. */
   matchesTimerJob(job: LiveTimerJob): boolean {
-    const { timerIndex, status } = job;
-    const task = this.#context.engine.scheduler.router.taskOf(timerIndex);
+    const { itemIndex, status } = job;
+    const task = this.#context.engine.scheduler.router.taskOf(itemIndex);
     if (!this.states.includes(status.state) || !this.#coversTimer(timerIdOfJob(job.id) as string, task)) return false;
-    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status.atMs, job);
+    return !this.hasTerms || this.#matchesTerms(itemIndex, task, status.atMs, job);
   }
 
   /** Whether one of `ids` belongs to a recurring timer's job, even if that doesn't match. */
@@ -222,7 +222,7 @@ export class JobMatcher implements JobSelection {
     return this.#timerJobRows.has(id) || findLiveJob(this.#context.engine, id) !== undefined;
   }
 
-  /** Visits each match in memory, like `scanTimers`. */
+  /** Visits each match in memory, like `scanItems`. */
   async scan(visit: Visit, { page, ...options }: JobScanOptions = {}): Promise<void> {
     const { engine } = this.#context;
     const { state } = engine;
@@ -233,34 +233,34 @@ export class JobMatcher implements JobSelection {
     // Checking text may decode a large payload, and a fingerprint parses an error.
     const { text, fingerprint } = this.#terms.filter;
     const scanOptions = { isCheap: (text ?? fingerprint) === undefined, ...options };
-    if (this.#scope === "timers") await scanTimers(state, check, scanOptions);
-    else await visitTimers(state, this.#findCandidates(page), check, scanOptions);
+    if (this.#scope === "timers") await scanItems(state, check, scanOptions);
+    else await visitItems(state, this.#findCandidates(page), check, scanOptions);
   }
 
-  /** Like `scan`, for only these timers. */
-  async scanSome(timerIndexes: Iterable<number>, visit: Visit, signal?: AbortSignal): Promise<void> {
-    await visitTimers(this.#context.engine.state, timerIndexes, this.#createCheck(visit), { signal, isCheap: true });
+  /** Like `scan`, for only these items. */
+  async scanSome(itemIndexes: Iterable<number>, visit: Visit, signal?: AbortSignal): Promise<void> {
+    await visitItems(this.#context.engine.state, itemIndexes, this.#createCheck(visit), { signal, isCheap: true });
   }
 
   #findCandidates(page: PageWindow | undefined): Iterable<number | undefined> {
     const { engine } = this.#context;
-    if (this.#timerIds !== undefined) return this.#timerIds.map((id) => engine.state.timers.indexOf(id));
+    if (this.#timerIds !== undefined) return this.#timerIds.map((id) => engine.state.items.indexOf(id));
 
     const index = jobIndexOf(engine.state);
     return page === undefined ? index.find(engine, this) : index.findPage(engine, this, page);
   }
 
   /** Returns a function that visits a timer or job if it matches, or else those of its jobs that do. */
-  #createCheck(visit: Visit): (timerIndex: number) => Promise<void> | void {
+  #createCheck(visit: Visit): (itemIndex: number) => Promise<void> | void {
     const { engine } = this.#context;
     const nowMs = engine.clock.nowMs();
     const hasTimerJobs = this.#hasTimerJobs && this.ids === undefined && !this.states.every(isFinishedState);
 
-    return (timerIndex) => {
-      const status = this.match(timerIndex, nowMs);
-      if (status !== undefined) return visit(timerIndex, status);
-      if (!hasTimerJobs || engine.state.isJob(timerIndex)) return undefined;
-      return this.#visitTimerJobs(liveJobsOf(engine, timerIndex, nowMs), visit);
+    return (itemIndex) => {
+      const status = this.match(itemIndex, nowMs);
+      if (status !== undefined) return visit(itemIndex, status);
+      if (!hasTimerJobs || engine.state.isJob(itemIndex)) return undefined;
+      return this.#visitTimerJobs(liveJobsOf(engine, itemIndex, nowMs), visit);
     };
   }
 
@@ -269,15 +269,15 @@ export class JobMatcher implements JobSelection {
     return matches.length === 0 ? undefined : visitEach(matches, visit);
   }
 
-  async #scanIds(ids: readonly string[], visit: Visit, check: (timerIndex: number) => unknown): Promise<void> {
+  async #scanIds(ids: readonly string[], visit: Visit, check: (itemIndex: number) => unknown): Promise<void> {
     const { engine } = this.#context;
     const { state } = engine;
     const timeSlice = new TimeSlice(systemClock());
     const missing: string[] = [];
     for (const id of ids) {
-      const timerIndex = state.timers.indexOf(id);
+      const itemIndex = state.items.indexOf(id);
       const timerJob = findLiveJob(engine, id);
-      if (timerIndex !== undefined) await check(timerIndex);
+      if (itemIndex !== undefined) await check(itemIndex);
       else if (timerJob !== undefined) await this.#visitTimerJobs([timerJob], visit);
       else if (!this.#timerJobRows.has(id)) missing.push(id);
       if (timeSlice.isOver) await timeSlice.next();
@@ -294,12 +294,12 @@ export class JobMatcher implements JobSelection {
     visitEvicted: (job: EvictedJob) => Promise<void> | void,
     { signal, isOldestFirst }: { readonly signal?: AbortSignal | undefined; readonly isOldestFirst?: boolean },
   ): Promise<void> {
-    const { timers, historyCount } = this.#context.engine.state;
+    const { items, historyCount } = this.#context.engine.state;
     // A finished job may be evicted after we've seen it, and then turn up in the history too.
     const seenRows = new Set<number>();
-    const visitOnce: Visit = (timerIndex, status, timerJob) => {
-      if (isFinishedState(status.state)) seenRows.add(timers.lastRow.get(timerIndex));
-      return visit(timerIndex, status, timerJob);
+    const visitOnce: Visit = (itemIndex, status, timerJob) => {
+      if (isFinishedState(status.state)) seenRows.add(items.lastRow.get(itemIndex));
+      return visit(itemIndex, status, timerJob);
     };
     await this.scan(visitOnce, { signal });
 
@@ -397,7 +397,7 @@ export class JobMatcher implements JobSelection {
   }
 
   #toEvictedJob(row: FinishedRun): EvictedJob | undefined {
-    const { timers, tombstones } = this.#context.engine.state;
+    const { items, tombstones } = this.#context.engine.state;
     const { timerId, task } = row;
     const isNotification = task === undefined && row.definition?.notification !== undefined;
     if (this.#timerIds?.includes(timerId) === false || !this.#covers(task, tenantOf(timerId), isNotification))
@@ -405,7 +405,7 @@ export class JobMatcher implements JobSelection {
     if (this.#omitsEnqueued && row.definition !== undefined && isEnqueued(row.definition)) return undefined;
 
     const tombstone = tombstones.get(timerId);
-    if (tombstone?.lastRow !== row.seq || timers.indexOf(timerId) !== undefined) return undefined;
+    if (tombstone?.lastRow !== row.seq || items.indexOf(timerId) !== undefined) return undefined;
     return { row, tombstone, state: stateOfTombstone(tombstone) };
   }
 
@@ -426,35 +426,35 @@ export class JobMatcher implements JobSelection {
     return this.#scope === "timers" || !isNotification || (task ?? this.ids) !== undefined;
   }
 
-  #matchesTerms(timerIndex: number, task: string | undefined, atMs: number, timerJob?: LiveTimerJob): boolean {
+  #matchesTerms(itemIndex: number, task: string | undefined, atMs: number, timerJob?: LiveTimerJob): boolean {
     const { state } = this.#context.engine;
     const { filter } = this.#terms;
-    const group = state.timers.groups.get(timerIndex);
+    const group = state.items.groups.get(itemIndex);
     if (task !== (filter.task ?? task) || group !== (filter.group ?? group)) return false;
     if (atMs < (filter.since ?? atMs) || atMs >= (filter.until ?? Number.POSITIVE_INFINITY)) return false;
-    if (filter.tags !== undefined && !hasTags(state.tagsOf(timerIndex), filter.tags)) return false;
+    if (filter.tags !== undefined && !hasTags(state.tagsOf(itemIndex), filter.tags)) return false;
 
     // The rest needs the ID and maybe the payload, which are slow to decode.
     if ((filter.prefix ?? filter.text ?? filter.error ?? filter.fingerprint) === undefined) return true;
 
-    const error = timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex);
+    const error = timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, itemIndex);
     if (!error && this.#terms.needsError) return false;
 
-    const timerId = timerJob?.id ?? state.timers.ids.read(timerIndex);
+    const timerId = timerJob?.id ?? state.items.ids.read(itemIndex);
     const searchable = {
       timerId,
       task,
       group,
-      tags: state.tagsOf(timerIndex),
+      tags: state.tagsOf(itemIndex),
       detail: error && { failures: [{ error }] },
     };
-    const run = timerJob?.run ?? pinnedRunOf(state, timerIndex);
-    return this.#terms.matchesText(searchable, () => run?.payload ?? state.timers.payloads.peek(timerIndex));
+    const run = timerJob?.run ?? pinnedRunOf(state, itemIndex);
+    return this.#terms.matchesText(searchable, () => run?.payload ?? state.items.payloads.peek(itemIndex));
   }
 }
 
 async function visitEach(jobs: readonly LiveTimerJob[], visit: Visit): Promise<void> {
-  for (const job of jobs) await visit(job.timerIndex, job.status, job);
+  for (const job of jobs) await visit(job.itemIndex, job.status, job);
 }
 
 /** Combines a filter's `ids` with its query's `id:` and `run:` terms. */

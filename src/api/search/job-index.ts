@@ -1,11 +1,11 @@
 /**
  * Finds and counts the jobs in memory without looking at each one, at five bytes a job.
  *
- * A job's state, and its owner (its task and tenant), are kept in columns beside the timer table. A *zone* summarizes
- * adjacent timers: for each state, the range of positions that its jobs have in a list. The zones form a tree. Jobs that are
+ * A job's state, and its owner (its task and tenant), are kept in columns beside the item table. A *zone* summarizes
+ * adjacent items: for each state, the range of positions that its jobs have in a list. The zones form a tree. Jobs that are
  * enqueued together sit together, so a page at any depth opens a leaf or two. At worst, it reads the columns from end to end.
  *
- * A change only erases a timer's entry and its zones. The next query makes them again, so it pays for what has changed
+ * A change only erases an item's entry and its zones. The next query makes them again, so it pays for what has changed
  * since the last one, and the scheduler pays for neither. Whatever the log alone can't place stays *unindexed*, and is a
  * candidate for every query: running jobs, which may only be prefetched, and a recurring timer's jobs, unless it has just
  * the one run.
@@ -19,12 +19,12 @@ import { queueKey } from "../../core/policy/queue.ts";
 import { byteColumn, floatColumn, wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import {
+  type ItemStatus,
   isFinishedState,
   isOccurrenceOpen,
   runStatusOf,
   statusOf,
-  type TimerStatus,
-} from "../../core/views/timer-status.ts";
+} from "../../core/views/item-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { stableHash } from "../../primitives/hash.ts";
@@ -84,7 +84,7 @@ interface Sieve {
   readonly otherBits: number;
   wants(range: JobRange): boolean;
   /** Whether an indexed job is selected. */
-  has(timerIndex: number): boolean;
+  has(itemIndex: number): boolean;
 }
 
 const unindexed = 0;
@@ -102,10 +102,10 @@ export function ownerKeyOf({ task, tenant, isRecurring }: JobOwner): string {
   return isRecurring ? `${key}\n` : key;
 }
 
-/** The generators yield timer indexes, or undefined after work that found none. The state may change at any `yield`. */
+/** The generators yield item indexes, or undefined after work that found none. The state may change at any `yield`. */
 export class JobIndex {
   /** Takes the place of `Changes.observer`, which the index uses. */
-  onChange: ((timerIndex: number) => void) | undefined;
+  onChange: ((itemIndex: number) => void) | undefined;
   readonly #state: State;
   readonly #stateCodes = byteColumn();
   readonly #ownerNumbers = wordColumn();
@@ -120,19 +120,19 @@ export class JobIndex {
 
   constructor(state: State) {
     this.#state = state;
-    this.#zones = new ZoneTree(state.timers);
-    state.changes.observer = (timerIndex) => {
-      this.#delete(timerIndex);
-      this.onChange?.(timerIndex);
+    this.#zones = new ZoneTree(state.items);
+    state.changes.observer = (itemIndex) => {
+      this.#delete(itemIndex);
+      this.onChange?.(itemIndex);
     };
   }
 
-  /** Indexes a timer's only job, unless it has to stay unindexed. Queries do this as needed, so calling it is optional. */
-  add(timerIndex: number, { task, tenant, isRecurring = false }: JobOwner, status: TimerStatus): void {
-    const { timers } = this.#state;
+  /** Indexes an item's only job, unless it has to stay unindexed. Queries do this as needed, so calling it is optional. */
+  add(itemIndex: number, { task, tenant, isRecurring = false }: JobOwner, status: ItemStatus): void {
+    const { items } = this.#state;
     const { state } = status;
-    this.#delete(timerIndex);
-    if (state === "running" || timers.liveRuns.get(timerIndex) > 1) return;
+    this.#delete(itemIndex);
+    if (state === "running" || items.liveRuns.get(itemIndex) > 1) return;
 
     const key = ownerKeyOf({ task, tenant, isRecurring });
     const owner = this.#ownersByKey.get(key) ?? this.#addOwner(key, { task, tenant, isRecurring });
@@ -140,13 +140,13 @@ export class JobIndex {
     (owner.counts[0] as number) += 1;
     (owner.counts[code] as number) += 1;
 
-    this.#stateCodes.set(timerIndex, code);
-    this.#ownerNumbers.set(timerIndex, owner.number);
+    this.#stateCodes.set(itemIndex, code);
+    this.#ownerNumbers.set(itemIndex, owner.number);
     if (isFinishedState(state)) return;
-    this.#placeOffsets.set(timerIndex, placeMsOf(this.#state, timerIndex, status) - timers.nextAtMs.get(timerIndex));
+    this.#placeOffsets.set(itemIndex, placeMsOf(this.#state, itemIndex, status) - items.nextAtMs.get(itemIndex));
   }
 
-  /** Yields every timer that may be or have a selected job, in ascending order. */
+  /** Yields every item that may be or have a selected job, in ascending order. */
   *find(engine: Engine, selection: JobSelection): Generator<number | undefined, void> {
     yield* this.refresh(engine) as Generator<undefined, void>;
     const root = this.#rootAt(engine, engine.clock.nowMs());
@@ -161,9 +161,9 @@ export class JobIndex {
         continue;
       }
 
-      for (let timerIndex = zone.from; timerIndex < zone.to; timerIndex++) {
-        const isIndexed = this.#stateCodes.get(timerIndex) !== unindexed;
-        if (isIndexed ? sieve.has(timerIndex) : this.#hasJobFromMs(timerIndex) <= nowMs) yield timerIndex;
+      for (let itemIndex = zone.from; itemIndex < zone.to; itemIndex++) {
+        const isIndexed = this.#stateCodes.get(itemIndex) !== unindexed;
+        if (isIndexed ? sieve.has(itemIndex) : this.#hasJobFromMs(itemIndex) <= nowMs) yield itemIndex;
       }
       yield undefined;
     }
@@ -201,18 +201,18 @@ export class JobIndex {
       // Newer jobs tend to have higher indexes, and meeting the page's jobs first rules out the rest.
       const isNewestFirst = page.states.length > 1 || isFinishedState(range.state);
       // But the operating system only reads ahead in a payload file, not backward.
-      const readsFiles = selection.readsPayloads && !this.#state.timers.payloads.large.needsFetch(zone.from);
+      const readsFiles = selection.readsPayloads && !this.#state.items.payloads.large.needsFetch(zone.from);
       const isDescending = isNewestFirst !== page.isReversed && !readsFiles;
       const positionOf = this.#createPositions(engine, page);
 
       for (let step = 0; step < zoneSize; step++) {
-        const timerIndex = zone.from + (isDescending ? zoneSize - 1 - step : step);
-        const isIndexed = this.#stateCodes.get(timerIndex) !== unindexed;
-        if (isIndexed ? !sieve.has(timerIndex) : this.#hasJobFromMs(timerIndex) > nowMs) continue;
-        if (zone.unindexed.has(timerIndex)) continue;
+        const itemIndex = zone.from + (isDescending ? zoneSize - 1 - step : step);
+        const isIndexed = this.#stateCodes.get(itemIndex) !== unindexed;
+        if (isIndexed ? !sieve.has(itemIndex) : this.#hasJobFromMs(itemIndex) > nowMs) continue;
+        if (zone.unindexed.has(itemIndex)) continue;
 
-        const position = isIndexed ? positionOf(timerIndex) : undefined;
-        if (position === undefined || !(isBehind(position) || isPastEnd(position))) yield timerIndex;
+        const position = isIndexed ? positionOf(itemIndex) : undefined;
+        if (position === undefined || !(isBehind(position) || isPastEnd(position))) yield itemIndex;
       }
       yield undefined;
     }
@@ -223,7 +223,7 @@ export class JobIndex {
     return this.#zones.refresh(() => engine.clock.nowMs(), this.#prepareLeaves(engine));
   }
 
-  /** Reports the selected jobs that are indexed, whatever their group, and returns the timers that aren't indexed. */
+  /** Reports the selected jobs that are indexed, whatever their group, and returns the items that aren't indexed. */
   count(engine: Engine, selection: JobSelection, add: AddCount): number[] {
     const others = this.findUnindexed(engine);
     const states = jobStates.filter((state) => selection.states.includes(state));
@@ -261,14 +261,14 @@ export class JobIndex {
       if (isWhole && (range.ownerBits & sieve.otherBits) === 0) return range.count;
 
       let count = 0;
-      for (let timerIndex = zone.from; timerIndex < zone.to; timerIndex++) {
-        if (this.#stateCodes.get(timerIndex) !== stateCodes[range.state] || !sieve.has(timerIndex)) continue;
+      for (let itemIndex = zone.from; itemIndex < zone.to; itemIndex++) {
+        if (this.#stateCodes.get(itemIndex) !== stateCodes[range.state] || !sieve.has(itemIndex)) continue;
         if (
           range.state === "waiting" &&
-          zone.rangeOf("waiting", engine.scheduler.router.priorityOf(timerIndex)) !== range
+          zone.rangeOf("waiting", engine.scheduler.router.priorityOf(itemIndex)) !== range
         )
           continue;
-        if (isWhole || comparePositions(positionOf(timerIndex), after) <= 0) count += 1;
+        if (isWhole || comparePositions(positionOf(itemIndex), after) <= 0) count += 1;
       }
       return count;
     };
@@ -289,14 +289,14 @@ export class JobIndex {
     return { count: passed.reduce((sum, bounds) => sum + countOf(bounds, after), otherCount), after };
   }
 
-  #delete(timerIndex: number): void {
-    this.#zones.erase(timerIndex);
+  #delete(itemIndex: number): void {
+    this.#zones.erase(itemIndex);
 
-    const code = this.#stateCodes.get(timerIndex);
+    const code = this.#stateCodes.get(itemIndex);
     if (code === unindexed) return;
-    this.#stateCodes.set(timerIndex, unindexed);
+    this.#stateCodes.set(itemIndex, unindexed);
 
-    const { counts, key, number } = this.#ownerOf(timerIndex);
+    const { counts, key, number } = this.#ownerOf(itemIndex);
     (counts[code] as number) -= 1;
     if (--(counts[0] as number) > 0) return;
     this.#ownersByKey.delete(key);
@@ -313,38 +313,36 @@ export class JobIndex {
     return owner;
   }
 
-  #ownerOf(timerIndex: number): Owner {
-    return this.#owners[this.#ownerNumbers.get(timerIndex)] as Owner;
+  #ownerOf(itemIndex: number): Owner {
+    return this.#owners[this.#ownerNumbers.get(itemIndex)] as Owner;
   }
 
-  #stateOf(timerIndex: number): JobState | undefined {
-    const code = this.#stateCodes.get(timerIndex);
+  #stateOf(itemIndex: number): JobState | undefined {
+    const code = this.#stateCodes.get(itemIndex);
     return code === unindexed ? undefined : jobStates[code - 1];
   }
 
-  #placeMsOf(timerIndex: number): number {
-    return this.#state.timers.nextAtMs.get(timerIndex) + this.#placeOffsets.get(timerIndex);
+  #placeMsOf(itemIndex: number): number {
+    return this.#state.items.nextAtMs.get(itemIndex) + this.#placeOffsets.get(itemIndex);
   }
 
-  #rankOf(timerIndex: number): number {
-    const { timers, runs } = this.#state;
-    return this.#ownerOf(timerIndex).isRecurring
-      ? (runs.ofTimer(timerIndex)[0] as Run).id
-      : timers.rank.get(timerIndex);
+  #rankOf(itemIndex: number): number {
+    const { items, runs } = this.#state;
+    return this.#ownerOf(itemIndex).isRecurring ? (runs.ofItem(itemIndex)[0] as Run).id : items.rank.get(itemIndex);
   }
 
-  /** Returns the time from which an unindexed timer may be a job or have one. */
-  #hasJobFromMs(timerIndex: number): number {
-    const { timers } = this.#state;
-    if (!timers.has(timerIndex)) return Number.POSITIVE_INFINITY;
-    if (timers.liveRuns.get(timerIndex) > 0 || this.#state.isJob(timerIndex)) return 0;
-    if (timers.status.get(timerIndex) !== Status.ACTIVE) return Number.POSITIVE_INFINITY;
-    return timers.nextAtMs.get(timerIndex) || Number.POSITIVE_INFINITY;
+  /** Returns the time from which an unindexed item may be a job or have one. */
+  #hasJobFromMs(itemIndex: number): number {
+    const { items } = this.#state;
+    if (!items.has(itemIndex)) return Number.POSITIVE_INFINITY;
+    if (items.liveRuns.get(itemIndex) > 0 || this.#state.isJob(itemIndex)) return 0;
+    if (items.status.get(itemIndex) !== Status.ACTIVE) return Number.POSITIVE_INFINITY;
+    return items.nextAtMs.get(itemIndex) || Number.POSITIVE_INFINITY;
   }
 
   #mayHaveTags(zone: Zone, { tags }: JobSelection): boolean {
     const state = this.#state;
-    return zone.mayHaveTags(tags, (timerIndex) => (state.timers.has(timerIndex) ? state.tagsOf(timerIndex) : []));
+    return zone.mayHaveTags(tags, (itemIndex) => (state.items.has(itemIndex) ? state.tagsOf(itemIndex) : []));
   }
 
   #rootAt(engine: Engine, nowMs: number): Zone {
@@ -362,54 +360,54 @@ export class JobIndex {
   }
 
   #summarize(engine: Engine, from: number, nowMs: number): Zone {
-    const { timers } = this.#state;
+    const { items } = this.#state;
     const zone = new Zone(from, from + zoneSize, nowMs);
     const priorityOf = createPriorities(engine);
 
-    for (let timerIndex = from; timerIndex < zone.to; timerIndex++) {
-      const state = this.#currentStateOf(timerIndex, nowMs);
+    for (let itemIndex = from; itemIndex < zone.to; itemIndex++) {
+      const state = this.#currentStateOf(itemIndex, nowMs);
       if (state === undefined) {
-        zone.addUnindexed(timerIndex, this.#hasJobFromMs(timerIndex));
+        zone.addUnindexed(itemIndex, this.#hasJobFromMs(itemIndex));
         continue;
       }
 
-      const { bit } = this.#ownerOf(timerIndex);
-      const priority = state === "waiting" ? priorityOf(timerIndex) : 0;
-      if (isFinishedState(state)) zone.add(state, bit, priority, 0, timers.lastRow.get(timerIndex));
-      else zone.add(state, bit, priority, this.#placeMsOf(timerIndex), this.#rankOf(timerIndex));
+      const { bit } = this.#ownerOf(itemIndex);
+      const priority = state === "waiting" ? priorityOf(itemIndex) : 0;
+      if (isFinishedState(state)) zone.add(state, bit, priority, 0, items.lastRow.get(itemIndex));
+      else zone.add(state, bit, priority, this.#placeMsOf(itemIndex), this.#rankOf(itemIndex));
     }
     return zone;
   }
 
   /** Indexes a job again if it has changed, or the clock has passed its due time in either direction. */
-  #currentStateOf(timerIndex: number, nowMs: number): JobState | undefined {
-    const known = this.#stateOf(timerIndex);
+  #currentStateOf(itemIndex: number, nowMs: number): JobState | undefined {
+    const known = this.#stateOf(itemIndex);
     const isTimed = known === "waiting" || known === "scheduled" || known === "retrying";
-    if (known !== undefined && (!isTimed || this.#placeMsOf(timerIndex) <= nowMs === (known === "waiting")))
+    if (known !== undefined && (!isTimed || this.#placeMsOf(itemIndex) <= nowMs === (known === "waiting")))
       return known;
 
     const state = this.#state;
-    if (!state.timers.has(timerIndex)) return undefined;
+    if (!state.items.has(itemIndex)) return undefined;
 
-    // An occurrence that's open becomes a second job without any change to its timer.
-    const isRecurring = !state.isJob(timerIndex);
-    if (isRecurring && (state.timers.liveRuns.get(timerIndex) !== 1 || isOccurrenceOpen(state, timerIndex)))
+    // An occurrence that's open becomes a second job without any change to its item.
+    const isRecurring = !state.isJob(itemIndex);
+    if (isRecurring && (state.items.liveRuns.get(itemIndex) !== 1 || isOccurrenceOpen(state, itemIndex)))
       return undefined;
 
-    const { target, notification } = state.definitionOf(timerIndex);
+    const { target, notification } = state.definitionOf(itemIndex);
     const task = target.kind === "task" ? target.task : undefined;
     // Such a notification is only listed by its ID.
     if (!isRecurring && task === undefined && notification !== undefined) return undefined;
 
     const status = isRecurring
-      ? runStatusOf(state.runs.ofTimer(timerIndex)[0] as Run, nowMs)
-      : statusOf(state, timerIndex, nowMs);
-    this.add(timerIndex, { task, tenant: state.timers.tenantOf(timerIndex), isRecurring }, status);
-    return this.#stateOf(timerIndex);
+      ? runStatusOf(state.runs.ofItem(itemIndex)[0] as Run, nowMs)
+      : statusOf(state, itemIndex, nowMs);
+    this.add(itemIndex, { task, tenant: state.items.tenantOf(itemIndex), isRecurring }, status);
+    return this.#stateOf(itemIndex);
   }
 
   #sieveOf(selection: JobSelection, states: readonly TimerState[]): Sieve {
-    const { groups } = this.#state.timers;
+    const { groups } = this.#state.items;
     const { group } = selection;
     const isWanted = [false, ...jobStates.map((state) => states.includes(state) && selection.states.includes(state))];
 
@@ -426,29 +424,29 @@ export class JobIndex {
     return {
       otherBits,
       wants: ({ state, ownerBits }) => isWanted[stateCodes[state]] === true && (ownerBits & coveredBits) !== 0,
-      has: (timerIndex) => {
-        if (group !== undefined && groups.get(timerIndex) !== group) return false;
-        if (isWanted[this.#stateCodes.get(timerIndex)] !== true) return false;
+      has: (itemIndex) => {
+        if (group !== undefined && groups.get(itemIndex) !== group) return false;
+        if (isWanted[this.#stateCodes.get(itemIndex)] !== true) return false;
 
         // Its number may have gone to another owner since the query began.
-        const owner = this.#ownerOf(timerIndex);
+        const owner = this.#ownerOf(itemIndex);
         return known[owner.number] === owner ? isCovered[owner.number] === true : selection.covers(owner);
       },
     };
   }
 
   /** Returns a function that gives an indexed job's position. */
-  #createPositions(engine: Engine, { states }: ListOrder): (timerIndex: number) => Position {
-    const { lastRow } = this.#state.timers;
+  #createPositions(engine: Engine, { states }: ListOrder): (itemIndex: number) => Position {
+    const { lastRow } = this.#state.items;
     const priorityOf = createPriorities(engine);
 
-    return (timerIndex) => {
-      const state = this.#stateOf(timerIndex) as JobState;
-      if (isFinishedState(state)) return finishedPosition(lastRow.get(timerIndex));
-      if (states.length > 1) return mixedPosition(this.#rankOf(timerIndex), timerIndex);
+    return (itemIndex) => {
+      const state = this.#stateOf(itemIndex) as JobState;
+      if (isFinishedState(state)) return finishedPosition(lastRow.get(itemIndex));
+      if (states.length > 1) return mixedPosition(this.#rankOf(itemIndex), itemIndex);
 
-      const priority = state === "waiting" ? priorityOf(timerIndex) : 0;
-      return [priority, this.#placeMsOf(timerIndex), this.#rankOf(timerIndex), timerIndex];
+      const priority = state === "waiting" ? priorityOf(itemIndex) : 0;
+      return [priority, this.#placeMsOf(itemIndex), this.#rankOf(itemIndex), itemIndex];
     };
   }
 }
@@ -461,14 +459,14 @@ function selectBounds(zone: Zone, sieve: Sieve, { states, isReversed }: ListOrde
 }
 
 /** Returns a memoized `priorityOf`. Don't keep it for long, because definitions' numbers are reused. */
-function createPriorities({ state: { timers }, scheduler }: Engine): (timerIndex: number) => number {
+function createPriorities({ state: { items }, scheduler }: Engine): (itemIndex: number) => number {
   const byDefinition = new Map<number, number>();
-  return (timerIndex) => {
-    const definition = timers.definition.get(timerIndex);
+  return (itemIndex) => {
+    const definition = items.definition.get(itemIndex);
     const known = byDefinition.get(definition);
     if (known !== undefined) return known;
 
-    const priority = scheduler.router.priorityOf(timerIndex);
+    const priority = scheduler.router.priorityOf(itemIndex);
     byDefinition.set(definition, priority);
     return priority;
   };

@@ -1,48 +1,48 @@
 /** The order of jobs in a list. A page's cursor is the position of its last job. */
 
 import type { State } from "../../core/state/state.ts";
-import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
+import { currentRunOf, type ItemStatus, isFinishedState } from "../../core/views/item-status.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { LiveTimerJob } from "../shared/timer-jobs.ts";
 
 /** A job's place in its list. Lower sorts first. */
-export type Position = readonly [first: number, second: number, rank: number, timerIndex: number];
+export type Position = readonly [first: number, second: number, rank: number, itemIndex: number];
 
 /** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
 export function positionOf(
   { state: engineState, scheduler }: Engine,
-  timerIndex: number,
-  { state, atMs }: TimerStatus,
+  itemIndex: number,
+  { state, atMs }: ItemStatus,
   timerJob?: LiveTimerJob,
 ): Position {
-  if (isFinishedState(state)) return finishedPosition(engineState.timers.lastRow.get(timerIndex));
-  const rank = rankOf(engineState, timerIndex, timerJob);
-  const priority = state === "waiting" ? scheduler.router.priorityOf(timerIndex) : 0;
-  return [priority, placeMsOf(engineState, timerIndex, { state, atMs }, timerJob), rank, timerIndex];
+  if (isFinishedState(state)) return finishedPosition(engineState.items.lastRow.get(itemIndex));
+  const rank = rankOf(engineState, itemIndex, timerJob);
+  const priority = state === "waiting" ? scheduler.router.priorityOf(itemIndex) : 0;
+  return [priority, placeMsOf(engineState, itemIndex, { state, atMs }, timerJob), rank, itemIndex];
 }
 
 /** Returns the time that an unfinished job is sorted by. A reopened run gets its original place in line. */
 export function placeMsOf(
   engineState: State,
-  timerIndex: number,
-  { state, atMs }: TimerStatus,
+  itemIndex: number,
+  { state, atMs }: ItemStatus,
   timerJob?: LiveTimerJob,
 ): number {
   if (state !== "waiting") return atMs;
 
-  const hasRun = timerJob === undefined && engineState.timers.liveRuns.get(timerIndex) > 0;
-  const run = hasRun ? currentRunOf(engineState, timerIndex) : timerJob?.run;
+  const hasRun = timerJob === undefined && engineState.items.liveRuns.get(itemIndex) > 0;
+  const run = hasRun ? currentRunOf(engineState, itemIndex) : timerJob?.run;
   return run?.isManual && run.state !== "retrying" ? run.scheduledAtMs : atMs;
 }
 
 /** Returns an unfinished job's position in a list of several states, which it keeps for as long as it's unfinished. */
-export function mixedPosition(rank: number, timerIndex: number): Position {
-  return [Number.MIN_SAFE_INTEGER, 0, -rank, timerIndex];
+export function mixedPosition(rank: number, itemIndex: number): Position {
+  return [Number.MIN_SAFE_INTEGER, 0, -rank, itemIndex];
 }
 
 /** Returns the number of the record that requested a job. An occurrence that hasn't started has none yet. */
-export function rankOf({ timers }: State, timerIndex: number, timerJob: LiveTimerJob | undefined): number {
-  return timerJob === undefined ? timers.rank.get(timerIndex) : (timerJob.run?.id ?? Number.MAX_SAFE_INTEGER);
+export function rankOf({ items }: State, itemIndex: number, timerJob: LiveTimerJob | undefined): number {
+  return timerJob === undefined ? items.rank.get(itemIndex) : (timerJob.run?.id ?? Number.MAX_SAFE_INTEGER);
 }
 
 /**

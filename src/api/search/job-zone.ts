@@ -1,11 +1,11 @@
-/** Summarizes adjacent timers for `JobIndex`, so that a query can rule them out together. */
+/** Summarizes adjacent items for `JobIndex`, so that a query can rule them out together. */
 
 import type { JobState } from "../../contract/results/job-views.ts";
-import { isFinishedState } from "../../core/views/timer-status.ts";
+import { isFinishedState } from "../../core/views/item-status.ts";
 import { stableHash } from "../../primitives/hash.ts";
 import { finishedPosition, mixedPosition, type Position } from "./job-position.ts";
 
-/** How many timers a leaf covers. */
+/** How many items a leaf covers. */
 export const zoneSize = 512;
 /** Beyond this many ranges, the waiting jobs of any further priorities share one. */
 const maxRanges = 12;
@@ -52,18 +52,18 @@ export interface Bounds {
 }
 
 export class Zone {
-  /** It covers the timer indexes in [from, to). */
+  /** It covers the item indexes in [from, to). */
   readonly from: number;
   readonly to: number;
   /** Undefined for a leaf. */
   readonly children: readonly Zone[] | undefined;
   readonly ranges: JobRange[] = [];
-  /** The timers that are or have a job that's in none of the ranges. */
+  /** The items that are or have a job that's in none of the ranges. */
   readonly unindexed = new Set<number>();
   readonly #atMs: number;
   /** A Bloom filter, which the first search for a tag builds. */
   #tagFilter: Uint8Array | undefined;
-  /** Outside of this period, one of its jobs would be in another state, or another timer would have one. */
+  /** Outside of this period, one of its jobs would be in another state, or another item would have one. */
   #validFromMs = 0;
   #validUntilMs = Number.POSITIVE_INFINITY;
 
@@ -79,7 +79,7 @@ export class Zone {
     const zone = new Zone(from, to, atMs, children);
     for (const child of children) {
       for (const range of child.ranges) zone.#rangeFor(range.state, range.priority).include(range);
-      for (const timerIndex of child.unindexed) zone.unindexed.add(timerIndex);
+      for (const itemIndex of child.unindexed) zone.unindexed.add(itemIndex);
       zone.#validFromMs = Math.max(zone.#validFromMs, child.#validFromMs);
       zone.#validUntilMs = Math.min(zone.#validUntilMs, child.#validUntilMs);
     }
@@ -105,8 +105,8 @@ export class Zone {
     range.maxRank = Math.max(range.maxRank, rank);
   }
 
-  addUnindexed(timerIndex: number, hasJobFromMs: number): void {
-    if (hasJobFromMs <= this.#atMs) this.unindexed.add(timerIndex);
+  addUnindexed(itemIndex: number, hasJobFromMs: number): void {
+    if (hasJobFromMs <= this.#atMs) this.unindexed.add(itemIndex);
     else this.#validUntilMs = Math.min(this.#validUntilMs, hasJobFromMs);
   }
 
@@ -117,13 +117,13 @@ export class Zone {
     return undefined;
   }
 
-  /** Whether its timers may have all of `tags` among them. */
-  mayHaveTags(tags: readonly string[], tagsOf: (timerIndex: number) => readonly string[]): boolean {
+  /** Whether its items may have all of `tags` among them. */
+  mayHaveTags(tags: readonly string[], tagsOf: (itemIndex: number) => readonly string[]): boolean {
     if (tags.length === 0) return true;
 
     const filter = this.#tagFilter ?? new Uint8Array(tagFilterBits / 8);
-    for (let timerIndex = this.from; filter !== this.#tagFilter && timerIndex < this.to; timerIndex++) {
-      for (const tag of tagsOf(timerIndex))
+    for (let itemIndex = this.from; filter !== this.#tagFilter && itemIndex < this.to; itemIndex++) {
+      for (const tag of tagsOf(itemIndex))
         for (const bit of bitsOf(tag)) (filter[bit >> 3] as number) |= 1 << (bit & 7);
     }
     this.#tagFilter = filter;

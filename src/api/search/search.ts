@@ -1,8 +1,8 @@
 /**
- * Implements `search`. It scans unfinished items in the state first, then the history, both in time slices.
+ * Implements `search`. It scans unfinished work in the state first, then the history, both in time slices.
  *
  * A run that finishes between two pages may appear in both, but is never skipped. A cursor is either `w` plus an
- * unfinished item's position, or `f` plus a history row's sequence number.
+ * unfinished result's position, or `f` plus a history row's sequence number.
  */
 
 import type { InputOf } from "../../contract/operations.ts";
@@ -30,8 +30,8 @@ import { parseDuration } from "../../core/time/duration.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
+import { currentRunOf, occurrenceStatusOf, runStatusOf } from "../../core/views/item-status.ts";
 import { mergeFilters, parseKind, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
-import { currentRunOf, occurrenceStatusOf, runStatusOf } from "../../core/views/timer-status.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { liveStatusOf, viewRow, viewRun } from "../../engine/views.ts";
@@ -43,7 +43,7 @@ import { systemZones } from "../../system/zone-source.ts";
 import { PageCollector } from "../shared/page-collector.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { RemovedJobs } from "../shared/removed-jobs.ts";
-import { isAlive, type ScanOptions, scanTimers } from "../shared/scan-timers.ts";
+import { isAlive, type ScanOptions, scanItems } from "../shared/scan-items.ts";
 import { isDismissedRow } from "./dismissed-row.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";
 
@@ -70,9 +70,9 @@ export async function search(
   const timeSlice = new TimeSlice(clock);
   const items: SearchItem[] = [];
   let bytes = 0;
-  const addAndCheckFull = (item: SearchItem): boolean => {
-    bytes += roughBytes(item);
-    return items.push(item) === limit || bytes >= maxPageBytes;
+  const addAndCheckFull = (result: SearchItem): boolean => {
+    bytes += roughBytes(result);
+    return items.push(result) === limit || bytes >= maxPageBytes;
   };
   const yieldToEventLoop = async (): Promise<void> => {
     await timeSlice.next();
@@ -92,18 +92,18 @@ export async function search(
         if (timeSlice.isOver) await yieldToEventLoop();
       }
     };
-    const visit = (timerIndex: number) => {
-      const candidates = unfinished.candidatesOf(timerIndex);
+    const visit = (itemIndex: number) => {
+      const candidates = unfinished.candidatesOf(itemIndex);
       return candidates.length > 1 ? considerAll(candidates) : candidates[0] && unfinished.consider(candidates[0]);
     };
 
-    const only = timerId === undefined ? state.runs.get(run ?? 0)?.timerIndex : state.timers.indexOf(timerId);
+    const only = timerId === undefined ? state.runs.get(run ?? 0)?.itemIndex : state.items.indexOf(timerId);
     if (only !== undefined) await visit(only);
-    else if (isScan) await scanTimers(state, visit, { signal, clock, isDescending: true });
+    else if (isScan) await scanItems(state, visit, { signal, clock, isDescending: true });
 
     for (const [index, match] of unfinished.matches.page().entries()) {
-      const item = unfinished.withPayload(match);
-      const isFull = item !== undefined && addAndCheckFull(item);
+      const result = unfinished.withPayload(match);
+      const isFull = result !== undefined && addAndCheckFull(result);
       if (isFull || index === limit - 1) return { items, next: cursorAfter(match.position) };
     }
     if (end !== undefined) return { items, next: cursorAfter(end) };
@@ -147,18 +147,18 @@ export async function search(
 }
 
 /**
- * The sort key for unfinished items: creation time, timer index, and run ID (0 for a scheduled occurrence or a job).
+ * The sort key for unfinished work: creation time, item index, and run ID (0 for a scheduled occurrence or a job).
  */
-type Position = readonly [atMs: number, timerIndex: number, run: number];
+type Position = readonly [atMs: number, itemIndex: number, run: number];
 
-/** The unfinished items that a page covers: those after `after`, through `end`. */
+/** The unfinished work that a page covers: what's after `after`, through `end`. */
 interface PositionRange {
   readonly after: Position | undefined;
   readonly end: Position | undefined;
 }
 
 /**
- * Returns the position that's about `maxBacklogBytes` past `after`, or undefined if there's less than that left. Timers
+ * Returns the position that's about `maxBacklogBytes` past `after`, or undefined if there's less than that left. Items
  * aren't stored in order, so a scan can't just stop when its time is up. To avoid sorting them, this takes a sample.
  */
 async function findPageEnd(
@@ -170,23 +170,23 @@ async function findPageEnd(
   const samples = new PageCollector(maxBacklogBytes / bytesPerSample, compare);
   let bytes = 0;
 
-  const visit = (timerIndex: number): void => {
-    const position = timerPositionOf(state, timerIndex);
-    if (!isAlive(state, timerIndex) || (after !== undefined && compare(position, after) <= 0)) return;
+  const visit = (itemIndex: number): void => {
+    const position = itemPositionOf(state, itemIndex);
+    if (!isAlive(state, itemIndex) || (after !== undefined && compare(position, after) <= 0)) return;
 
-    bytes += itemOverheadBytes + state.timers.payloads.bytesOf(timerIndex);
+    bytes += itemOverheadBytes + state.items.payloads.bytesOf(itemIndex);
     if (bytes < bytesPerSample) return;
     bytes -= bytesPerSample;
     samples.add(position);
   };
-  await scanTimers(state, visit, { ...options, isCheap: true, isDescending: true });
+  await scanItems(state, visit, { ...options, isCheap: true, isDescending: true });
 
   samples.page();
   return samples.cutoff;
 }
 
-function timerPositionOf({ timers }: State, timerIndex: number): Position {
-  return [timers.createdAtMs.get(timerIndex), timerIndex, 0];
+function itemPositionOf({ items }: State, itemIndex: number): Position {
+  return [items.createdAtMs.get(itemIndex), itemIndex, 0];
 }
 
 function cursorAfter(position: Position): string {
@@ -196,8 +196,8 @@ function cursorAfter(position: Position): string {
 function parseCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
   if (cursor === undefined) return {};
   if (/^f\d{1,15}$/.test(cursor)) return { below: Number(cursor.slice(1)) };
-  const [, atMs, timerIndex, run] = /^w(\d{1,16})_(\d{1,8})_(\d{1,16})$/.exec(cursor) ?? [];
-  if (run !== undefined) return { after: [Number(atMs), Number(timerIndex), Number(run)] };
+  const [, atMs, itemIndex, run] = /^w(\d{1,16})_(\d{1,8})_(\d{1,16})$/.exec(cursor) ?? [];
+  if (run !== undefined) return { after: [Number(atMs), Number(itemIndex), Number(run)] };
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
@@ -276,7 +276,7 @@ export class Matcher {
     this.#prefilters = new Map(this.#text.map((word) => [word, createBytePrefilter([word])]));
   }
 
-  /** Whether only an item with a failed attempt can match. */
+  /** Whether only a run with a failed attempt can match. */
   get needsError(): boolean {
     return (this.filter.error ?? this.filter.fingerprint) !== undefined;
   }
@@ -373,21 +373,21 @@ export class Matcher {
   }
 }
 
-/** An unfinished run, or a timer's next occurrence. */
+/** An unfinished run, or an item's next occurrence. */
 interface Candidate {
-  readonly timerIndex: number;
+  readonly itemIndex: number;
   readonly run: Run | undefined;
 }
 
 interface Match {
   /** It has no payload yet, because most matches never make it onto the page. */
-  readonly item: SearchItem;
+  readonly result: SearchItem;
   readonly id: string;
   readonly run: Run | undefined;
   readonly position: Position;
 }
 
-/** Finds the newest matching unfinished items. */
+/** Finds the newest matching unfinished work. */
 class UnfinishedSearch {
   readonly #engine: Engine;
   readonly #matcher: Matcher;
@@ -403,59 +403,57 @@ class UnfinishedSearch {
     this.#nowMs = engine.clock.nowMs();
   }
 
-  candidatesOf(timerIndex: number): readonly Candidate[] {
-    const { timers, runs } = this.#engine.state;
-    const { group = timers.groups.get(timerIndex) } = this.#matcher.filter;
-    const hasNoError = this.#matcher.needsError && timers.liveRuns.get(timerIndex) === 0;
-    if (hasNoError || timers.groups.get(timerIndex) !== group) return [];
+  candidatesOf(itemIndex: number): readonly Candidate[] {
+    const { items, runs } = this.#engine.state;
+    const { group = items.groups.get(itemIndex) } = this.#matcher.filter;
+    const hasNoError = this.#matcher.needsError && items.liveRuns.get(itemIndex) === 0;
+    if (hasNoError || items.groups.get(itemIndex) !== group) return [];
 
-    const live = runs.ofTimer(timerIndex).map((run) => ({ timerIndex, run }));
-    const isDue = timers.nextAtMs.get(timerIndex) !== 0 && !isFinishedStatus(timers.status.get(timerIndex));
-    return isDue ? [{ timerIndex, run: undefined }, ...live.reverse()] : live.reverse();
+    const live = runs.ofItem(itemIndex).map((run) => ({ itemIndex, run }));
+    const isDue = items.nextAtMs.get(itemIndex) !== 0 && !isFinishedStatus(items.status.get(itemIndex));
+    return isDue ? [{ itemIndex, run: undefined }, ...live.reverse()] : live.reverse();
   }
 
   /** Adds the candidate if it matches. The state may have changed since `candidatesOf`. */
   consider(candidate: Candidate): void {
-    const { timerIndex, run } = candidate;
+    const { itemIndex, run } = candidate;
     const { state } = this.#engine;
-    if (run === undefined ? state.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
+    if (run === undefined ? state.items.nextAtMs.get(itemIndex) === 0 : run.state === "finished") return;
 
     // A job keeps its position when it becomes a run, unless a follow-up may take the position.
-    const usesTimerPosition =
+    const usesItemPosition =
       run === undefined ||
       (!run.isManual &&
         run.cancellation === undefined &&
         run.payload === null &&
-        isOneShot(state.definitionOf(timerIndex)));
-    const position: Position = usesTimerPosition
-      ? timerPositionOf(state, timerIndex)
-      : [run.dueAtMs, timerIndex, run.id];
+        isOneShot(state.definitionOf(itemIndex)));
+    const position: Position = usesItemPosition ? itemPositionOf(state, itemIndex) : [run.dueAtMs, itemIndex, run.id];
     const { after, end } = this.#range;
     if (after !== undefined && compare(position, after) <= 0) return;
     if (compare(position, this.matches.cutoff?.position ?? end ?? position) > 0) return;
 
-    const item = this.#itemOf(candidate);
-    if (item === undefined) return;
+    const result = this.#resultOf(candidate);
+    if (result === undefined) return;
 
-    const id = state.timers.idOf(timerIndex) ?? "";
-    this.matches.add({ item, id, run, position });
+    const id = state.items.idOf(itemIndex) ?? "";
+    this.matches.add({ result, id, run, position });
   }
 
-  /** Returns a match's complete item, or undefined if its timer has left the state during the scan. */
-  withPayload({ item, id, run }: Match): SearchItem | undefined {
-    const timerIndex = this.#engine.state.timers.indexOf(id);
-    if (timerIndex === undefined) return undefined;
+  /** Returns a match's complete result, or undefined if its item has left the state during the scan. */
+  withPayload({ result, id, run }: Match): SearchItem | undefined {
+    const itemIndex = this.#engine.state.items.indexOf(id);
+    if (itemIndex === undefined) return undefined;
 
-    const payload = decodeValue(this.#readPayload(timerIndex, run));
-    return payload === undefined ? item : { ...item, payload };
+    const payload = decodeValue(this.#readPayload(itemIndex, run));
+    return payload === undefined ? result : { ...result, payload };
   }
 
-  #readPayload(timerIndex: number, run: Run | undefined): EncodedValue | undefined {
+  #readPayload(itemIndex: number, run: Run | undefined): EncodedValue | undefined {
     const { state } = this.#engine;
-    return run === undefined ? state.timers.payloads.get(timerIndex) : payloadOfRun(state, run);
+    return run === undefined ? state.items.payloads.get(itemIndex) : payloadOfRun(state, run);
   }
 
-  #itemOf({ timerIndex, run }: Candidate): SearchItem | undefined {
+  #resultOf({ itemIndex, run }: Candidate): SearchItem | undefined {
     const { state: engineState, scheduler } = this.#engine;
     const matcher = this.#matcher;
     const {
@@ -464,10 +462,10 @@ class UnfinishedSearch {
       late: lateMs,
       ...filter
     } = matcher.filter;
-    const scheduledAtMs = run?.scheduledAtMs ?? engineState.timers.nextAtMs.get(timerIndex);
-    const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(engineState, timerIndex, scheduledAtMs));
-    const state = this.#stateOf({ timerIndex, run });
-    const task = scheduler.router.taskOf(timerIndex);
+    const scheduledAtMs = run?.scheduledAtMs ?? engineState.items.nextAtMs.get(itemIndex);
+    const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(engineState, itemIndex, scheduledAtMs));
+    const state = this.#stateOf({ itemIndex, run });
+    const task = scheduler.router.taskOf(itemIndex);
 
     const isMatch =
       state !== undefined &&
@@ -477,18 +475,18 @@ class UnfinishedSearch {
       (matcher.run === undefined || run?.id === matcher.run) &&
       (filter.task === undefined || task === filter.task) &&
       (lateMs === undefined || ((run && lateMsOf(run, run.metadata)) ?? this.#nowMs - atMs) >= lateMs) &&
-      (matcher.tenant === undefined || engineState.timers.tenantOf(timerIndex) === matcher.tenant);
+      (matcher.tenant === undefined || engineState.items.tenantOf(itemIndex) === matcher.tenant);
     if (!isMatch) return undefined;
 
-    const tags = engineState.tagsOf(timerIndex);
+    const tags = engineState.tagsOf(itemIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
     const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures?.list() ?? [] };
-    const group = engineState.timers.groups.get(timerIndex);
-    const searchable = { timerId: engineState.timers.idOf(timerIndex) ?? "", task, group, tags, detail };
-    if (!matcher.matchesText(searchable, () => this.#readPayload(timerIndex, run))) return undefined;
+    const group = engineState.items.groups.get(itemIndex);
+    const searchable = { timerId: engineState.items.idOf(itemIndex) ?? "", task, group, tags, detail };
+    if (!matcher.matchesText(searchable, () => this.#readPayload(itemIndex, run))) return undefined;
 
     const view = run && viewRun(this.#engine, run);
-    const delay = state === "running" ? undefined : scheduler.delayedBy(timerIndex);
+    const delay = state === "running" ? undefined : scheduler.delayedBy(itemIndex);
     return itemOf(searchable, {
       state,
       atMs,
@@ -500,14 +498,14 @@ class UnfinishedSearch {
   }
 
   /** A recurring timer's next occurrence is only searchable if it's waiting, or the filter lists its state. */
-  #stateOf({ timerIndex, run }: Candidate): SearchState | undefined {
+  #stateOf({ itemIndex, run }: Candidate): SearchState | undefined {
     const { state: engineState } = this.#engine;
-    const isJob = engineState.isJob(timerIndex);
-    if (isJob && run === currentRunOf(engineState, timerIndex))
-      return liveStatusOf(this.#engine, timerIndex, this.#nowMs).state as SearchState;
+    const isJob = engineState.isJob(itemIndex);
+    if (isJob && run === currentRunOf(engineState, itemIndex))
+      return liveStatusOf(this.#engine, itemIndex, this.#nowMs).state as SearchState;
     if (run !== undefined) return runStatusOf(run, this.#nowMs).state;
 
-    const { state } = occurrenceStatusOf(engineState, timerIndex, this.#nowMs);
+    const { state } = occurrenceStatusOf(engineState, itemIndex, this.#nowMs);
     return state === "waiting" || isJob || this.#matcher.listsState(state) ? state : undefined;
   }
 }
@@ -529,7 +527,7 @@ function itemOf(
   { timerId, tags, task, group }: SearchableFields,
   more: { [Name in keyof SearchItem]?: SearchItem[Name] | undefined },
 ): SearchItem {
-  const item = {
+  const result = {
     timerId: splitScopedId(timerId).name,
     tenant: tenantOf(timerId),
     tags: [...tags],
@@ -537,7 +535,7 @@ function itemOf(
     group,
     ...more,
   };
-  return omitUndefined(item) as unknown as SearchItem;
+  return omitUndefined(result) as unknown as SearchItem;
 }
 
 /** Returns an error's searchable fields. Stacks are excluded, since most of them contain the same paths. */

@@ -1,6 +1,6 @@
 /**
- * Keeps a `Zone` for every 512 timers, and one for every eight zones of the level below, up to a root that covers them all.
- * A query only descends into the zones that it can't rule out, and a change only erases the zones above its timer.
+ * Keeps a `Zone` for every 512 items, and one for every eight zones of the level below, up to a root that covers them all.
+ * A query only descends into the zones that it can't rule out, and a change only erases the zones above its item.
  *
  * A zone never changes once it's in the tree, so a query that yields keeps the root that it started with.
  */
@@ -12,23 +12,23 @@ import { comparePositions } from "./job-position.ts";
 import { type Bounds, Zone, zoneSize } from "./job-zone.ts";
 
 const fanOut = 8;
-/** The root then covers the 2^24 timers that a table can hold. Level 0 has the leaves. */
+/** The root then covers the 2^24 items that a table can hold. Level 0 has the leaves. */
 const rootLevel = 5;
 
-/** Summarizes the timers of the leaf that starts at `from`. */
+/** Summarizes the items of the leaf that starts at `from`. */
 export type CreateLeaf = (from: number, nowMs: number) => Zone;
 
 export class ZoneTree {
-  readonly #timers: State["timers"];
+  readonly #items: State["items"];
   /** By level, and then from left to right. If a zone is missing, so are the ones above it. */
   readonly #levels = Array.from({ length: rootLevel + 1 }, (): (Zone | undefined)[] => []);
 
-  constructor(timers: State["timers"]) {
-    this.#timers = timers;
+  constructor(items: State["items"]) {
+    this.#items = items;
   }
 
-  erase(timerIndex: number): void {
-    let number = Math.floor(timerIndex / zoneSize);
+  erase(itemIndex: number): void {
+    let number = Math.floor(itemIndex / zoneSize);
     for (const zones of this.#levels) {
       if (number < zones.length) {
         if (zones[number] === undefined) return;
@@ -79,7 +79,7 @@ export class ZoneTree {
 
   /** Returns the numbers of a zone's children, apart from those past the end of the table. */
   #childrenOf(level: number, number: number): number[] {
-    const total = level === 0 ? 0 : Math.ceil(this.#timers.indexCount / (zoneSize * fanOut ** (level - 1)));
+    const total = level === 0 ? 0 : Math.ceil(this.#items.indexCount / (zoneSize * fanOut ** (level - 1)));
     const children: number[] = [];
     for (let child = number * fanOut; child < Math.min(total, (number + 1) * fanOut); child++) children.push(child);
     return children;

@@ -1,9 +1,9 @@
 /**
- * Keeps dashboard polling cheap, no matter how many timers and runs there are.
+ * Keeps dashboard polling cheap, no matter how many items and runs there are.
  *
  * - Queries over the run history use an `IncrementalAggregate`, which folds in each row once. The first request reads
  *   backward from the newest row until its deadline. Later requests pick up new rows, then continue the backfill.
- * - Queries over all timers use `cachedScan`, which lets requests share a result when there are many timers.
+ * - Queries over all items use `cachedScan`, which lets requests share a result when there are many items.
  *
  * Both trade accuracy for latency: an aggregate may be incomplete, and a scan result may be stale.
  */
@@ -29,10 +29,10 @@ const minReadCost = 10_000;
 const maxCacheEntries = 32;
 const cacheIdleTimeoutMs = 300_000;
 /**
- * With fewer timers than this, a scan is cheap enough to run on every request. With more, a result stays fresh for
+ * With fewer items than this, a scan is cheap enough to run on every request. With more, a result stays fresh for
  * `scanTtlFactor` times its scan's duration, so each cache key spends about 5% of the time scanning.
  */
-const minTimersToCacheScans = 20_000;
+const minItemsToCacheScans = 20_000;
 const scanTtlFactor = 20;
 /** How far past its deadline the first request waits for a scan. */
 const scanGraceMs = 150;
@@ -72,7 +72,7 @@ function scheduleEviction(cache: WeakRef<Cache>, cacheKey: string): CancelWait {
 }
 
 /**
- * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and
+ * Runs `scan`, a pass over all items. At `minItemsToCacheScans` items or more, callers with the same tenant and
  * `key` share the scan in flight and then reuse its result until it goes stale, which takes at most `maxTtlMs`.
  * Failures are not cached.
  *
@@ -86,7 +86,7 @@ export function cachedScan<Result>(
   scan: () => Promise<Result>,
   maxTtlMs = Number.POSITIVE_INFINITY,
 ): Promise<Result> {
-  if (engine.state.timers.size < minTimersToCacheScans) return scan();
+  if (engine.state.items.size < minItemsToCacheScans) return scan();
 
   const entry = cached<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["scan", ...key], () => ({
     staleAtMs: 0,
@@ -112,7 +112,7 @@ export function cachedScan<Result>(
 }
 
 /**
- * Keeps a slow scan from blocking the dashboard's first render. At `minTimersToCacheScans` timers or more, the first
+ * Keeps a slow scan from blocking the dashboard's first render. At `minItemsToCacheScans` items or more, the first
  * request for `key` resolves to undefined if the scan overruns the deadline by `scanGraceMs`. Later requests always
  * wait, so data that is already on screen never disappears.
  */
@@ -123,7 +123,7 @@ export function withFirstRequestDeadline<Result>(
   pendingScan: Promise<Result>,
   deadline: Deadline,
 ): Promise<Result | undefined> {
-  if (engine.state.timers.size < minTimersToCacheScans) return pendingScan;
+  if (engine.state.items.size < minItemsToCacheScans) return pendingScan;
   const requests = cached(engine, tenant, ["requests", ...key], () => ({ count: 0 }));
   return requests.count++ === 0 ? deadline.race(pendingScan, scanGraceMs) : pendingScan;
 }

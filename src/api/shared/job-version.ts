@@ -9,9 +9,9 @@ import { timerIdOfJob } from "../../core/model/ids.ts";
 import { encodeWaitKey } from "../../core/model/runs/ledger.ts";
 import { finishedStateOf, isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import type { Progress } from "../../core/model/runs/restart.ts";
-import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
+import { stateOfTombstone } from "../../core/state/items/tombstones.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { currentRowOf, lastRowOf } from "../../engine/retention/evicted-timers.ts";
+import { currentRowOf, lastRowOf } from "../../engine/retention/evicted-items.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "./query-context.ts";
 import { fetchPayload } from "./stored-payload.ts";
@@ -31,7 +31,7 @@ export async function readVersion({ engine, history }: QueryContext, id: string)
   const { state } = engine;
   await fetchPayload(state, id);
 
-  const tombstone = state.timers.indexOf(id) === undefined ? state.tombstones.get(id) : undefined;
+  const tombstone = state.items.indexOf(id) === undefined ? state.tombstones.get(id) : undefined;
   const last = tombstone && (await lastRowOf(state, history, id));
   if (tombstone === undefined || last === undefined) return versionOf(engine, id);
 
@@ -57,8 +57,8 @@ function versionOf(engine: Engine, id: string): string {
 
 function seenOf(engine: Engine, id: string): Seen {
   const { state } = engine;
-  const timerIndex = state.timers.indexOf(id);
-  if (timerIndex === undefined) {
+  const itemIndex = state.items.indexOf(id);
+  if (itemIndex === undefined) {
     // A recurring timer's job can't be edited.
     const live = timerIdOfJob(id) === undefined ? undefined : findLiveJob(engine, id);
     if (live !== undefined) return { state: unfinished, lastRow: 0, ...(live.run && progressOfRun(live.run)) };
@@ -67,14 +67,14 @@ function seenOf(engine: Engine, id: string): Seen {
     return { state: tombstone ? stateOfTombstone(tombstone) : "finished", lastRow: tombstone?.lastRow ?? 0 };
   }
 
-  const { status, lastRow, payloads, groups } = state.timers;
-  const code = status.get(timerIndex);
+  const { status, lastRow, payloads, groups } = state.items;
+  const code = status.get(itemIndex);
   return {
     state: isFinishedStatus(code) ? finishedStateOf(code) : unfinished,
-    lastRow: lastRow.get(timerIndex),
-    payload: payloads.get(timerIndex),
-    group: groups.get(timerIndex),
-    ...progressOfJob(state, timerIndex),
+    lastRow: lastRow.get(itemIndex),
+    payload: payloads.get(itemIndex),
+    group: groups.get(itemIndex),
+    ...progressOfJob(state, itemIndex),
   };
 }
 

@@ -14,8 +14,8 @@ export function isWaitBlocked(engine: Engine, id: string): boolean {
   if (timerIdOfJob(id) !== undefined) return findLiveJob(engine, id) !== undefined;
   if (readCountsByEngine.get(engine)?.has(id)) return false;
 
-  const timerIndex = engine.state.timers.indexOf(id);
-  return timerIndex !== undefined && isUnfinished(engine.state, timerIndex);
+  const itemIndex = engine.state.items.indexOf(id);
+  return itemIndex !== undefined && isUnfinished(engine.state, itemIndex);
 }
 
 /** Awaits the read of a run that may answer a wait, even though its job has been requested again. */
@@ -31,7 +31,7 @@ export async function trackRead<Result>(engine: Engine, id: string, read: Promis
 }
 
 /** A job that has become a recurring timer is unfinished while a run from before then is. */
-export function isUnfinished(state: State, timerIndex: number): boolean {
-  if (state.isJob(timerIndex)) return !state.evictable.has(timerIndex);
-  return state.runs.ofTimer(timerIndex).some(({ id }) => id < state.timers.rank.get(timerIndex));
+export function isUnfinished(state: State, itemIndex: number): boolean {
+  if (state.isJob(itemIndex)) return !state.evictable.has(itemIndex);
+  return state.runs.ofItem(itemIndex).some(({ id }) => id < state.items.rank.get(itemIndex));
 }

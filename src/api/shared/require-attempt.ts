@@ -16,7 +16,7 @@ interface AttemptInput {
 export function requireAttempt(state: State, { runId, fencingToken, tenant, isWorker }: AttemptInput): Run {
   const run = state.runs.get(parseRunId(runId) ?? 0);
   const isCurrent = run?.state === "running" && run.token === fencingToken && (!isWorker || isOnWorker(state, run));
-  if (isCurrent && isInScope(state.timers.tenantOf(run.timerIndex), decodeTenantScope(tenant))) return run;
+  if (isCurrent && isInScope(state.items.tenantOf(run.itemIndex), decodeTenantScope(tenant))) return run;
 
   throw new KronError("KRON_RUN_NOT_FOUND", `Run ${quote(runId)} has no running attempt with that fencing token`, {
     hint: "Make the call before the job's handler returns",

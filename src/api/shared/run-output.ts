@@ -50,7 +50,7 @@ async function queryAllNodes<Response>(context: OutputContext, query: OutputQuer
   return [...(responses?.values() ?? [queryOwnOutput(context, query)])] as Response[];
 }
 
-/** Returns the IDs of a timer's runs that have output, newest first. */
+/** Returns the IDs of an item's runs that have output, newest first. */
 export async function listOutput(runtime: ServedRuntime, { timerId }: InputOf<"output.list">): Promise<string[]> {
   const stored = await queryAllNodes<string[]>(runtime, { kind: "list", timerId });
   const runIds: string[] = [];

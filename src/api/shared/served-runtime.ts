@@ -71,7 +71,7 @@ export interface ServedRuntime {
 export function engineStats(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {
   const { state, dispatcher, scheduler, logWriter, clock, concurrency } = engine;
   return {
-    timers: state.definitions.publicTimerCount,
+    timers: state.definitions.timerCount,
     running: engine.runningCount,
     concurrency,
     waiting: scheduler.waitingCount,

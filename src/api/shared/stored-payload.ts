@@ -4,11 +4,11 @@ import type { State } from "../../core/state/state.ts";
 
 /** Lets a call wait for a payload of up to `maxBytes` without blocking the engine. See `PayloadFiles.fetch`. */
 export function fetchPayload(
-  { timers }: State,
+  { items }: State,
   id: string,
   maxBytes = Number.POSITIVE_INFINITY,
 ): Promise<void> | undefined {
-  const { large } = timers.payloads;
-  const timerIndex = large.filedCount === 0 ? undefined : timers.indexOf(id);
-  return timerIndex === undefined || large.bytesOf(timerIndex) > maxBytes ? undefined : large.fetch(timerIndex);
+  const { large } = items.payloads;
+  const itemIndex = large.filedCount === 0 ? undefined : items.indexOf(id);
+  return itemIndex === undefined || large.bytesOf(itemIndex) > maxBytes ? undefined : large.fetch(itemIndex);
 }

@@ -40,7 +40,7 @@ export class RunCounters {
   add(atMs: number, record: LogRecord, outcome: Outcome): void {
     const { totals } = this;
     if (outcome.kind === "run") this.#countEnd(record, outcome);
-    else if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) this.#countEnd(record, run);
+    else if (outcome.kind === "item") for (const run of outcome.cancelledRuns ?? []) this.#countEnd(record, run);
 
     switch (record[0]) {
       case Kind.RUN_DUE:
@@ -68,10 +68,10 @@ export class RunCounters {
         this.#listeners.onFinish?.(durationUsOf(record), outcome, failures[record[0]]);
         break;
       case Kind.RUN_MISSED:
-        if (outcome.kind === "timer") totals.missed += countOf(record);
+        if (outcome.kind === "item") totals.missed += countOf(record);
         break;
       case Kind.RUN_SKIPPED_OVERLAP:
-        if (outcome.kind === "timer") totals.skipped += countOf(record);
+        if (outcome.kind === "item") totals.skipped += countOf(record);
         break;
       case Kind.CLOCK_STEPPED: {
         const { deltaMs } = fieldsOf(record);
@@ -92,7 +92,7 @@ export class RunCounters {
   #countStart(run: Run, atMs: number): void {
     this.totals.started += 1;
     if (run.isManual) return;
-    this.#listeners.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.timerIndex, run.scheduledAtMs), run);
+    this.#listeners.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.itemIndex, run.scheduledAtMs), run);
   }
 }
 

@@ -9,7 +9,7 @@ import { outcomeFrom, type Run } from "../../core/model/runs/run.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
-import { scanTimers } from "../shared/scan-timers.ts";
+import { scanItems } from "../shared/scan-items.ts";
 import type { ServedRuntime } from "../shared/served-runtime.ts";
 import { Buckets, type Histogram } from "./buckets.ts";
 import { RunCounters } from "./run-counters.ts";
@@ -84,7 +84,7 @@ export function serverStatus(runtime: ServedRuntime): ApiStatus {
     leaderHttp: leader?.http ?? null,
     cluster,
     startedAtMs: runtime.startedAtMs,
-    timers: state.definitions.publicTimerCount,
+    timers: state.definitions.timerCount,
     workers: state.workers.aliveCount,
     appliedIndex: state.appliedIndex,
     appliedTerm: state.appliedTerm,
@@ -177,7 +177,7 @@ export class Stats {
     });
 
     return {
-      timers: state.definitions.publicTimerCount,
+      timers: state.definitions.timerCount,
       runningHere: state.runningCount - state.workers.runningCount,
       runningWithWorkers: state.workers.runningCount,
       waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
@@ -202,8 +202,7 @@ export class Stats {
     if (phase === "stopped" || phase === "failed") this.#stop();
     if (outcome.kind === "rejected" || phase === "stopped" || phase === "failed") return;
 
-    const isAboutJob =
-      outcome.kind === "accepted" ? outcome.wasPublicTimer === false : !state.isPublicTimer(outcome.timerIndex);
+    const isAboutJob = outcome.kind === "accepted" ? outcome.wasTimer === false : !state.isTimer(outcome.itemIndex);
     const counts = isAboutJob ? this.#jobRecords : this.#records;
     counts[record[0]] = (counts[record[0]] ?? 0) + 1;
 
@@ -222,10 +221,10 @@ export class Stats {
     counters[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
   }
 
-  #countersOf({ timerIndex }: Run): TaskCounters | undefined {
+  #countersOf({ itemIndex }: Run): TaskCounters | undefined {
     const { scheduler, state } = this.#runtime.engine;
-    const task = scheduler.router.taskOf(timerIndex);
-    return task === undefined ? undefined : this.#tasks.track(task, state.timers.tenantOf(timerIndex));
+    const task = scheduler.router.taskOf(itemIndex);
+    return task === undefined ? undefined : this.#tasks.track(task, state.items.tenantOf(itemIndex));
   }
 }
 
@@ -236,19 +235,19 @@ export async function tenantStats(
   workers: readonly WorkerInfo[],
 ): Promise<TenantStats> {
   const { state: engineState, clock } = runtime.engine;
-  const { timers } = engineState;
+  const { items } = engineState;
   const nowMs = clock.nowMs();
   const counts = { timers: 0, running: 0, waiting: 0 };
 
-  await scanTimers(runtime.engine.state, (timerIndex) => {
-    if (timers.tenantOf(timerIndex) !== tenant) return;
+  await scanItems(runtime.engine.state, (itemIndex) => {
+    if (items.tenantOf(itemIndex) !== tenant) return;
 
-    const nextAtMs = timers.nextAtMs.get(timerIndex);
-    const isActive = timers.status.get(timerIndex) === Status.ACTIVE && !engineState.dependencies.isBlocked(timerIndex);
+    const nextAtMs = items.nextAtMs.get(itemIndex);
+    const isActive = items.status.get(itemIndex) === Status.ACTIVE && !engineState.dependencies.isBlocked(itemIndex);
     const isDue = isActive && nextAtMs !== 0 && nextAtMs <= nowMs;
-    if (engineState.isPublicTimer(timerIndex)) counts.timers += 1;
-    counts.running += timers.runningRuns.get(timerIndex);
-    counts.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
+    if (engineState.isTimer(itemIndex)) counts.timers += 1;
+    counts.running += items.runningRuns.get(itemIndex);
+    counts.waiting += items.waitingRuns.get(itemIndex) + (isDue && items.liveRuns.get(itemIndex) === 0 ? 1 : 0);
   });
 
   return {

@@ -2,14 +2,14 @@
  * Implements the `stats` stream, which sends a sample once a second. Nothing is counted while there are no clients, and
  * all clients share the same counters.
  *
- * Counts by state come from a scan of the timers, limited to `maxFirstScanMs` per second for the first scan and less
- * afterward. With many timers a scan takes several seconds, and `isComplete` is false until the first one completes.
+ * Counts by state come from a scan of the items, limited to `maxFirstScanMs` per second for the first scan and less
+ * afterward. With many items a scan takes several seconds, and `isComplete` is false until the first one completes.
  */
 
 import type { DirectorySizes, Lateness, RuntimeStats } from "../../contract/results/results.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
-import { timerStateOf } from "../../engine/views.ts";
+import { itemStateOf } from "../../engine/views.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
 import type { CancelWait } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
@@ -23,8 +23,8 @@ const intervalMs = 1_000;
 const maxFirstScanMs = 10;
 const maxScanMs = 4;
 const diskIntervalMs = 5_000;
-/** How many timers to count between clock reads. */
-const timersPerCheck = 256;
+/** How many items to count between clock reads. */
+const itemsPerCheck = 256;
 
 const publishers = new WeakMap<ServedRuntime, StatsPublisher>();
 
@@ -61,7 +61,7 @@ class StatsPublisher {
   #cancelWait: CancelWait | undefined;
   #states = emptyStates();
   #isComplete = false;
-  #scan = { timerIndex: 0, states: emptyStates() };
+  #scan = { itemIndex: 0, states: emptyStates() };
   #isScanning = false;
   #sizes: DirectorySizes = { segments: 0, journalBytes: 0, snapshotBytes: 0 };
   #freeBytes: number | null = null;
@@ -156,7 +156,7 @@ class StatsPublisher {
     this.#freeBytes = diskSpace(dataDir)?.freeBytes ?? null;
   }
 
-  /** Continues the timer scan for this second's time budget. */
+  /** Continues the item scan for this second's time budget. */
   async #count(): Promise<void> {
     if (this.#isScanning) return;
     this.#isScanning = true;
@@ -168,7 +168,7 @@ class StatsPublisher {
     const budgetMs = this.#isComplete ? maxScanMs : maxFirstScanMs;
 
     while (this.#streams.size > 0 && spentMs < budgetMs) {
-      if (!this.#countUpTo(Math.min(engine.state.timers.indexCount, this.#scan.timerIndex + timersPerCheck))) break;
+      if (!this.#countUpTo(Math.min(engine.state.items.indexCount, this.#scan.itemIndex + itemsPerCheck))) break;
       if (!timeSlice.isOver) continue;
       spentMs += realClock.monotonicMs() - fromMs;
       await timeSlice.next();
@@ -181,18 +181,18 @@ class StatsPublisher {
   /** Returns false once the scan is complete. */
   #countUpTo(to: number): boolean {
     const { state: engineState } = this.#runtime.engine;
-    const { timers } = engineState;
+    const { items } = engineState;
     const { states } = this.#scan;
-    for (; this.#scan.timerIndex < to; this.#scan.timerIndex++) {
-      const { timerIndex } = this.#scan;
-      if (timers.has(timerIndex)) states[timerStateOf(this.#runtime.engine, timerIndex)] += 1;
+    for (; this.#scan.itemIndex < to; this.#scan.itemIndex++) {
+      const { itemIndex } = this.#scan;
+      if (items.has(itemIndex)) states[itemStateOf(this.#runtime.engine, itemIndex)] += 1;
     }
-    if (to < timers.indexCount) return true;
+    if (to < items.indexCount) return true;
 
     for (const state of finishedStates) states[state] += engineState.tombstones.counts[state];
     this.#states = states;
     this.#isComplete = true;
-    this.#scan = { timerIndex: 0, states: emptyStates() };
+    this.#scan = { itemIndex: 0, states: emptyStates() };
     return false;
   }
 }

@@ -4,17 +4,17 @@ import type { InputOf } from "../../contract/operations.ts";
 import type { TimerDetails } from "../../contract/results/timer-details.ts";
 import { roughBytes } from "../../contract/rough-bytes.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
-import { pauseHistoryOf } from "../../core/state/timers/pause-history.ts";
+import { pauseHistoryOf } from "../../core/state/items/pause-history.ts";
 import type { RunView, TimerRow } from "../../core/views/views.ts";
-import { findTimer, isEnqueuedJob, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-timer.ts";
+import { findItem, isEnqueuedJob, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-item.ts";
 import {
   createEvictedViewer,
-  type EvictedTimer,
-  evictedTimerOf,
-  readEvictedTimer,
-} from "../../engine/retention/evicted-timers.ts";
+  type EvictedItem,
+  evictedItemOf,
+  readEvictedItem,
+} from "../../engine/retention/evicted-items.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
-import { timerStateOf, viewRun } from "../../engine/views.ts";
+import { itemStateOf, viewRun } from "../../engine/views.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import type { JobMatcher } from "../search/job-filter.ts";
 import type { Chunk } from "../shared/handler-table.ts";
@@ -37,20 +37,20 @@ async function readTimer(
   { engine, history }: QueryContext,
   { id, orNull, maxPayloadSize }: InputOf<"timer.get">,
 ): Promise<TimerDetails | null> {
-  const evicted = isEvicted(engine.state, id) ? await readEvictedTimer(engine.state, history, id) : undefined;
+  const evicted = isEvicted(engine.state, id) ? await readEvictedItem(engine.state, history, id) : undefined;
   if (evicted !== undefined) return createEvictedViewer(maxPayloadSize)(evicted);
 
-  const timerIndex = orNull === true ? engine.state.timers.indexOf(id) : findTimer(engine.state, id);
-  if (timerIndex === undefined) return null;
+  const itemIndex = orNull === true ? engine.state.items.indexOf(id) : findItem(engine.state, id);
+  if (itemIndex === undefined) return null;
 
-  const row = createTimerViewer(engine.state, maxPayloadSize)(timerIndex, timerStateOf(engine, timerIndex));
-  const isIdleInPause = engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined;
-  const reason = isIdleInPause ? undefined : engine.scheduler.delayedBy(timerIndex);
+  const row = createTimerViewer(engine.state, maxPayloadSize)(itemIndex, itemStateOf(engine, itemIndex));
+  const isIdleInPause = engine.scheduler.isInPause(itemIndex) && row.timer.delayedBy === undefined;
+  const reason = isIdleInPause ? undefined : engine.scheduler.delayedBy(itemIndex);
 
-  const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofTimer(timerIndex);
+  const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofItem(itemIndex);
   const running = runs.find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
-  const pauses = pauseHistoryOf(engine.state.timers, timerIndex);
+  const pauses = pauseHistoryOf(engine.state.items, itemIndex);
 
   return {
     ...row,
@@ -70,13 +70,13 @@ async function readTimer(
 export async function* listTimers(context: QueryContext, input: InputOf<"timer.list">): AsyncIterable<Chunk<TimerRow>> {
   const { engine, history } = context;
   const { state: engineState, clock } = engine;
-  const { timers } = engineState;
+  const { items } = engineState;
   const { cursor = "" } = input;
   const matcher = await matchTimers(context, input);
 
   const ids: string[] = [];
-  await matcher.scan((timerIndex) => {
-    const id = timers.ids.read(timerIndex);
+  await matcher.scan((itemIndex) => {
+    const id = items.ids.read(itemIndex);
     if (id > cursor) ids.push(id);
   });
 
@@ -99,12 +99,12 @@ export async function* listTimers(context: QueryContext, input: InputOf<"timer.l
     if (id === undefined || id === last) continue;
     last = id;
 
-    const timerIndex = timers.indexOf(id);
+    const itemIndex = items.indexOf(id);
     const evictedTimer =
-      timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(engineState, history, id))) : undefined;
+      itemIndex === undefined ? (evicted.get(id) ?? (await readEvictedItem(engineState, history, id))) : undefined;
     const row =
-      timerIndex !== undefined && matcher.match(timerIndex, clock.nowMs()) !== undefined
-        ? view(timerIndex, timerStateOf(engine, timerIndex))
+      itemIndex !== undefined && matcher.match(itemIndex, clock.nowMs()) !== undefined
+        ? view(itemIndex, itemStateOf(engine, itemIndex))
         : evictedTimer && viewEvicted(evictedTimer);
     if (row === undefined || !matcher.states.includes(row.timer.state)) continue;
 
@@ -143,10 +143,10 @@ async function* findEvicted(
   matcher: JobMatcher,
   { state, queue, prefix, cursor = "" }: InputOf<"timer.list">,
   ids: string[],
-): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedTimer>> {
+): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedItem>> {
   const isFiltered = matcher.hasTerms || (matcher.ids ?? state ?? queue ?? prefix) !== undefined;
 
-  const evictedById = new Map<string, EvictedTimer>();
+  const evictedById = new Map<string, EvictedItem>();
   let bytes = 0;
   for await (const { jobs } of matcher.readEvicted(isFiltered ? finishedStates : ["dead"])) {
     for (const { row, tombstone } of jobs) {
@@ -154,7 +154,7 @@ async function* findEvicted(
       ids.push(row.timerId);
 
       const evicted =
-        bytes < maxEvictedBytes && tombstone?.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
+        bytes < maxEvictedBytes && tombstone?.rowCount === 1 ? evictedItemOf(tombstone, [row]) : undefined;
       if (evicted === undefined) continue;
       evictedById.set(row.timerId, evicted);
       bytes += evictedOverheadBytes + (row.payload?.length ?? 0);
@@ -198,6 +198,6 @@ function* sortIncrementally(ids: string[]): Generator<string | undefined> {
 /** Implements `run.list`. Throws `KRON_TIMER_NOT_FOUND`. */
 export function listRuns({ engine }: QueryContext, { timerId, limit }: InputOf<"run.list">): RunView[] {
   const { state } = engine;
-  const runs = isEvicted(state, timerId) ? [] : state.runs.ofTimer(findTimer(state, timerId));
+  const runs = isEvicted(state, timerId) ? [] : state.runs.ofItem(findItem(state, timerId));
   return runs.slice(0, limit).map((run) => viewRun(engine, run));
 }

@@ -8,7 +8,7 @@ import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { planDismiss } from "../../core/plan/change-plans.ts";
 import { jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
-import { findTimer, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-timer.ts";
+import { findItem, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-item.ts";
 import {
   parseImportedDependsOn,
   parseRegistration,
@@ -16,7 +16,7 @@ import {
   type Registration,
 } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { lastRowOf } from "../../engine/retention/evicted-timers.ts";
+import { lastRowOf } from "../../engine/retention/evicted-items.ts";
 import { nextDueMs } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -61,7 +61,7 @@ async function listNextRuns(
 ): Promise<number[]> {
   const { state } = engine;
   rejectEnqueuedJob(state, id, isEvicted(state, id) ? await lastRowOf(state, history, id) : undefined);
-  return isEvicted(state, id) ? [] : nextRunsInSlices(engine, findTimer(state, id), count);
+  return isEvicted(state, id) ? [] : nextRunsInSlices(engine, findItem(state, id), count);
 }
 
 const maxNextRuns = 10_000;
@@ -70,15 +70,15 @@ const maxNextRuns = 10_000;
  * Returns a timer's next `count` (0 to 10,000) due times, including jitter. Yields to the event loop, because a cron
  * expression that rarely matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
  */
-async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10): Promise<number[]> {
+async function nextRunsInSlices(engine: Engine, itemIndex: number, count = 10): Promise<number[]> {
   const { state, recurrences } = engine;
-  const wanted = Math.min(parseInteger(count, "count", 0, maxNextRuns), state.runsLeftOf(timerIndex));
-  const id = state.timers.idOf(timerIndex) ?? "";
-  const recurrence = recurrences.of(state, timerIndex);
+  const wanted = Math.min(parseInteger(count, "count", 0, maxNextRuns), state.runsLeftOf(itemIndex));
+  const id = state.items.idOf(itemIndex) ?? "";
+  const recurrence = recurrences.of(state, itemIndex);
 
   const timeSlice = new TimeSlice(systemClock());
   const runs: number[] = [];
-  let atMs = nextDueMs(state, timerIndex);
+  let atMs = nextDueMs(state, itemIndex);
   while (atMs !== undefined && runs.length < wanted) {
     runs.push(atMs + jitterMs(recurrence.definition, id, atMs));
     atMs = nextOccurrence(recurrence, atMs);
@@ -112,8 +112,8 @@ function scheduleTimer(
   checkMayDefine(registration.definition, input.targets);
   const dependsOn = imported?.dependsOn && parseImportedDependsOn(imported.dependsOn, registration.definition);
 
-  const build = (timerIndex: number | undefined): Registration => {
-    if (ifAbsent === true && timerIndex !== undefined && !engine.state.isIdFree(timerIndex)) {
+  const build = (itemIndex: number | undefined): Registration => {
+    if (ifAbsent === true && itemIndex !== undefined && !engine.state.isIdFree(itemIndex)) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
     }
     return {

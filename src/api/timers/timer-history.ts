@@ -4,9 +4,9 @@ import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";
-import { findTimer, type rejectEnqueuedJob } from "../../engine/commands/find-timer.ts";
+import { findItem, type rejectEnqueuedJob } from "../../engine/commands/find-item.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { lastRowOf } from "../../engine/retention/evicted-timers.ts";
+import { lastRowOf } from "../../engine/retention/evicted-items.ts";
 import type { Chunk, OnGaps } from "../shared/handler-table.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { RemovedJobs, viewRetainedRow } from "../shared/removed-jobs.ts";
@@ -35,16 +35,16 @@ export async function* listHistory(
   const { sinceMs, beforeMs, below, includes } = parseHistoryRange(engine, input);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
 
-  const { timers } = engine.state;
+  const { items } = engine.state;
   // The history may still have rows for a timer that has been evicted from the state.
-  const last = timers.indexOf(timerId) === undefined ? await lastRowOf(engine.state, history, timerId) : undefined;
+  const last = items.indexOf(timerId) === undefined ? await lastRowOf(engine.state, history, timerId) : undefined;
   checkId(engine.state, timerId, last);
-  const timerIndex = last === undefined ? findTimer(engine.state, timerId) : undefined;
-  const definition = timerIndex === undefined ? last?.definition : engine.state.definitionOf(timerIndex);
-  const createdAtMs = timerIndex === undefined ? (last?.createdAtMs ?? 0) : timers.createdAtMs.get(timerIndex);
+  const itemIndex = last === undefined ? findItem(engine.state, timerId) : undefined;
+  const definition = itemIndex === undefined ? last?.definition : engine.state.definitionOf(itemIndex);
+  const createdAtMs = itemIndex === undefined ? (last?.createdAtMs ?? 0) : items.createdAtMs.get(itemIndex);
 
   // If we find as many rows as the timer has ever had, nothing is missing, whatever else was pruned.
-  let unseenRows = timerIndex === undefined ? Number.POSITIVE_INFINITY : timers.historyCount.get(timerIndex);
+  let unseenRows = itemIndex === undefined ? Number.POSITIVE_INFINITY : items.historyCount.get(itemIndex);
   let visibleRows = definition?.history?.count ?? history.retention.count;
   // The retention count applies from the newest row, even on later pages.
   const filter = Number.isFinite(visibleRows) ? { timerId } : { timerId, sinceMs, beforeMs, below };

@@ -1,6 +1,6 @@
 /** The operations on timers. */
 
-import type { ImportedState } from "../../core/model/timers/imported-state.ts";
+import type { ImportedState } from "../../core/model/items/imported-state.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../results/change-results.ts";

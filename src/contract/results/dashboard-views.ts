@@ -6,8 +6,8 @@
  * aren't estimates.
  */
 
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import type { RunOutcome } from "../../core/model/runs/outcome.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
@@ -172,7 +172,7 @@ export interface Overview extends AggregatedResponse {
 /** A sample cron or calendar timer. The overview has one per distinct definition, up to 50. */
 export interface ZonedTimer {
   readonly id: string;
-  readonly schedule: TimerDefinition["schedule"];
+  readonly schedule: ItemDefinition["schedule"];
   readonly endsMs?: number | undefined;
 }
 
@@ -226,7 +226,7 @@ export interface TimelineRow extends GroupKey {
   /** The earliest due time, even if it's beyond the window. */
   readonly nextAtMs?: number | undefined;
   /** Set for a single timer. */
-  readonly schedule?: TimerDefinition["schedule"] | undefined;
+  readonly schedule?: ItemDefinition["schedule"] | undefined;
   readonly typicalMs?: number | undefined;
   readonly pausedCount: number;
   /** Timers and jobs that are due but haven't started. Each counts once, however many of its runs are waiting. */
@@ -282,7 +282,7 @@ export interface TableTimer
   > {
   /** Starts a page at this row. */
   readonly cursor: string;
-  readonly schedule: TimerDefinition["schedule"];
+  readonly schedule: ItemDefinition["schedule"];
   /** The instant that the schedule is anchored to. */
   readonly anchorMs: number;
   readonly isDead: boolean;
@@ -302,7 +302,7 @@ export interface TableGroup extends GroupKey {
   readonly counts: TableCounts;
   readonly nextAtMs?: number | undefined;
   /** Set if every timer in the group has the same schedule. */
-  readonly schedule?: TimerDefinition["schedule"] | undefined;
+  readonly schedule?: ItemDefinition["schedule"] | undefined;
 }
 
 /** Totals for `timer.table`. */

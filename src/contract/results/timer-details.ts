@@ -1,4 +1,4 @@
-import type { PauseChange } from "../../core/model/timers/pause-change.ts";
+import type { PauseChange } from "../../core/model/items/pause-change.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 
 /** The `timer.get` response. */

@@ -1,6 +1,6 @@
 /** Says when things happened to a timer, for the dashboard, the terminal UI, and the CLI. */
 
-import type { PauseChange } from "../../core/model/timers/pause-change.ts";
+import type { PauseChange } from "../../core/model/items/pause-change.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { HistoryEntry, SearchItem } from "../../core/views/views.ts";

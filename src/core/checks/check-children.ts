@@ -10,20 +10,20 @@ import type { State } from "../state/state.ts";
 import { maxDurationMs } from "../time/duration.ts";
 
 export function checkChildren(state: State, problems: string[]): void {
-  const { timers, runs } = state;
+  const { items, runs } = state;
   for (const run of runs.values()) {
     const children = run.metadata?.children;
     if (children !== undefined) checkParent(state, run, children, problems);
     else if (hasMissedWakeUp(state, run)) problems.push(`run ${run.id} is waiting for children that have all finished`);
   }
 
-  for (let timerIndex = 0; timers.children.size > 0 && timerIndex < timers.indexCount; timerIndex++) {
-    if (timers.children.has(timerIndex)) checkChild(state, timerIndex, problems);
+  for (let itemIndex = 0; items.children.size > 0 && itemIndex < items.indexCount; itemIndex++) {
+    if (items.children.has(itemIndex)) checkChild(state, itemIndex, problems);
   }
 
-  for (const timerIndex of timers.children.abandoned.keys()) {
-    if (!timers.children.has(timerIndex) || isFinishedStatus(timers.status.get(timerIndex)))
-      problems.push(`timer index ${timerIndex} is marked abandoned, but isn't an unfinished child`);
+  for (const itemIndex of items.children.abandoned.keys()) {
+    if (!items.children.has(itemIndex) || isFinishedStatus(items.status.get(itemIndex)))
+      problems.push(`timer index ${itemIndex} is marked abandoned, but isn't an unfinished child`);
   }
 }
 
@@ -55,24 +55,24 @@ function checkParent(state: State, run: Run, children: LiveChildren, problems: s
 
 /** A success is final, and only a finished child may be gone. */
 function isCurrentOutcome(state: State, id: string, outcome: number): boolean {
-  const timerIndex = childIndexOf(state, id);
-  if (timerIndex === undefined) return !isUnfinished(outcome);
-  if (isCompleted(outcome)) return state.timers.lastRow.get(timerIndex) !== 0;
+  const itemIndex = childIndexOf(state, id);
+  if (itemIndex === undefined) return !isUnfinished(outcome);
+  if (isCompleted(outcome)) return state.items.lastRow.get(itemIndex) !== 0;
 
-  const status = state.timers.status.get(timerIndex);
+  const status = state.items.status.get(itemIndex);
   if (!isFinishedStatus(status)) return isUnfinished(outcome);
-  return outcome === packOutcome(status, state.timers.lastRow.get(timerIndex));
+  return outcome === packOutcome(status, state.items.lastRow.get(itemIndex));
 }
 
-function checkChild(state: State, timerIndex: number, problems: string[]): void {
-  const { timers } = state;
-  if (timers.idOf(timerIndex) === undefined) {
-    problems.push(`unused timer index ${timerIndex} has a leftover parent`);
+function checkChild(state: State, itemIndex: number, problems: string[]): void {
+  const { items } = state;
+  if (items.idOf(itemIndex) === undefined) {
+    problems.push(`unused timer index ${itemIndex} has a leftover parent`);
     return;
   }
 
   // A child that has finished before may have been retried without its parent.
-  const hasFinished = isFinishedStatus(timers.status.get(timerIndex)) || timers.lastRow.get(timerIndex) !== 0;
-  if (hasFinished || timers.children.abandoned.has(timerIndex) || parentRunOf(state, timerIndex) !== undefined) return;
-  problems.push(`job "${timers.idOf(timerIndex)}" is a child that no run is waiting for, but isn't marked abandoned`);
+  const hasFinished = isFinishedStatus(items.status.get(itemIndex)) || items.lastRow.get(itemIndex) !== 0;
+  if (hasFinished || items.children.abandoned.has(itemIndex) || parentRunOf(state, itemIndex) !== undefined) return;
+  problems.push(`job "${items.idOf(itemIndex)}" is a child that no run is waiting for, but isn't marked abandoned`);
 }

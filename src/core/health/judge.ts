@@ -7,7 +7,7 @@
  * is judged too.
  */
 
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
+import type { ItemDefinition } from "../model/items/item-definition.ts";
 import type { Slot } from "./tally.ts";
 import { thresholds } from "./thresholds.ts";
 
@@ -42,7 +42,7 @@ interface Cohort extends Sample {
  * `isRunning` says whether the job, or one that it may be waiting behind, is in an attempt that `timeout` covers.
  */
 export function allowanceMsOf(
-  { expectMs, timeoutMs }: Pick<TimerDefinition, "expectMs" | "timeoutMs">,
+  { expectMs, timeoutMs }: Pick<ItemDefinition, "expectMs" | "timeoutMs">,
   { usualMs, isUnderWay }: { readonly usualMs: number | undefined; readonly isUnderWay: boolean },
   isRunning: boolean,
 ): number {

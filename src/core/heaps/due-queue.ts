@@ -1,5 +1,5 @@
 /**
- * Finds which of many timers is due next. This is an indexed 4-ary min-heap over typed arrays: 20 bytes per item, no
+ * Finds which of many items is due next. This is an indexed 4-ary min-heap over typed arrays: 20 bytes per item, no
  * allocation per operation, and no objects for the garbage collector to visit.
  *
  * Items are small integers (indexes into the caller's tables), so memory grows with the largest item ever set, not with

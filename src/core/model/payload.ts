@@ -48,7 +48,7 @@ export function decodePayloadText(text: string): unknown {
 }
 
 /**
- * Marks a run that has no payload, even though its timer has since been given one. No value is encoded as zero bytes.
+ * Marks a run that has no payload, even though its item has since been given one. No value is encoded as zero bytes.
  */
 export const noPayload = new Uint8Array(0) as EncodedValue;
 

@@ -8,6 +8,7 @@ import { formatInstant } from "../time/instant.ts";
 import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
 import { redactErrorText, redactText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
+import type { ItemDefinition } from "./items/item-definition.ts";
 import { dashboardRoute, retryCommands } from "./next-steps.ts";
 import type {
   Notification,
@@ -21,11 +22,10 @@ import { encodePayload } from "./payload.ts";
 import { missReasons } from "./record.ts";
 import { summarizeMessage } from "./runs/error-fingerprint.ts";
 import type { Run } from "./runs/run.ts";
-import type { TimerDefinition } from "./timers/timer-definition.ts";
 
 /** Returns what to pass to an attempt, given its `payloadOfRun`. */
 export function payloadToSend(
-  { definition, run }: { readonly definition: TimerDefinition; readonly run: Run },
+  { definition, run }: { readonly definition: ItemDefinition; readonly run: Run },
   payload: EncodedValue | undefined,
   context: NotificationContext,
 ): EncodedValue | undefined {
@@ -68,7 +68,7 @@ function toSubject(
   if (event !== "recovered" || task === undefined) return { kind: isTask ? "job" : "timer", id, ...details };
   if (isTask) return { kind: "task", id: task, ...details };
 
-  // A late or slow job recovers on its own, and is then stored just like a timer.
+  // A late or slow job recovers on its own, and is then stored just like an item.
   return { kind: hasTimer?.(id, tenant) === false ? "job" : "timer", id, ...details };
 }
 

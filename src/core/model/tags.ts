@@ -1,14 +1,14 @@
 /**
  * Tags are labels for finding timers, jobs, and their runs.
  *
- * A tag such as `customer:4711` is specific to one timer, so a timer's tags are stored alongside its payload. A task's
+ * A tag such as `customer:4711` is specific to one item, so an item's tags are stored alongside its payload. A task's
  * tags go in the definition that its jobs share.
  */
 
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { optionError } from "../options/option-parser.ts";
 
-/** The most tags per timer or task. */
+/** The most tags per item or task. */
 export const maxTags = 20;
 
 /** The length limit for a tag. */

@@ -1,7 +1,7 @@
 /** Options that formats 3 and 4 accepted, and that may still be in a definition, an export, or an outbox row. */
 
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
-import { minHistoryAgeMs } from "../model/timers/definition.ts";
+import { minHistoryAgeMs } from "../model/items/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 
 /** What `isolate: "thread-per-run"` means. */

@@ -2,11 +2,11 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
+import { defaultMisfire, type TargetSpec } from "../model/items/definition.ts";
+import { encodeDefinition } from "../model/items/definition-codec.ts";
+import type { RetryPolicy } from "../model/items/retry.ts";
 import { defaultNotifyEvents, maxRuleIntervalMs, type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
-import { defaultMisfire, type TargetSpec } from "../model/timers/definition.ts";
-import { encodeDefinition } from "../model/timers/definition-codec.ts";
-import type { RetryPolicy } from "../model/timers/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { optionError, parseChoice, validateOptions } from "./option-parser.ts";
 import { parseHeaders, parseTarget, parseTaskName, parseUrl, parseWebhookUrl } from "./target-options.ts";

@@ -15,7 +15,7 @@ import {
   isEnvReference,
   isolations,
   type TargetSpec,
-} from "../model/timers/definition.ts";
+} from "../model/items/definition.ts";
 import { copyValue, encodeValue } from "../values/encoded-value.ts";
 import { toJsonValue } from "../values/json.ts";
 import {

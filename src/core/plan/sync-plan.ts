@@ -7,9 +7,9 @@
 
 import { isPlainObject } from "../../primitives/guards.ts";
 import { stableHash } from "../../primitives/hash.ts";
+import { definitionKey, encodeDefinition, ownDefinition } from "../model/items/definition-codec.ts";
+import type { ItemDefinition } from "../model/items/item-definition.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
-import { definitionKey, encodeDefinition, ownDefinition } from "../model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import type { ParsedScheduleOptions } from "../options/options.ts";
 import type { State } from "../state/state.ts";
@@ -112,11 +112,7 @@ export function planSync(input: SyncInput): SyncStep[] {
  * Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't
  * cryptographic.
  */
-export function fingerprint(
-  definition: TimerDefinition,
-  anchorMs: number | undefined,
-  options?: RedactOptions,
-): string {
+export function fingerprint(definition: ItemDefinition, anchorMs: number | undefined, options?: RedactOptions): string {
   const { inheritedOptions: _, ...stripped } = ownDefinition(definition);
   const text = JSON.stringify([
     encodeDefinition(redactDefinition(stripped, options)),
@@ -132,13 +128,13 @@ export function fingerprint(
 export function currentMarks(state: State): LoggedMark[] {
   return state.syncMarks.all.map((mark): LoggedMark => {
     const { id, source, settled, pending } = markFields(mark);
-    const timerIndex = state.timers.indexOf(id);
-    if (timerIndex === undefined) return mark;
+    const itemIndex = state.items.indexOf(id);
+    if (itemIndex === undefined) return mark;
 
-    const definition = state.delayedDefinitionOf(timerIndex);
+    const definition = state.delayedDefinitionOf(itemIndex);
     if (definition.target.kind !== "http" && definition.target.kind !== "command") return mark;
 
-    const anchorMs = state.timers.anchorMs.get(timerIndex);
+    const anchorMs = state.items.anchorMs.get(itemIndex);
     const former = fingerprint(definition, anchorMs, { showsPaths: true });
     const convert = (stored: string): string => (stored === former ? fingerprint(definition, anchorMs) : stored);
     return [id, source, convert(settled), convert(pending)];

@@ -7,7 +7,7 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
+import type { ItemDefinition } from "../model/items/item-definition.ts";
 
 /** The kinds of target that a caller may use, or undefined for all of them. */
 export type AllowedTargets = readonly string[] | undefined;
@@ -18,18 +18,18 @@ export type AllowedTasks = readonly string[] | undefined;
 /** These run the application's own code, which decides what to do with a payload. */
 export const applicationTargets: readonly string[] = ["task", "callback"];
 
-/** Throws `KRON_FORBIDDEN` unless the caller may create a timer with this definition, or change a timer to it. */
-export function checkMayDefine({ target, heartbeat }: TimerDefinition, allowed: AllowedTargets): void {
+/** Throws `KRON_FORBIDDEN` unless the caller may create an item with this definition, or change an item to it. */
+export function checkMayDefine({ target, heartbeat }: ItemDefinition, allowed: AllowedTargets): void {
   // The runtime sends a heartbeat from its own network, just like an `http` target.
   if (heartbeat !== undefined) requireTarget("http", allowed, "define a timer with a heartbeat");
   requireTarget(target.kind, allowed, `define ${target.kind} targets`);
 }
 
 /**
- * Throws `KRON_FORBIDDEN` unless the caller may run this timer with its own payload, which can decide what a command
+ * Throws `KRON_FORBIDDEN` unless the caller may run this item with its own payload, which can decide what a command
  * does.
  */
-export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allowed: AllowedTargets): void {
+export function checkMayPassPayload({ target: { kind } }: ItemDefinition, allowed: AllowedTargets): void {
   if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to ${kind} targets`);
 }
 

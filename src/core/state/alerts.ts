@@ -5,10 +5,10 @@
 import { stableHash } from "../../primitives/hash.ts";
 import type { HealthSeverity } from "../health/health.ts";
 import type { IssueReport } from "../health/issue-report.ts";
+import { decodeDefinition } from "../model/items/definition-codec.ts";
+import type { ItemDefinition } from "../model/items/item-definition.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
 import { type NotifyRule, ruleFields } from "../model/record.ts";
-import { decodeDefinition } from "../model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 
 /** A series of notifications about subjects that share a rule, an event, and a cause. See `apply-notifications.ts`. */
 export interface NotificationGroup {
@@ -106,7 +106,7 @@ export class Alerts {
   readonly incidents = new Map<string, Incident>();
   /** The open health issues, by key. */
   readonly issues = new Map<string, IssueReport>();
-  /** The duration of each task's longest successful job. For timers, this is a column in the timer table. */
+  /** The duration of each task's longest successful job. For timers, this is a column in the item table. */
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */
   readonly slowRuns = new Set<number>();
@@ -155,12 +155,12 @@ export class Alerts {
     return this.#rules.map(({ channel }, at) => ({ rule: at + 1, failingSinceMs: this.#failingSinceMs.get(channel) }));
   }
 
-  markChannelFailing(notification: TimerDefinition, atMs: number): void {
+  markChannelFailing(notification: ItemDefinition, atMs: number): void {
     const channel = channelOf(notification);
     if (this.#hasChannel(channel) && !this.#failingSinceMs.has(channel)) this.#failingSinceMs.set(channel, atMs);
   }
 
-  markChannelHealthy(notification: TimerDefinition): void {
+  markChannelHealthy(notification: ItemDefinition): void {
     if (this.#failingSinceMs.size > 0) this.#failingSinceMs.delete(channelOf(notification));
   }
 
@@ -202,7 +202,7 @@ export class Alerts {
 }
 
 /** Ignores the retry policy, so that a test notification counts for its channel. */
-function channelOf({ target, notification }: TimerDefinition): string {
+function channelOf({ target, notification }: ItemDefinition): string {
   return hashOf([target, notification]);
 }
 

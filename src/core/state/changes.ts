@@ -1,6 +1,6 @@
 /**
- * Tracks which pages have changed since the last checkpoint. A page is 32 adjacent timers that are written together.
- * `apply` must touch a timer before changing anything that belongs to it (columns, payload, retries, live runs), which
+ * Tracks which pages have changed since the last checkpoint. A page is 32 adjacent items that are written together.
+ * `apply` must touch an item before changing anything that belongs to it (columns, payload, retries, live runs), which
  * marks its page dirty.
  *
  * A checkpoint freezes the dirty pages and writes them over many event loop iterations, while entries continue to be
@@ -17,9 +17,9 @@ import { assert } from "../../primitives/assert.ts";
 import type { Run } from "../model/runs/run.ts";
 import { byteColumn } from "./column.ts";
 
-/** Timers per page. At 256, changing a random 1% of the timers would rewrite nearly every page. */
-export const timersPerPage = 32;
-const pageShift = Math.log2(timersPerPage);
+/** Items per page. At 256, changing a random 1% of the items would rewrite nearly every page. */
+export const itemsPerPage = 32;
+const pageShift = Math.log2(itemsPerPage);
 const clean = 0;
 const dirty = 1;
 const frozen = 2;
@@ -27,7 +27,7 @@ const frozen = 2;
 /** Writes frozen data that's about to change. It must not throw. */
 export interface Capture {
   page(page: number): void;
-  largePayload?(timerIndex: number): void;
+  largePayload?(itemIndex: number): void;
   /** Called before any live run changes, after its page has been captured. */
   run?(run: Run): void;
 }
@@ -35,7 +35,7 @@ export interface Capture {
 /** The changes that one checkpoint has to write. */
 export interface FrozenChanges {
   readonly pages: readonly number[];
-  /** The timers whose large payloads were set or removed. */
+  /** The items whose large payloads were set or removed. */
   readonly largePayloads: readonly number[];
 }
 
@@ -46,37 +46,37 @@ export class Changes {
   #capture: Capture | undefined;
 
   /**
-   * Called before each change to a timer, so that data derived from it can be refreshed later. It must not read the
+   * Called before each change to an item, so that data derived from it can be refreshed later. It must not read the
    * state.
    */
-  observer: ((timerIndex: number) => void) | undefined;
+  observer: ((itemIndex: number) => void) | undefined;
 
-  /** Call before changing anything that belongs to the timer. Pass `run` if one of its live runs is changing. */
-  touch(timerIndex: number, run?: Run): void {
-    this.#touchPage(timerIndex);
-    this.observer?.(timerIndex);
+  /** Call before changing anything that belongs to the item. Pass `run` if one of its live runs is changing. */
+  touch(itemIndex: number, run?: Run): void {
+    this.#touchPage(itemIndex);
+    this.observer?.(itemIndex);
 
     const capture = this.#capture;
     if (capture === undefined) return;
-    if (this.#largePayloads.release(timerIndex)) capture.largePayload?.(timerIndex);
+    if (this.#largePayloads.release(itemIndex)) capture.largePayload?.(itemIndex);
     if (run !== undefined) capture.run?.(run);
   }
 
   /** Call before changing how every page is encoded. */
   touchAll(timerIndexCount: number, runs: Iterable<Run>): void {
-    for (let timerIndex = 0; timerIndex < timerIndexCount; timerIndex += timersPerPage) this.#touchPage(timerIndex);
+    for (let itemIndex = 0; itemIndex < timerIndexCount; itemIndex += itemsPerPage) this.#touchPage(itemIndex);
     for (const run of runs) this.#capture?.run?.(run);
   }
 
-  #touchPage(timerIndex: number): void {
-    const page = timerIndex >>> pageShift;
+  #touchPage(itemIndex: number): void {
+    const page = itemIndex >>> pageShift;
     if (this.#capture !== undefined && this.#pages.release(page)) this.#capture.page(page);
     this.#pages.add(page);
   }
 
   /** Call after `touch` when a large payload is set or removed. */
-  touchLargePayload(timerIndex: number): void {
-    this.#largePayloads.add(timerIndex);
+  touchLargePayload(itemIndex: number): void {
+    this.#largePayloads.add(itemIndex);
   }
 
   /** How many pages have changed since the last `freeze`. */
@@ -104,9 +104,9 @@ export class Changes {
     return this.#pages.release(page);
   }
 
-  /** Like `release`, for a timer's large payload. */
-  releaseLargePayload(timerIndex: number): boolean {
-    return this.#largePayloads.release(timerIndex);
+  /** Like `release`, for an item's large payload. */
+  releaseLargePayload(itemIndex: number): boolean {
+    return this.#largePayloads.release(itemIndex);
   }
 
   /** Ends the checkpoint. Unless `isWritten`, everything that was frozen becomes dirty again. */
@@ -115,7 +115,7 @@ export class Changes {
     if (isWritten) return;
 
     for (const page of pages) this.#pages.add(page);
-    for (const timerIndex of largePayloads) this.#largePayloads.add(timerIndex);
+    for (const itemIndex of largePayloads) this.#largePayloads.add(itemIndex);
   }
 }
 

@@ -33,8 +33,8 @@ export interface UntrustedClock {
   readonly untilMs: number;
   /** The sum of all steps that provisional deadlines have followed. */
   readonly shiftMs: number;
-  /** The timer indexes and retrying run IDs whose deadlines are provisional. */
-  readonly timers: Set<number>;
+  /** The item indexes and retrying run IDs whose deadlines are provisional. */
+  readonly items: Set<number>;
   readonly runs: Set<number>;
 }
 
@@ -42,8 +42,8 @@ export interface UntrustedClock {
 export type UntrustedClockFields = readonly [untilMs: number, shiftMs: number, timers: number[], runs: number[]];
 
 /** Returns a copy that later records don't change. */
-export function untrustedClockFields({ untilMs, shiftMs, timers, runs }: UntrustedClock): UntrustedClockFields {
-  return [untilMs, shiftMs, [...timers], [...runs]];
+export function untrustedClockFields({ untilMs, shiftMs, items, runs }: UntrustedClock): UntrustedClockFields {
+  return [untilMs, shiftMs, [...items], [...runs]];
 }
 
 /** Returns the time that a clock showing `nowMs` must reach to be trusted, or undefined if it's already trusted. */

@@ -3,14 +3,14 @@
  *
  * It's a cache: snapshots carry it, but `apply` never reads it and the digest leaves it out. A *range* only says which rows
  * were added, which never changes. Whether they're still stored, and still stand for jobs, is for the reader to check.
- * It can't cheaply tell that a new timer has taken an evicted job's ID, though, so that job's range is dropped right away.
+ * It can't cheaply tell that a new item has taken an evicted job's ID, though, so that job's range is dropped right away.
  */
 
 import { getOrCreate } from "../../primitives/maps.ts";
 import type { Tenant } from "../model/ids.ts";
+import type { ItemDefinition } from "../model/items/item-definition.ts";
 import { retentionMsOf } from "../model/runs/history.ts";
 import type { OwnerSuccesses, SuccessRange } from "../model/runs/success-range.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 
 /** Each range starts after a multiple of this. */
 export const rowsPerRange = 4_096;
@@ -43,14 +43,14 @@ export class SuccessCounts {
   }
 
   /** `range` is what `addRow` just returned. */
-  addSuccess(range: SuccessRange, definition: TimerDefinition, tenant: Tenant, series: string, atMs: number): void {
+  addSuccess(range: SuccessRange, definition: ItemDefinition, tenant: Tenant, series: string, atMs: number): void {
     const { target, notification, history } = definition;
     const ownAgeMs = history?.ageMs;
     if (ownAgeMs) range.ownKeptThroughMs = Math.min(range.ownKeptThroughMs, atMs + retentionMsOf(true, ownAgeMs, 0));
     else range.oldestMs = Math.min(range.oldestMs, atMs);
 
     const task = target.kind === "task" ? target.task : undefined;
-    // That series has every success of a one-time timer, and no others.
+    // That series has every success of a one-time item, and no others.
     if (series === "jobs") {
       range.oneTimeCount += 1;
       if (task === undefined && notification !== undefined) return;

@@ -1,6 +1,6 @@
 /** Finds a time zone's offset changes and their effect on a schedule, for `kron explain` and the dashboard. */
 
-import type { ZonedSpec } from "../model/timers/definition.ts";
+import type { ZonedSpec } from "../model/items/definition.ts";
 import { compileCalendar } from "./calendar.ts";
 import { compileCron, type DstPolicy } from "./cron.ts";
 import { parseCron } from "./cron-parse.ts";

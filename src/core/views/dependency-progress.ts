@@ -1,8 +1,8 @@
 /** Summarizes how many of a job's dependencies are done. */
 
-import { dependencyFields, dependentFields, type StoredDependent } from "../model/timers/dependent.ts";
+import { dependencyFields, dependentFields, type StoredDependent } from "../model/items/dependent.ts";
 import type { DependencyCondition } from "../options/depends-on.ts";
-import { type Dependent, meetsCondition } from "../state/timers/dependency-table.ts";
+import { type Dependent, meetsCondition } from "../state/items/dependency-table.ts";
 
 /** How far along a job's dependencies are. */
 export interface DependencyProgress {

@@ -6,8 +6,8 @@
  */
 
 import { isPlainObject } from "../../primitives/guards.ts";
-import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } from "../model/timers/definition.ts";
-import type { TimerDefinition } from "../model/timers/timer-definition.ts";
+import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } from "../model/items/definition.ts";
+import type { ItemDefinition } from "../model/items/item-definition.ts";
 import { optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 import { mapUrlSecrets } from "./url-secrets.ts";
@@ -18,7 +18,7 @@ export interface RedactOptions {
 }
 
 /** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
-export function redactDefinition(definition: TimerDefinition, options?: RedactOptions): TimerDefinition {
+export function redactDefinition(definition: ItemDefinition, options?: RedactOptions): ItemDefinition {
   const { heartbeat, notification } = definition;
   const target = redactTarget(definition.target, options);
   if (notification !== undefined) return { ...definition, target: mapStrings(target, redactUrls) };

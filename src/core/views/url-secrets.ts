@@ -3,7 +3,7 @@
  * characters long, so a segment is hidden unless it reads as words and short numbers.
  */
 
-import { isEnvReference } from "../model/timers/definition.ts";
+import { isEnvReference } from "../model/items/definition.ts";
 
 const maxWordLength = 20;
 /** A word in lowercase, uppercase, or camel case, and an optional version: `hooks`, `API`, `sendMessage`, `oauth2`. */

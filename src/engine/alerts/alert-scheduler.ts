@@ -7,6 +7,7 @@
 import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/alerts/apply-alerts.ts";
 import type { Applied } from "../../core/apply/applied.ts";
 import { DueQueue } from "../../core/heaps/due-queue.ts";
+import { decodeDefinition } from "../../core/model/items/definition-codec.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import {
   type Entry,
@@ -17,7 +18,6 @@ import {
   startsAttempt,
 } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/runs/run.ts";
-import { decodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import type { State } from "../../core/state/state.ts";
 import { isEqualData } from "../../core/values/plain-data.ts";
 import type { Clock, Heartbeat, Logger } from "../../ports.ts";
@@ -130,13 +130,13 @@ export class AlertScheduler {
 
     for (const [index, outcome] of applied.outcomes.entries()) {
       const record = entry[index + 1] as LogRecord;
-      for (const run of (outcome.kind === "timer" && outcome.cancelledRuns) || []) this.#sendHeartbeat(record, run);
+      for (const run of (outcome.kind === "item" && outcome.cancelledRuns) || []) this.#sendHeartbeat(record, run);
       if (outcome.kind === "run") this.#sendHeartbeat(record, outcome);
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
       if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
     }
 
-    for (const timerIndex of applied.timerIndexes) this.#armTimer(timerIndex);
+    for (const itemIndex of applied.itemIndexes) this.#armItem(itemIndex);
     for (const run of applied.runs) this.#armRun(run);
   }
 
@@ -153,34 +153,34 @@ export class AlertScheduler {
    */
   pump(nowMs: number): void {
     while (this.nextWakeMs() <= nowMs) {
-      const timerIndexes: number[] = [];
+      const itemIndexes: number[] = [];
       const runs: Run[] = [];
-      while (timerIndexes.length < maxPerRecord && this.#late.peekDueMs() <= nowMs) timerIndexes.push(this.#late.pop());
+      while (itemIndexes.length < maxPerRecord && this.#late.peekDueMs() <= nowMs) itemIndexes.push(this.#late.pop());
       while (runs.length < maxPerRecord && this.#slow.peekDueMs() <= nowMs) runs.push(this.#slow.takeDue(nowMs) as Run);
 
-      const references = timerIndexes.map((timerIndex) => this.#state.timers.reference(timerIndex));
+      const references = itemIndexes.map((itemIndex) => this.#state.items.reference(itemIndex));
       const settle = (): void => {
         this.#proposedCount -= 1;
         // The log may have rejected the record, or a deadline may have moved.
-        for (const timerIndex of timerIndexes) this.#armTimer(timerIndex);
+        for (const itemIndex of itemIndexes) this.#armItem(itemIndex);
         for (const run of runs) this.#armRun(run);
       };
 
       this.#proposedCount += 1;
-      const estimatedBytes = 64 + 9 * (timerIndexes.length + runs.length);
+      const estimatedBytes = 64 + 9 * (itemIndexes.length + runs.length);
       this.#logWriter.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, estimatedBytes);
     }
   }
 
   #armAll(): void {
-    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.#armTimer(timerIndex);
+    for (let itemIndex = 0; itemIndex < this.#state.items.indexCount; itemIndex++) this.#armItem(itemIndex);
     for (const run of this.#state.runs.values()) this.#armRun(run);
   }
 
-  #armTimer(timerIndex: number): void {
-    const atMs = lateAtMs(this.#state, timerIndex);
-    if (atMs === Number.POSITIVE_INFINITY) this.#late.remove(timerIndex);
-    else this.#late.set(timerIndex, atMs);
+  #armItem(itemIndex: number): void {
+    const atMs = lateAtMs(this.#state, itemIndex);
+    if (atMs === Number.POSITIVE_INFINITY) this.#late.remove(itemIndex);
+    else this.#late.set(itemIndex, atMs);
   }
 
   #armRun(run: Run): void {
@@ -191,13 +191,13 @@ export class AlertScheduler {
 
   /** A run sends one start ping and one finish ping, regardless of how many attempts it takes. */
   #sendHeartbeat(record: LogRecord, run: Run): void {
-    if (this.#state.timers.resolve(run.timer) === undefined) return;
+    if (this.#state.items.resolve(run.item) === undefined) return;
 
-    const url = this.#state.definitionOf(run.timerIndex).heartbeat;
+    const url = this.#state.definitionOf(run.itemIndex).heartbeat;
     const step = url === undefined ? undefined : stepOf(record, run);
     if (url === undefined || step === undefined) return;
 
-    const timerId = this.#state.timers.idOf(run.timerIndex) ?? "";
+    const timerId = this.#state.items.idOf(run.itemIndex) ?? "";
     this.#deps.sendHeartbeat?.({ url, step, timerId, runKey: `${timerId} ${run.id} ${run.dueAtMs}` });
   }
 }

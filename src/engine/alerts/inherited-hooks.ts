@@ -7,11 +7,11 @@
  * backup.
  */
 
+import { isEnvReference } from "../../core/model/items/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/items/definition-codec.ts";
 import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../../core/model/record.ts";
 import { timerEdited } from "../../core/model/record-builders.ts";
 import { isFinishedStatus } from "../../core/model/runs/outcome.ts";
-import { isEnvReference } from "../../core/model/timers/definition.ts";
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
@@ -61,20 +61,20 @@ export function removeInheritedHooks(
       const isOwn = source === notify?.source && notify.rules !== undefined;
       if (!isOwn && state.alerts.rulesOf(source).length > 0) propose([Kind.RULES_DECLARED, source, []]);
     }
-    for (const timerIndex of inheritedNotifications(state, notify?.rules ?? [])) {
-      for (const record of planCancel(false)({ state, recurrences, nowMs }, timerIndex)) propose(record);
+    for (const itemIndex of inheritedNotifications(state, notify?.rules ?? [])) {
+      for (const record of planCancel(false)({ state, recurrences, nowMs }, itemIndex)) propose(record);
     }
   });
 
-  const heartbeats = [...timersWithHeartbeats(state)];
-  for (const timerIndex of heartbeats) propose(...heartbeatRemoval(state, timerIndex));
+  const heartbeats = [...itemsWithHeartbeats(state)];
+  for (const itemIndex of heartbeats) propose(...heartbeatRemoval(state, itemIndex));
 
   if (pendingCount === 0) {
     origin.claim();
     return;
   }
 
-  const timerIds = heartbeats.slice(0, maxLoggedTimers).map((timerIndex) => state.timers.idOf(timerIndex));
+  const timerIds = heartbeats.slice(0, maxLoggedTimers).map((itemIndex) => state.items.idOf(itemIndex));
   logger.warn(
     { heartbeatCount: heartbeats.length, timerIds, hint: "Declare them again if this copy replaces the original" },
     "This data directory is a copy, so the notification rules and heartbeats it inherited were removed",
@@ -82,31 +82,31 @@ export function removeInheritedHooks(
 }
 
 /** A reference such as `${env:URL}` can stay, because it resolves in the copy's own environment. */
-function* timersWithHeartbeats(state: State): Generator<number> {
-  const { timers } = state;
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (!timers.has(timerIndex) || (!state.isJob(timerIndex) && state.isIdFree(timerIndex))) continue;
-    const { heartbeat } = state.definitionOf(timerIndex);
-    if (heartbeat !== undefined && !isEnvReference(heartbeat)) yield timerIndex;
+function* itemsWithHeartbeats(state: State): Generator<number> {
+  const { items } = state;
+  for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+    if (!items.has(itemIndex) || (!state.isJob(itemIndex) && state.isIdFree(itemIndex))) continue;
+    const { heartbeat } = state.definitionOf(itemIndex);
+    if (heartbeat !== undefined && !isEnvReference(heartbeat)) yield itemIndex;
   }
 }
 
-function heartbeatRemoval(state: State, timerIndex: number): readonly [record: LogRecord, estimatedBytes: number] {
-  const { heartbeat: _, ...definition } = state.definitionOf(timerIndex);
-  const payload = state.timers.payloads.get(timerIndex) ?? null;
+function heartbeatRemoval(state: State, itemIndex: number): readonly [record: LogRecord, estimatedBytes: number] {
+  const { heartbeat: _, ...definition } = state.definitionOf(itemIndex);
+  const payload = state.items.payloads.get(itemIndex) ?? null;
   const estimatedBytes = 256 + (payload?.length ?? 0) + 3 * definitionKey(definition).length;
 
-  const timer = state.timers.reference(timerIndex);
-  return [timerEdited({ timer, definition: encodeDefinition(definition), payload }), estimatedBytes];
+  const item = state.items.reference(itemIndex);
+  return [timerEdited({ item, definition: encodeDefinition(definition), payload }), estimatedBytes];
 }
 
 /** The undelivered notifications, except those on channels that this process declares itself. */
 function* inheritedNotifications(state: State, ownRules: readonly NotifyRule[]): Generator<number> {
-  const { timers } = state;
+  const { items } = state;
   const ownChannels = new Set(ownRules.map((rule) => definitionKey(decodeDefinition(ruleFields(rule).definition))));
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (!timers.has(timerIndex) || isFinishedStatus(timers.status.get(timerIndex))) continue;
-    const definition = state.definitionOf(timerIndex);
-    if (definition.notification !== undefined && !ownChannels.has(definitionKey(definition))) yield timerIndex;
+  for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+    if (!items.has(itemIndex) || isFinishedStatus(items.status.get(itemIndex))) continue;
+    const definition = state.definitionOf(itemIndex);
+    if (definition.notification !== undefined && !ownChannels.has(definitionKey(definition))) yield itemIndex;
   }
 }

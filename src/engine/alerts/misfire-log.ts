@@ -19,15 +19,15 @@ export class MisfireLog {
   }
 
   /** Logs the missed runs, unless a user caused them by pausing, updating, or cancelling the timer. */
-  onMissed(state: State, record: RunMissed, timerIndex: number): void {
+  onMissed(state: State, record: RunMissed, itemIndex: number): void {
     if (isMissedByChange(record)) return;
 
     const { firstAtMs, count, reason } = fieldsOf(record);
     const minute = Math.floor(state.atMs / 60_000);
     if (minute !== this.#logged.minute) this.#logged = { minute, oneShots: new Set(), recurring: new Set() };
 
-    const logged = isOneShot(state.definitionOf(timerIndex)) ? this.#logged.oneShots : this.#logged.recurring;
-    const timerId = state.timers.idOf(timerIndex) ?? "";
+    const logged = isOneShot(state.definitionOf(itemIndex)) ? this.#logged.oneShots : this.#logged.recurring;
+    const timerId = state.items.idOf(itemIndex) ?? "";
     if (logged.size > maxLoggedTimers || logged.has(timerId)) return;
     if (logged.add(timerId).size > maxLoggedTimers) {
       this.#logger.warn({}, "More runs were missed than can be logged; see the run history");
@@ -38,6 +38,6 @@ export class MisfireLog {
     const what = count === 1 ? `missed the run due at ${first}` : `missed ${count} runs starting at ${first}`;
     const cause =
       reason === "late" ? "too late to run (see the misfire and expireAfter options)" : "no callback is registered";
-    this.#logger.warn({ ...idFieldOf(state, timerIndex), count, reason }, `${timerId}: ${what}; ${cause}`);
+    this.#logger.warn({ ...idFieldOf(state, itemIndex), count, reason }, `${timerId}: ${what}; ${cause}`);
   }
 }

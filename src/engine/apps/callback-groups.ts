@@ -4,7 +4,7 @@
  */
 
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
-import type { TimerTable } from "../../core/state/timers/timer-table.ts";
+import type { ItemTable } from "../../core/state/items/item-table.ts";
 
 /** Timers whose callbacks are in the same set of apps. */
 export interface CallbackGroup<App> {
@@ -23,17 +23,17 @@ export interface CallbackGroup<App> {
 
 /** Assigns timers to callback groups. */
 export class CallbackGroups<App> {
-  readonly #timers: TimerTable;
+  readonly #items: ItemTable;
   readonly #onChange: () => void;
   readonly #groups = new Map<number, CallbackGroup<App>>();
-  /** For each timer index, its group number (0 for none), and the timer's reference at the time it was assigned. */
+  /** For each item index, its group number (0 for none), and the item's reference at the time it was assigned. */
   readonly #numbers = wordColumn();
   readonly #references = floatColumn();
   #lastNumber = 0;
 
   /** `onChange` is called when a group is created or loses its last timer. `drop` doesn't call it. */
-  constructor(timers: TimerTable, onChange: () => void) {
-    this.#timers = timers;
+  constructor(items: ItemTable, onChange: () => void) {
+    this.#items = items;
     this.#onChange = onChange;
   }
 
@@ -42,31 +42,31 @@ export class CallbackGroups<App> {
   }
 
   /** Returns a timer's group, or undefined if no app has its callback. */
-  of(timerIndex: number): CallbackGroup<App> | undefined {
-    const group = this.#groups.get(this.#numbers.get(timerIndex));
+  of(itemIndex: number): CallbackGroup<App> | undefined {
+    const group = this.#groups.get(this.#numbers.get(itemIndex));
     if (group === undefined) return undefined;
-    return this.#references.get(timerIndex) === this.#timers.reference(timerIndex) ? group : undefined;
+    return this.#references.get(itemIndex) === this.#items.reference(itemIndex) ? group : undefined;
   }
 
   /** Records that `app` has a timer's callback. */
-  add(timerIndex: number, app: App): void {
-    const currentApps = this.of(timerIndex)?.apps ?? [];
+  add(itemIndex: number, app: App): void {
+    const currentApps = this.of(itemIndex)?.apps ?? [];
     if (currentApps.includes(app)) return;
 
     const existing = this.#find(currentApps, app);
     const group = existing ?? this.#create([...currentApps, app]);
 
     group.timerCount += 1;
-    this.#remove(timerIndex);
-    this.#numbers.set(timerIndex, group.number);
-    this.#references.set(timerIndex, this.#timers.reference(timerIndex));
+    this.#remove(itemIndex);
+    this.#numbers.set(itemIndex, group.number);
+    this.#references.set(itemIndex, this.#items.reference(itemIndex));
 
     if (existing === undefined) this.#onChange();
   }
 
   /** Removes a finished timer. Returns the apps that had its callback. */
-  free(timerIndex: number, reference: number): readonly App[] {
-    return this.#references.get(timerIndex) === reference ? this.#remove(timerIndex) : [];
+  free(itemIndex: number, reference: number): readonly App[] {
+    return this.#references.get(itemIndex) === reference ? this.#remove(itemIndex) : [];
   }
 
   /** Removes an app from all of its groups. */
@@ -78,9 +78,9 @@ export class CallbackGroups<App> {
   }
 
   /** Yields the indexes of the timers in these groups. */
-  *timerIndexesOf(groups: ReadonlySet<number>): Generator<number> {
-    for (let timerIndex = 0; timerIndex < this.#timers.indexCount; timerIndex++)
-      if (groups.has(this.#numbers.get(timerIndex))) yield timerIndex;
+  *itemIndexesOf(groups: ReadonlySet<number>): Generator<number> {
+    for (let itemIndex = 0; itemIndex < this.#items.indexCount; itemIndex++)
+      if (groups.has(this.#numbers.get(itemIndex))) yield itemIndex;
   }
 
   #find(others: readonly App[], app: App): CallbackGroup<App> | undefined {
@@ -100,11 +100,11 @@ export class CallbackGroups<App> {
     return group;
   }
 
-  #remove(timerIndex: number): readonly App[] {
-    const group = this.#groups.get(this.#numbers.get(timerIndex));
+  #remove(itemIndex: number): readonly App[] {
+    const group = this.#groups.get(this.#numbers.get(itemIndex));
     if (group === undefined) return [];
 
-    this.#numbers.set(timerIndex, 0);
+    this.#numbers.set(itemIndex, 0);
     group.timerCount -= 1;
     if (group.timerCount === 0) {
       this.#groups.delete(group.number);

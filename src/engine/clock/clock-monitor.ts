@@ -13,7 +13,7 @@
  *   starts with is never such evidence, since a board starts with the same wrong time on every boot.
  * - An operator runs `kron runtime trust-clock`.
  *
- * After the last two, timers that were scheduled in the future are moved back (see `clock-correction.ts`).
+ * After the last two, items that were scheduled in the future are moved back (see `clock-correction.ts`).
  *
  * If a trusted clock is set forward, we assume that it has been behind since the machine booted, and move the delays
  * that started since.
@@ -98,7 +98,7 @@ export class ClockMonitor {
     return Math.min(this.#rewindAtMonotonicMs, (this.#untilMs ?? Number.POSITIVE_INFINITY) - this.#steps.offsetMs);
   }
 
-  /** Call when the engine becomes the leader, before the scheduler has looked at any timer. */
+  /** Call when the engine becomes the leader, before the scheduler has looked at any item. */
   onBecomeLeader(scheduler: Scheduler): void {
     this.#assess();
     const { clockHistory, atMs } = this.#logWriter.state;
@@ -187,12 +187,12 @@ export class ClockMonitor {
 
     if (!this.#needsRewind || this.#untilMs !== undefined || !this.isInSync) return;
     this.#needsRewind = false;
-    // A second pass picks up timers whose records were still in flight.
+    // A second pass picks up items whose records were still in flight.
     if (this.#rewind()) this.#rewindAtMonotonicMs = this.#clock.monotonicMs() + stepConfirmMs;
   }
 
   /**
-   * Accepts the clock at an operator's request. Resolves once timers have been moved back, or with false if it was
+   * Accepts the clock at an operator's request. Resolves once items have been moved back, or with false if it was
    * already trusted.
    */
   async trust(receipt?: Receipt): Promise<boolean> {
@@ -265,7 +265,7 @@ export class ClockMonitor {
   }
 
   /**
-   * Moves back timers that were scheduled while the clock was ahead. Returns whether the log has entries from the
+   * Moves back items that were scheduled while the clock was ahead. Returns whether the log has entries from the
    * future.
    */
   #rewind(): boolean {
@@ -274,7 +274,7 @@ export class ClockMonitor {
     const ahead = state.clockHistory.latestAheadOf(nowMs);
     if (ahead === undefined) return false;
 
-    // The log rejects a record if its timer has changed in the meantime.
+    // The log rejects a record if its item has changed in the meantime.
     for (const record of rewindRecords(state, this.#recurrences, ahead, nowMs)) {
       this.#logWriter.propose(record, () => undefined);
     }

@@ -7,7 +7,7 @@ import { splitScopedId, timerIdOfJob } from "../../core/model/ids.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
-import { maxConflictRetries } from "./timer-locks.ts";
+import { maxConflictRetries } from "./item-locks.ts";
 
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
 const maxBatchSize = 200;
@@ -75,8 +75,8 @@ export class Descendants {
   #rejectRunning(id: string, descendants: readonly string[]): void {
     const { state, stopper } = this.#engine;
     const runningId = descendants.find((descendant) => {
-      const timerIndex = state.timers.indexOf(descendant);
-      const runs = timerIndex === undefined ? [] : state.runs.ofTimer(timerIndex);
+      const itemIndex = state.items.indexOf(descendant);
+      const runs = itemIndex === undefined ? [] : state.runs.ofItem(itemIndex);
       return runs.some((run) => run.state === "running" && !stopper.isOverdue(run));
     });
     if (runningId === undefined) return;
@@ -88,10 +88,10 @@ export class Descendants {
   #isFinished(id: string): boolean {
     const { state } = this.#engine;
     const timerId = timerIdOfJob(id);
-    const timerIndex = state.timers.indexOf(timerId ?? id);
-    if (timerIndex === undefined) return true;
-    if (timerId === undefined) return state.evictable.has(timerIndex);
-    return state.runs.ofTimer(timerIndex).every((run) => state.jobIdOf(run) !== id);
+    const itemIndex = state.items.indexOf(timerId ?? id);
+    if (itemIndex === undefined) return true;
+    if (timerId === undefined) return state.evictable.has(itemIndex);
+    return state.runs.ofItem(itemIndex).every((run) => state.jobIdOf(run) !== id);
   }
 }
 

@@ -4,19 +4,19 @@
  */
 
 import { scopedId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
-import { CancelMode, Kind, type LogRecord, payloadBytesOf, previousTimer } from "../../core/model/record.ts";
+import { encodeDefinition } from "../../core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
+import { CancelMode, Kind, type LogRecord, payloadBytesOf, previousItem } from "../../core/model/record.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { Run } from "../../core/model/runs/run.ts";
-import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { jobIdPrefix } from "../../core/options/job-options.ts";
 import { isPrivilegeChange } from "../../core/policy/privileges.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { isKronError, type KronErrorCode } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
+import { ignoreOutcome } from "./item-locks.ts";
 import { taskOf } from "./registration.ts";
-import { ignoreOutcome } from "./timer-locks.ts";
 
 /** What `schedule` throws for an enqueued job, for one that has a run with a payload, and for one that has a signal. */
 const refusalCodes: readonly KronErrorCode[] = ["KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_JOB_STATE"];
@@ -27,25 +27,25 @@ const discardSinceFormat = 8;
 /** Clears whatever made `error` refuse a declaration. Returns undefined unless that was a job. The caller has to plan again. */
 export function makeWayFor(
   engine: Engine,
-  timerIndex: number,
-  { target }: TimerDefinition,
+  itemIndex: number,
+  { target }: ItemDefinition,
   error: unknown,
 ): Promise<void> | undefined {
-  if (isRefusedByJob(engine, timerIndex, error)) return displaceJob(engine, timerIndex);
+  if (isRefusedByJob(engine, itemIndex, error)) return displaceJob(engine, itemIndex);
 
   const { state } = engine;
-  const isRedirect = isPrivilegeChange(state.definitionOf(timerIndex).target.kind, target.kind);
+  const isRedirect = isPrivilegeChange(state.definitionOf(itemIndex).target.kind, target.kind);
   const runs = state.runs
-    .ofTimer(timerIndex)
-    .filter(({ payload }) => (payload === null ? state.timers.payloads.has(timerIndex) : payload.length > 0));
+    .ofItem(itemIndex)
+    .filter(({ payload }) => (payload === null ? state.items.payloads.has(itemIndex) : payload.length > 0));
   return isRedirect && runs.length > 0 && isKronError(error, "KRON_TIMER_STATE")
-    ? discardRuns(engine, timerIndex, runs)
+    ? discardRuns(engine, itemIndex, runs)
     : undefined;
 }
 
 /** Whether `error` refuses a declaration because a task's job has its ID. */
-function isRefusedByJob({ state }: Engine, timerIndex: number, error: unknown): boolean {
-  const isTaskJob = state.isJob(timerIndex) && taskOf(state.definitionOf(timerIndex)) !== undefined;
+function isRefusedByJob({ state }: Engine, itemIndex: number, error: unknown): boolean {
+  const isTaskJob = state.isJob(itemIndex) && taskOf(state.definitionOf(itemIndex)) !== undefined;
   return isTaskJob && isKronError(error) && refusalCodes.includes(error.code);
 }
 
@@ -53,20 +53,20 @@ function isRefusedByJob({ state }: Engine, timerIndex: number, error: unknown): 
  * Cancels the job, or removes it if it has finished. Unless it completed, the same entry creates a dead copy under another
  * ID, as for a rejected outbox row. The job may change in the meantime, so the caller has to plan again.
  */
-async function displaceJob(engine: Engine, timerIndex: number): Promise<void> {
+async function displaceJob(engine: Engine, itemIndex: number): Promise<void> {
   const { state, logWriter, logger } = engine;
-  const { timers } = state;
-  const id = timers.ids.read(timerIndex);
+  const { items } = state;
+  const id = items.ids.read(itemIndex);
   engine.requireWritable();
-  if (state.isIdFree(timerIndex)) return abandonAttempts(engine, timerIndex);
+  if (state.isIdFree(itemIndex)) return abandonAttempts(engine, itemIndex);
 
-  const task = taskOf(state.definitionOf(timerIndex)) as string;
-  const copyId = scopedId(tenantOf(id), `${jobIdPrefix(task)}:displaced-${state.recordCount}-${timerIndex}`);
-  const needsCopy = timers.status.get(timerIndex) !== Status.COMPLETED;
-  const copy = needsCopy ? deadCopyRecords(engine, timerIndex, copyId) : [];
-  const release: LogRecord = state.evictable.has(timerIndex)
+  const task = taskOf(state.definitionOf(itemIndex)) as string;
+  const copyId = scopedId(tenantOf(id), `${jobIdPrefix(task)}:displaced-${state.recordCount}-${itemIndex}`);
+  const needsCopy = items.status.get(itemIndex) !== Status.COMPLETED;
+  const copy = needsCopy ? deadCopyRecords(engine, itemIndex, copyId) : [];
+  const release: LogRecord = state.evictable.has(itemIndex)
     ? [Kind.TIMER_REMOVED, id]
-    : [Kind.TIMER_CANCELLED, timers.reference(timerIndex), CancelMode.LET_FINISH];
+    : [Kind.TIMER_CANCELLED, items.reference(itemIndex), CancelMode.LET_FINISH];
 
   await logWriter.inSameEntry(undefined, () => {
     for (const record of copy) logWriter.propose(record, ignoreOutcome, 256 + payloadBytesOf(record));
@@ -79,18 +79,18 @@ async function displaceJob(engine: Engine, timerIndex: number): Promise<void> {
  * A cancelled job's last attempt still has its payload, so the ID can't go to a command, module, or request until that
  * run ends. Its handler may never return, so we stop waiting for it, as we do when a lease expires.
  */
-async function abandonAttempts(engine: Engine, timerIndex: number): Promise<void> {
+async function abandonAttempts(engine: Engine, itemIndex: number): Promise<void> {
   const error: LoggedError = ["KronError", "A declared timer took this job's ID", null, "KRON_ID_TAKEN"];
-  const records = engine.state.runs.ofTimer(timerIndex).map((run) => lostRecord(engine, run, error));
+  const records = engine.state.runs.ofItem(itemIndex).map((run) => lostRecord(engine, run, error));
 
   await Promise.all(records.map((record) => engine.logWriter.submit(record)));
 }
 
 /** Makes a timer's unfinished jobs dead, because their payloads mustn't reach its new target. */
-async function discardRuns(engine: Engine, timerIndex: number, runs: readonly Run[]): Promise<void> {
+async function discardRuns(engine: Engine, itemIndex: number, runs: readonly Run[]): Promise<void> {
   const { state, logWriter, logger } = engine;
   const { timeline } = engine.scheduler;
-  const timerId = state.timers.ids.read(timerIndex);
+  const timerId = state.items.ids.read(itemIndex);
   const jobIds = runs.map((run) => state.jobIdOf(run));
   const message = "This job's timer was declared with another kind of target, which can't take its payload";
   const error: LoggedError = ["KronError", message, null, "KRON_TIMER_STATE"];
@@ -102,12 +102,12 @@ async function discardRuns(engine: Engine, timerIndex: number, runs: readonly Ru
   };
 
   // Otherwise a timer that's behind would start its next job at once.
-  timeline.beginChange(timerIndex, { holdsRuns: true });
+  timeline.beginChange(itemIndex, { holdsRuns: true });
   try {
     await engine.upgradeFormatTo(discardSinceFormat);
     await Promise.all(runs.map((run) => logWriter.submit(toRecord(run))));
   } finally {
-    timeline.endChange(timerIndex);
+    timeline.endChange(itemIndex);
   }
   logger.warn({ timerId, jobIds }, "A timer was declared with another kind of target, which ended its unfinished jobs");
 }
@@ -116,18 +116,18 @@ function lostRecord({ results }: Engine, run: Run, error: LoggedError): LogRecor
   return results.failure(run, { kind: Kind.RUN_LOST, token: run.token, durationUs: 0, error, isFinal: true });
 }
 
-function deadCopyRecords({ state, clock }: Engine, timerIndex: number, copyId: string): LogRecord[] {
-  const { timers } = state;
+function deadCopyRecords({ state, clock }: Engine, itemIndex: number, copyId: string): LogRecord[] {
+  const { items } = state;
   const nowMs = clock.nowMs();
-  const definition = encodeDefinition(state.definitionOf(timerIndex));
-  const stored = timers.payloads.get(timerIndex);
+  const definition = encodeDefinition(state.definitionOf(itemIndex));
+  const stored = items.payloads.get(itemIndex);
   // The table may return a view of a buffer that it reuses.
   const payload = stored === undefined ? null : (new Uint8Array(stored) as EncodedValue);
-  const labels = [timers.ownTags(timerIndex) ?? [], timers.groups.get(timerIndex) ?? ""] as const;
+  const labels = [items.ownTags(itemIndex) ?? [], items.groups.get(itemIndex) ?? ""] as const;
 
-  const message = `A declared timer took this job's ID, "${splitScopedId(timers.ids.read(timerIndex)).name}"`;
+  const message = `A declared timer took this job's ID, "${splitScopedId(items.ids.read(itemIndex)).name}"`;
   return [
     [Kind.TIMER_CREATED, copyId, definition, nowMs, nowMs, payload, ...labels],
-    [Kind.RUN_REJECTED, previousTimer, ["KronError", message, null, "KRON_ID_TAKEN"]],
+    [Kind.RUN_REJECTED, previousItem, ["KronError", message, null, "KRON_ID_TAKEN"]],
   ];
 }

@@ -11,6 +11,7 @@ import {
   progressOfJob,
 } from "../../core/apply/steps/apply-restart.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
+import { isHandlerTarget } from "../../core/model/items/definition.ts";
 import {
   fieldsOf,
   Kind,
@@ -22,7 +23,6 @@ import {
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";
 import { failedStepOf } from "../../core/model/runs/ledger.ts";
 import { hasProgress, type Progress, type Restart, RestartMode } from "../../core/model/runs/restart.ts";
-import { isHandlerTarget } from "../../core/model/timers/definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { planRestart, restartHint } from "../../core/plan/restart-plans.ts";
 import { hasPayload } from "../../core/plan/schedule-plan.ts";
@@ -45,15 +45,15 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
   const { state } = engine;
   const { intent, definition, isDeclared } = request;
   const { timer, nextAtMs } = fieldsOf(change);
-  const timerIndex = state.timers.resolve(timer) as number;
+  const itemIndex = state.items.resolve(timer) as number;
   const isMove = intent === "move";
-  if (!state.isJob(timerIndex) || !isOneShot(definition) || (!isMove && nextAtMs !== keepDueTime))
-    return withTaskChange(engine, timerIndex, request, change);
+  if (!state.isJob(itemIndex) || !isOneShot(definition) || (!isMove && nextAtMs !== keepDueTime))
+    return withTaskChange(engine, itemIndex, request, change);
 
-  const before = state.definitionOf(timerIndex);
+  const before = state.definitionOf(itemIndex);
   const isSameTask = taskOf(definition) === taskOf(before);
-  const progress = progressOfJob(state, timerIndex);
-  const run = ownRunOf(state, timerIndex);
+  const progress = progressOfJob(state, itemIndex);
+  const run = ownRunOf(state, itemIndex);
   const isRunning = isHandlerTarget(before.target) && run?.state === "running" && !engine.dispatcher.prefetch.has(run);
 
   // A declaration for another task displaces a task's job instead.
@@ -63,10 +63,10 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
     (isRunning || hasProgress(progress)) &&
     !isPrivilegeChange(before.target.kind, definition.target.kind)
   )
-    return withStoredPayload(engine, timerIndex, request, change);
+    return withStoredPayload(engine, itemIndex, request, change);
 
   const canMakeProgress = isHandlerTarget(definition.target) || hasProgress(progress);
-  const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, timerIndex, request));
+  const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, itemIndex, request));
   const chosen: Restart | undefined = request.restart ?? (isNewWork ? { mode: RestartMode.NO_PROGRESS } : undefined);
   // A new payload may change the lists that its calls pass, and the caller has chosen to keep their outcomes.
   const keepsCalls = isNewWork && chosen?.mode === RestartMode.KEEP;
@@ -74,7 +74,7 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
     ? { mode: RestartMode.KEEP_ANY_LIST }
     : chosen && planRestart(request.id, progress, chosen);
 
-  const rejection = checkRestart(state, timerIndex, restart, isMove);
+  const rejection = checkRestart(state, itemIndex, restart, isMove);
   if (rejection !== undefined) throw needsRestartError(request, progress, rejection);
   return restart === undefined ? change : timerUpdatedWith(change, request, restart);
 }
@@ -85,16 +85,16 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
  */
 function withTaskChange(
   { logWriter, state }: Engine,
-  timerIndex: number,
+  itemIndex: number,
   request: Registration,
   change: TimerUpdated,
 ): TimerUpdated {
   const { id, definition, isDeclared } = request;
-  const before = state.definitionOf(timerIndex);
+  const before = state.definitionOf(itemIndex);
   if (taskOf(definition) === taskOf(before) || !isHandlerTarget(before.target) || !isHandlerTarget(definition.target))
     return change;
 
-  if (!hasRunUnderWay(state, timerIndex))
+  if (!hasRunUnderWay(state, itemIndex))
     return isOneShot(definition) ? change : timerUpdatedWith(change, request, { mode: RestartMode.NO_PROGRESS });
 
   if (isDeclared && logWriter.formatToWrite() >= formerTaskSinceFormat) return change;
@@ -106,8 +106,8 @@ function withTaskChange(
 }
 
 /** A prefetched job only looks like it's running, so the edit can go ahead once it has been recalled. */
-export function isRefusedByPrefetch({ state, dispatcher }: Engine, timerIndex: number, error: unknown): boolean {
-  const run = ownRunOf(state, timerIndex);
+export function isRefusedByPrefetch({ state, dispatcher }: Engine, itemIndex: number, error: unknown): boolean {
+  const run = ownRunOf(state, itemIndex);
   return isKronError(error, "KRON_TIMER_STATE") && run !== undefined && dispatcher.prefetch.has(run);
 }
 
@@ -117,13 +117,13 @@ export function isRefusedByPrefetch({ state, dispatcher }: Engine, timerIndex: n
  */
 function withStoredPayload(
   { state, logger }: Engine,
-  timerIndex: number,
+  itemIndex: number,
   request: Registration,
   change: TimerUpdated,
 ): TimerUpdated {
-  if (hasPayload(state, timerIndex, request)) return change;
+  if (hasPayload(state, itemIndex, request)) return change;
 
-  const stored = state.timers.payloads.get(timerIndex) ?? null;
+  const stored = state.items.payloads.get(itemIndex) ?? null;
   if (isLostValue(stored)) return change;
 
   const message = `Timer ${quote(splitScopedId(request.id).name)} keeps its old payload, because its job is under way`;

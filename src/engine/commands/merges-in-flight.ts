@@ -1,4 +1,4 @@
-import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
+import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
@@ -17,7 +17,7 @@ export class MergesInFlight {
   readonly #engine: MergesInFlightHost;
   readonly #latest = new ChurnMap<string, Registration>();
   /** For each job that's moving to another group, the latest request that moves it. */
-  readonly #moves = new ChurnMap<string, { readonly request: Registration; readonly timerIndex: number }>();
+  readonly #moves = new ChurnMap<string, { readonly request: Registration; readonly itemIndex: number }>();
 
   constructor(engine: MergesInFlightHost) {
     this.#engine = engine;
@@ -29,24 +29,24 @@ export class MergesInFlight {
   }
 
   /** Likewise, for its definition. This is called for every start, so it avoids reading the job's ID if it can. */
-  definitionOf(timerIndex: number): TimerDefinition | undefined {
+  definitionOf(itemIndex: number): ItemDefinition | undefined {
     if (this.#latest.size === 0) return undefined;
-    return this.settingsOf(this.#engine.state.timers.ids.read(timerIndex))?.definition;
+    return this.settingsOf(this.#engine.state.items.ids.read(itemIndex))?.definition;
   }
 
   /** Call when a request for an existing job is proposed. */
   add(request: Registration): void {
     const { state, scheduler } = this.#engine;
-    const timerIndex = state.timers.indexOf(request.id) as number;
+    const itemIndex = state.items.indexOf(request.id) as number;
     const previous = this.#latest.get(request.id);
-    const previousGroup = previous === undefined ? state.timers.groups.get(timerIndex) : previous.group;
+    const previousGroup = previous === undefined ? state.items.groups.get(itemIndex) : previous.group;
     this.#latest.set(request.id, request);
     if (request.group === previousGroup) return;
 
     // The job must not start on its old group's slot. Other requests don't hold it back, or a steady stream of them
     // would starve it.
-    this.#moves.set(request.id, { request, timerIndex });
-    scheduler.timeline.beginChange(timerIndex, { holdsRuns: true });
+    this.#moves.set(request.id, { request, itemIndex });
+    scheduler.timeline.beginChange(itemIndex, { holdsRuns: true });
   }
 
   /** Call once the request has been applied or rejected. */
@@ -56,6 +56,6 @@ export class MergesInFlight {
     const move = this.#moves.get(request.id);
     if (move?.request !== request) return;
     this.#moves.delete(request.id);
-    this.#engine.scheduler.timeline.endChange(move.timerIndex);
+    this.#engine.scheduler.timeline.endChange(move.itemIndex);
   }
 }

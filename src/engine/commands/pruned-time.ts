@@ -1,7 +1,7 @@
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
-import { definitionKey } from "../../core/model/timers/definition-codec.ts";
-import { withOwnHistory } from "../../core/model/timers/timer-definition.ts";
-import type { Reservation } from "../../core/state/timers/reservations.ts";
+import { definitionKey } from "../../core/model/items/definition-codec.ts";
+import { withOwnHistory } from "../../core/model/items/item-definition.ts";
+import type { Reservation } from "../../core/state/items/reservations.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { quote } from "../../primitives/describe.ts";
@@ -25,12 +25,12 @@ export function rejectPrunedTime(engine: Engine, registration: Registration): vo
 }
 
 /** Only the job remembers when a throttle's window began, so it has to be kept for at least that long. */
-export function withThrottleAge({ taskDefaults, finishedTimers }: Engine, request: Registration): Registration {
+export function withThrottleAge({ taskDefaults, finishedItems }: Engine, request: Registration): Registration {
   const { throttleMs = 0 } = request.pacing ?? {};
   if (throttleMs === 0) return request;
 
   const { history } = taskDefaults.fill(request, tenantOf(request.id)).definition;
-  if (throttleMs <= finishedTimers.successAgeMsOf(history?.ageMs)) return request;
+  if (throttleMs <= finishedItems.successAgeMsOf(history?.ageMs)) return request;
 
   const definition = withOwnHistory(request.definition, { ...history, ageMs: throttleMs });
   return { ...request, definition, key: definitionKey(definition) };
@@ -39,7 +39,7 @@ export function withThrottleAge({ taskDefaults, finishedTimers }: Engine, reques
 /** A throttle counts from the job's last run. If that has been pruned, it counts from the latest that it could have been. */
 export function withPrunedThrottle(engine: Engine, request: Registration): Registration {
   const { throttleMs = 0 } = request.pacing ?? {};
-  if (throttleMs === 0 || engine.state.timers.indexOf(request.id) !== undefined) return request;
+  if (throttleMs === 0 || engine.state.items.indexOf(request.id) !== undefined) return request;
 
   const reservation = reservationOf(engine, request);
   if (reservation === undefined) return request;
@@ -48,10 +48,7 @@ export function withPrunedThrottle(engine: Engine, request: Registration): Regis
   return { ...request, requestedAtMs: Math.max(request.requestedAtMs, earliestMs) };
 }
 
-function reservationOf(
-  { finishedTimers, taskDefaults, clock }: Engine,
-  request: Registration,
-): Reservation | undefined {
+function reservationOf({ finishedItems, taskDefaults, clock }: Engine, request: Registration): Reservation | undefined {
   const ageMsOf = (): number | undefined => taskDefaults.fill(request, tenantOf(request.id)).definition.history?.ageMs;
-  return finishedTimers.pruned.reservationOf(request.id, ageMsOf, clock.nowMs());
+  return finishedItems.pruned.reservationOf(request.id, ageMsOf, clock.nowMs());
 }

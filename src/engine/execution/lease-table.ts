@@ -33,7 +33,7 @@ import { RunAttemptSpec } from "./run-attempt-spec.ts";
 export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly holder: Holder;
   /**
-   * A snapshot of the attempt's options, so updating the timer doesn't change the timeout of an attempt that is already
+   * A snapshot of the attempt's options, so updating the item doesn't change the timeout of an attempt that is already
    * running.
    */
   readonly spec: RunAttemptSpec;

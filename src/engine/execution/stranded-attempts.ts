@@ -4,11 +4,11 @@
  * nothing, unless it's at-most-once, so those keep the whole drain timeout.
  */
 
+import { maxInterruptionsOf } from "../../core/model/items/retry.ts";
 import { parseRunId, type Run } from "../../core/model/runs/run.ts";
-import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
 import { defaultDrainMs } from "../../core/options/option-parser.ts";
 import type { State } from "../../core/state/state.ts";
-import { runStatusOf, statusOf } from "../../core/views/timer-status.ts";
+import { runStatusOf, statusOf } from "../../core/views/item-status.ts";
 import type { Runner } from "../../ports.ts";
 import type { Apps } from "../apps/apps.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
@@ -22,7 +22,7 @@ export interface StrandedAttemptsEngine {
   readonly queues: QueueRegistry;
   readonly isInService: boolean;
   readonly isWindingDown: boolean;
-  canRun(timerIndex: number): boolean;
+  canRun(itemIndex: number): boolean;
 }
 
 /** Watches the waiting handlers in processes that are draining. */
@@ -50,7 +50,7 @@ export class StrandedAttempts {
 
   /** Whether a drain is waiting for the run's attempt, and the run would survive an interruption. */
   canStopEarly(run: Run): boolean {
-    return this.#isDraining(run) && maxInterruptionsOf(this.#engine.state.definitionOf(run.timerIndex).retry) > 0;
+    return this.#isDraining(run) && maxInterruptionsOf(this.#engine.state.definitionOf(run.itemIndex).retry) > 0;
   }
 
   /** Returns the runs whose attempts have become stranded. */
@@ -69,9 +69,9 @@ export class StrandedAttempts {
 
   #isDraining(run: Run): boolean {
     const { apps, scheduler, isWindingDown } = this.#engine;
-    const task = scheduler.router.taskOf(run.timerIndex);
+    const task = scheduler.router.taskOf(run.itemIndex);
     if (!apps.leases.has(run)) {
-      const hasHandler = task === undefined ? this.#runner.canRun(run.timerIndex) : this.#runner.tasks?.includes(task);
+      const hasHandler = task === undefined ? this.#runner.canRun(run.itemIndex) : this.#runner.tasks?.includes(task);
       return isWindingDown || !hasHandler;
     }
 
@@ -80,34 +80,34 @@ export class StrandedAttempts {
     if (app.state === "draining" || (app.isOwn && isWindingDown)) return true;
 
     const hasHandler =
-      task === undefined ? apps.registry.groupOf(run.timerIndex)?.apps.includes(app) : app.tasks.has(task);
+      task === undefined ? apps.registry.groupOf(run.itemIndex)?.apps.includes(app) : app.tasks.has(task);
     return app.state === "ready" && !hasHandler;
   }
 
   #canProgress(id: string, nowMs: number): boolean {
     const { state: engineState } = this.#engine;
     const run = engineState.runs.get(parseRunId(id) ?? 0);
-    const timerIndex = run?.timerIndex ?? engineState.timers.indexOf(id);
-    if (timerIndex === undefined) return true;
+    const itemIndex = run?.itemIndex ?? engineState.items.indexOf(id);
+    if (itemIndex === undefined) return true;
 
-    const { state, atMs } = run === undefined ? statusOf(engineState, timerIndex, nowMs) : runStatusOf(run, nowMs);
+    const { state, atMs } = run === undefined ? statusOf(engineState, itemIndex, nowMs) : runStatusOf(run, nowMs);
     const isPending = ["waiting", "retrying", "scheduled", "blocked", "paused"].includes(state);
     // `finished()` doesn't wait for a recurring timer's next occurrence.
-    const isIdleTimer =
-      state !== "waiting" && !engineState.isJob(timerIndex) && engineState.timers.liveRuns.get(timerIndex) === 0;
-    if (!isPending || isIdleTimer) return true;
+    const isIdleItem =
+      state !== "waiting" && !engineState.isJob(itemIndex) && engineState.items.liveRuns.get(itemIndex) === 0;
+    if (!isPending || isIdleItem) return true;
 
-    return state !== "paused" && state !== "blocked" && atMs < nowMs + defaultDrainMs && this.#canStart(timerIndex);
+    return state !== "paused" && state !== "blocked" && atMs < nowMs + defaultDrainMs && this.#canStart(itemIndex);
   }
 
-  #canStart(timerIndex: number): boolean {
+  #canStart(itemIndex: number): boolean {
     const { state, scheduler, queues, isInService } = this.#engine;
     if (!isInService) return false;
 
-    const task = scheduler.router.taskOf(timerIndex);
-    if (task === undefined) return this.#engine.canRun(timerIndex);
+    const task = scheduler.router.taskOf(itemIndex);
+    if (task === undefined) return this.#engine.canRun(itemIndex);
 
-    const tenant = state.timers.tenantOf(timerIndex);
+    const tenant = state.items.tenantOf(itemIndex);
     return scheduler.router.hasProcessFor(task, tenant) && !scheduler.router.isPaused(queues.of(task, tenant), tenant);
   }
 }

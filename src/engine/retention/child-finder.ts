@@ -32,29 +32,29 @@ export class ChildFinder {
    * `row` made no calls.
    */
   mayHaveChildren(id: string, row?: FinishedRun): boolean {
-    const { timers, tombstones, runs } = this.#state;
+    const { items, tombstones, runs } = this.#state;
     if (timerIdOfJob(id) !== undefined) return true;
 
-    const timerIndex = timers.indexOf(id);
+    const itemIndex = items.indexOf(id);
     const evicted = tombstones.get(id);
     if (evicted !== undefined) {
-      const isOnlyRow = timerIndex === undefined && evicted.rowCount === 1 && evicted.lastRow === row?.seq;
+      const isOnlyRow = itemIndex === undefined && evicted.rowCount === 1 && evicted.lastRow === row?.seq;
       return !(isOnlyRow && row.madeNoCalls === true);
     }
     // A dead child outlasts its pruned parent.
-    if (timerIndex === undefined) return tombstones.reservationOf(id) !== undefined;
-    if (!this.#state.isJob(timerIndex)) return false;
+    if (itemIndex === undefined) return tombstones.reservationOf(id) !== undefined;
+    if (!this.#state.isJob(itemIndex)) return false;
 
-    const hasLedger = runs.ofTimer(timerIndex).some(({ metadata }) => metadata?.ledger !== undefined);
-    return hasLedger || timers.lastFinishedAtMs.get(timerIndex) !== 0;
+    const hasLedger = runs.ofItem(itemIndex).some(({ metadata }) => metadata?.ledger !== undefined);
+    return hasLedger || items.lastFinishedAtMs.get(itemIndex) !== 0;
   }
 
   /** Returns the IDs of a job's children, whether or not they've been evicted. Rejects with a history read error. */
   async childrenOf(id: string): Promise<string[]> {
-    const { timers } = this.#state;
+    const { items } = this.#state;
     const { tenant, name } = splitScopedId(id);
-    const inMemory = timers.children.childrenOf(name).filter((timerIndex) => timers.tenantOf(timerIndex) === tenant);
-    const ids = new Set(inMemory.map((timerIndex) => timers.ids.read(timerIndex)));
+    const inMemory = items.children.childrenOf(name).filter((itemIndex) => items.tenantOf(itemIndex) === tenant);
+    const ids = new Set(inMemory.map((itemIndex) => items.ids.read(itemIndex)));
     if (ids.size === 0 && !(await this.#mayHaveInvoked(id))) return [];
 
     const index = await this.#updateIndex();
@@ -69,25 +69,25 @@ export class ChildFinder {
   async #mayHaveInvoked(id: string): Promise<boolean> {
     if (!this.mayHaveChildren(id)) return false;
 
-    const { timers, tombstones } = this.#state;
-    const timerIndex = timers.indexOf(id);
+    const { items, tombstones } = this.#state;
+    const itemIndex = items.indexOf(id);
     const evicted = tombstones.get(id);
     const isOnlyRow =
-      timerIndex === undefined
+      itemIndex === undefined
         ? evicted?.rowCount === 1
-        : evicted === undefined && timers.historyCount.get(timerIndex) === 1 && timers.liveRuns.get(timerIndex) === 0;
+        : evicted === undefined && items.historyCount.get(itemIndex) === 1 && items.liveRuns.get(itemIndex) === 0;
     if (!isOnlyRow) return true;
 
-    const row = await this.#readRow(evicted?.lastRow ?? timers.lastRow.get(timerIndex as number));
+    const row = await this.#readRow(evicted?.lastRow ?? items.lastRow.get(itemIndex as number));
     return row === undefined || (row.madeNoCalls !== true && mayHaveMadeCalls(row.detail));
   }
 
   /** A request may have reused its ID. */
   #isStillChild({ timerId, seq, detail }: FinishedRun): boolean {
-    const { timers, tombstones } = this.#state;
-    const timerIndex = timers.indexOf(timerId);
-    if (timerIndex === undefined) return tombstones.get(timerId)?.lastRow === seq;
-    return timers.children.parentIdOf(timerIndex) === detail?.parentId;
+    const { items, tombstones } = this.#state;
+    const itemIndex = items.indexOf(timerId);
+    if (itemIndex === undefined) return tombstones.get(timerId)?.lastRow === seq;
+    return items.children.parentIdOf(itemIndex) === detail?.parentId;
   }
 
   #readRow(seq: number): Promise<FinishedRun | undefined> {

@@ -9,13 +9,13 @@ import type { FinishedRun, HistorySource } from "../../core/model/runs/history.t
 import { Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 import type { BackPressure, Growth } from "../commands/back-pressure.ts";
-import { type EvictedTimer, evictedTimerOf } from "./evicted-timers.ts";
+import { type EvictedItem, evictedItemOf } from "./evicted-items.ts";
 import { FailedDependentIndex } from "./failed-dependent-index.ts";
-import type { FinishedTimers } from "./finished-timers.ts";
+import type { FinishedItems } from "./finished-items.ts";
 
 interface EvictedDependentsDeps {
   readonly state: State;
-  readonly finishedTimers: FinishedTimers;
+  readonly finishedItems: FinishedItems;
   readonly backPressure: BackPressure;
 }
 
@@ -34,15 +34,15 @@ export class EvictedDependents {
   }
 
   /**
-   * Call within `FinishedTimers.withPinned`, which keeps the dependents in the state. Rejects with `KRON_BACKLOG_FULL` if
-   * they wouldn't fit in the backlog, or like `FinishedTimers.restore`.
+   * Call within `FinishedItems.withPinned`, which keeps the dependents in the state. Rejects with `KRON_BACKLOG_FULL` if
+   * they wouldn't fit in the backlog, or like `FinishedItems.restore`.
    */
   async restore(ids: readonly string[]): Promise<void> {
-    const { state, finishedTimers, backPressure } = this.#deps;
+    const { state, finishedItems, backPressure } = this.#deps;
     const failedIds = ids.filter((id) => this.#hasFailed(id));
     if (failedIds.length === 0) return;
 
-    await finishedTimers.evictionInFlight;
+    await finishedItems.evictionInFlight;
     if (state.tombstones.counts.dead === 0) return;
 
     const index = await this.#updateIndex();
@@ -60,8 +60,8 @@ export class EvictedDependents {
 
   #hasFailed(id: string): boolean {
     const { state } = this.#deps;
-    const timerIndex = state.timers.indexOf(id);
-    return timerIndex !== undefined && state.isJob(timerIndex) && canReopen(state, timerIndex);
+    const itemIndex = state.items.indexOf(id);
+    return itemIndex !== undefined && state.isJob(itemIndex) && canReopen(state, itemIndex);
   }
 
   #updateIndex(): Promise<FailedDependentIndex> {
@@ -80,15 +80,15 @@ export class EvictedDependents {
   }
 
   /** Returns undefined unless this is the last row of a job that's evicted and still dead. */
-  #evictedJobOf(row: FinishedRun): EvictedTimer | undefined {
+  #evictedJobOf(row: FinishedRun): EvictedItem | undefined {
     const tombstone = this.#deps.state.tombstones.get(row.timerId);
     const isCurrent = tombstone?.lastRow === row.seq && tombstone.status === Status.DEAD;
-    return isCurrent ? evictedTimerOf(tombstone, [row]) : undefined;
+    return isCurrent ? evictedItemOf(tombstone, [row]) : undefined;
   }
 
-  #restoreJob(job: EvictedTimer): Promise<boolean> | undefined {
+  #restoreJob(job: EvictedItem): Promise<boolean> | undefined {
     const { id } = fieldsOf(job.record);
-    return this.#deps.finishedTimers.restore(id, job);
+    return this.#deps.finishedItems.restore(id, job);
   }
 }
 

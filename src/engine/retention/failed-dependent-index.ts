@@ -3,9 +3,9 @@
  * scanning it for each retry would be quadratic.
  */
 
+import { dependencyFields, dependentFields } from "../../core/model/items/dependent.ts";
 import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import { dependencyFields, dependentFields } from "../../core/model/timers/dependent.ts";
 import { floatColumn } from "../../core/state/column.ts";
 import { hashOfId, RowIndex } from "./row-index.ts";
 

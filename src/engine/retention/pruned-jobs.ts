@@ -3,18 +3,18 @@
  * decide which jobs are forgotten, and which IDs stay reserved.
  */
 
+import type { Retention } from "../../core/model/items/definition.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { type HistorySource, type RetriableJob, retentionMsOf } from "../../core/model/runs/history.ts";
 import { Status } from "../../core/model/runs/outcome.ts";
-import type { Retention } from "../../core/model/timers/definition.ts";
 import {
   type PrunedRows,
   type Reservation,
   type ReservationCutoff,
   reservationsSinceFormat,
   withCorrectedTimes,
-} from "../../core/state/timers/reservations.ts";
-import { entryBytes } from "../../core/state/timers/tombstone-entries.ts";
+} from "../../core/state/items/reservations.ts";
+import { entryBytes } from "../../core/state/items/tombstone-entries.ts";
 import type { LogWriter } from "../log-writer.ts";
 
 interface PrunedJobsDeps {

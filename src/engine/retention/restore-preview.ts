@@ -1,24 +1,24 @@
-import { restoreDependent } from "../../core/apply/timers/apply-dependencies.ts";
-import { restoreTimer } from "../../core/apply/timers/apply-eviction.ts";
+import { restoreDependent } from "../../core/apply/items/apply-dependencies.ts";
+import { restoreItem } from "../../core/apply/items/apply-eviction.ts";
 import { fieldsOf } from "../../core/model/record.ts";
 import { State } from "../../core/state/state.ts";
-import type { EvictedTimer } from "./evicted-timers.ts";
+import type { EvictedItem } from "./evicted-items.ts";
 
 /**
  * Restores evicted jobs to a scratch state, because a dry run can't write to the log. The plans that would change them
  * then run unchanged. Returns a `PlanContext.stateOf`.
  */
-export function previewRestore(state: State, jobs: readonly EvictedTimer[]): (id: string) => State {
+export function previewRestore(state: State, jobs: readonly EvictedItem[]): (id: string) => State {
   if (jobs.length === 0) return () => state;
 
   const scratch = new State();
   scratch.format = state.format;
   for (const { record, tombstone } of jobs) {
-    const timerIndex = restoreTimer(scratch, record, tombstone);
+    const itemIndex = restoreItem(scratch, record, tombstone);
     const { dependencies: dependent } = fieldsOf(record);
-    if (dependent) restoreDependent(scratch, timerIndex, dependent);
-    scratch.evictable.add(timerIndex, state.recordCount);
+    if (dependent) restoreDependent(scratch, itemIndex, dependent);
+    scratch.evictable.add(itemIndex, state.recordCount);
   }
 
-  return (id) => (state.timers.indexOf(id) === undefined && scratch.timers.indexOf(id) !== undefined ? scratch : state);
+  return (id) => (state.items.indexOf(id) === undefined && scratch.items.indexOf(id) !== undefined ? scratch : state);
 }

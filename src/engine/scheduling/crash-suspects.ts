@@ -12,9 +12,9 @@
  * a probation too.
  */
 
+import { isHandlerTarget } from "../../core/model/items/definition.ts";
+import { maxInterruptionsOf } from "../../core/model/items/retry.ts";
 import { chargedInterruptionsOf, type Run } from "../../core/model/runs/run.ts";
-import { isHandlerTarget } from "../../core/model/timers/definition.ts";
-import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
 import type { State } from "../../core/state/state.ts";
 import { hourMs, minuteMs } from "../../core/time/units.ts";
 import type { Clock } from "../../ports.ts";
@@ -116,7 +116,7 @@ export class CrashSuspects {
   #crashesOf(run: Run | undefined): Crashes | undefined {
     if (run === undefined || chargedInterruptionsOf(run) === 0 || run.isSnoozed) return undefined;
 
-    const { target, retry } = this.#state.definitionOf(run.timerIndex);
+    const { target, retry } = this.#state.definitionOf(run.itemIndex);
     if (!isHandlerTarget(target) || run.failures?.latest().outcome !== "LOST") return undefined;
 
     const count = chargedInterruptionsOf(run);

@@ -77,7 +77,7 @@ export class HeldRuns {
 
   #add(run: Run): void {
     const { state, scheduler, rejections } = this.#deps;
-    const { tenant, route } = scheduler.router.addressOf(run.timerIndex);
+    const { tenant, route } = scheduler.router.addressOf(run.itemIndex);
     const key = this.#lineByRun.get(run)?.key ?? JSON.stringify([tenant, route]);
     const line = getOrCreate(this.#lines, key, (): Line => {
       return {
@@ -110,8 +110,8 @@ export class HeldRuns {
 
   #findNewCode(line: Line): void {
     const { state, scheduler, rejections } = this.#deps;
-    const { timerIndex } = line.held.values().next().value as Run;
-    const workers = scheduler.router.workersFor(scheduler.router.addressOf(timerIndex));
+    const { itemIndex } = line.held.values().next().value as Run;
+    const workers = scheduler.router.workersFor(scheduler.router.addressOf(itemIndex));
     const before = line.codes;
     line.codes = new Map(workers.map((worker) => [worker, this.#codeOf(worker)]));
 
@@ -140,7 +140,7 @@ export class HeldRuns {
     if (ahead === undefined || ahead.run.state !== "retrying" || ahead.run.token !== ahead.token) return false;
 
     const { state, scheduler } = this.#deps;
-    return !state.isJobPaused(ahead.run.timerIndex) && !scheduler.router.isInPausedGroup(ahead.run.timerIndex);
+    return !state.isJobPaused(ahead.run.itemIndex) && !scheduler.router.isInPausedGroup(ahead.run.itemIndex);
   }
 
   #wake(line: Line, run: Run): void {

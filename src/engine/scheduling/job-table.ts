@@ -8,9 +8,9 @@ import type { Run } from "../../core/model/runs/run.ts";
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 
-/** A unit of due work: a run's next attempt or, if `run` is undefined, a timer's occurrence. */
+/** A unit of due work: a run's next attempt or, if `run` is undefined, an item's occurrence. */
 export interface Job {
-  readonly timerIndex: number;
+  readonly itemIndex: number;
   readonly run: Run | undefined;
 }
 
@@ -21,11 +21,11 @@ export class JobTable<Lane> {
   readonly rank = floatColumn();
   readonly byPriority = new PairingHeaps((a, b) => this.isBefore(a, b));
   readonly #priority = wordColumn();
-  readonly #timerIndex = wordColumn();
+  readonly #itemIndex = wordColumn();
   /** Undefined for a free row. Row 0 is never used. */
   readonly #lanes: (Lane | undefined)[] = [undefined];
   readonly #freeRows: number[] = [];
-  readonly #rowByTimer = wordColumn();
+  readonly #rowByItem = wordColumn();
   readonly #rowByRunId = new ChurnMap<number, number>();
   readonly #runByRow = new ChurnMap<number, Run>();
 
@@ -44,12 +44,12 @@ export class JobTable<Lane> {
   }
 
   /** Returns a job's row, or 0 if it has none. */
-  rowOf(timerIndex: number, run: Run | undefined): number {
-    return run === undefined ? this.#rowByTimer.get(timerIndex) : (this.#rowByRunId.get(run.id) ?? 0);
+  rowOf(itemIndex: number, run: Run | undefined): number {
+    return run === undefined ? this.#rowByItem.get(itemIndex) : (this.#rowByRunId.get(run.id) ?? 0);
   }
 
   jobAt(row: number): Job {
-    return { timerIndex: this.#timerIndex.get(row), run: this.#runByRow.get(row) };
+    return { itemIndex: this.#itemIndex.get(row), run: this.#runByRow.get(row) };
   }
 
   laneAt(row: number): Lane | undefined {
@@ -71,13 +71,13 @@ export class JobTable<Lane> {
   }
 
   /** Allocates a row. The caller sets `dueMs` and `rank`, then links it into its lane's heap. */
-  insert(timerIndex: number, run: Run | undefined, lane: Lane, priority: number): number {
+  insert(itemIndex: number, run: Run | undefined, lane: Lane, priority: number): number {
     const row = this.#freeRows.pop() ?? this.#lanes.length;
     this.#lanes[row] = lane;
-    this.#timerIndex.set(row, timerIndex);
+    this.#itemIndex.set(row, itemIndex);
     this.#priority.set(row, priority);
 
-    if (run === undefined) this.#rowByTimer.set(timerIndex, row);
+    if (run === undefined) this.#rowByItem.set(itemIndex, row);
     else {
       this.#rowByRunId.set(run.id, row);
       this.#runByRow.set(row, run);
@@ -88,7 +88,7 @@ export class JobTable<Lane> {
   /** Frees a row that's no longer in any heap. */
   delete(row: number): void {
     const run = this.#runByRow.get(row);
-    if (run === undefined) this.#rowByTimer.set(this.#timerIndex.get(row), 0);
+    if (run === undefined) this.#rowByItem.set(this.#itemIndex.get(row), 0);
     else {
       this.#rowByRunId.delete(run.id);
       this.#runByRow.delete(row);

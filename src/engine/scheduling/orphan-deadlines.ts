@@ -20,8 +20,8 @@ export class OrphanDeadlines {
     this.#orphanAfterMs = orphanAfterMs;
   }
 
-  has(timerIndex: number): boolean {
-    return this.#sharedDeadlineMs !== undefined || this.#deadlines.has(timerIndex);
+  has(itemIndex: number): boolean {
+    return this.#sharedDeadlineMs !== undefined || this.#deadlines.has(itemIndex);
   }
 
   /** Starts the countdown for all timers. */
@@ -31,13 +31,13 @@ export class OrphanDeadlines {
   }
 
   /** Starts or restarts the countdown for one timer. */
-  start(timerIndex: number): void {
-    this.#deadlines.set(timerIndex, this.#newDeadlineMs());
+  start(itemIndex: number): void {
+    this.#deadlines.set(itemIndex, this.#newDeadlineMs());
   }
 
   /** Call when the timer has a callback again. */
-  cancel(timerIndex: number): void {
-    this.#deadlines.remove(timerIndex);
+  cancel(itemIndex: number): void {
+    this.#deadlines.remove(itemIndex);
   }
 
   /**
@@ -61,7 +61,7 @@ export class OrphanDeadlines {
   }
 
   /**
-   * Removes and returns a deadline that has passed at `monotonicMs`: `"all"` or a timer index. Returns undefined if
+   * Removes and returns a deadline that has passed at `monotonicMs`: `"all"` or an item index. Returns undefined if
    * there's none.
    */
   takeExpired(monotonicMs: number): "all" | number | undefined {

@@ -1,6 +1,6 @@
 /**
  * Holds runs that aren't ready for dispatch (see `lanes.ts`), because they're backing off or are behind another run of
- * the same timer.
+ * the same item.
  */
 
 import { TimedSet } from "../../core/heaps/due-queue.ts";
@@ -46,25 +46,25 @@ export class DueRunQueue {
 }
 
 /**
- * Due runs that their own timer is holding back. Each timer's retries come first, followed by its other runs in
+ * Due runs that their own item is holding back. Each item's retries come first, followed by its other runs in
  * creation order.
  */
 export class BlockedRuns {
-  readonly #byTimer = new ChurnMap<number, DueRunQueue>();
+  readonly #byItem = new ChurnMap<number, DueRunQueue>();
 
-  first(timerIndex: number): Run | undefined {
-    return this.#byTimer.get(timerIndex)?.peek();
+  first(itemIndex: number): Run | undefined {
+    return this.#byItem.get(itemIndex)?.peek();
   }
 
   add(run: Run): void {
-    const runs = this.#byTimer.get(run.timerIndex) ?? new DueRunQueue();
-    this.#byTimer.set(run.timerIndex, runs);
+    const runs = this.#byItem.get(run.itemIndex) ?? new DueRunQueue();
+    this.#byItem.set(run.itemIndex, runs);
     runs.add(run, run.state === "retrying" ? 0 : 1);
   }
 
   drop(run: Run): void {
-    const runs = this.#byTimer.get(run.timerIndex);
+    const runs = this.#byItem.get(run.itemIndex);
     runs?.drop(run);
-    if (runs?.peek() === undefined) this.#byTimer.delete(run.timerIndex);
+    if (runs?.peek() === undefined) this.#byItem.delete(run.itemIndex);
   }
 }

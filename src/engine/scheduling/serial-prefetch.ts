@@ -44,12 +44,12 @@ export class SerialPrefetch {
   }
 
   /** Call when a job has been added to a lane. */
-  onQueued(lanes: Lanes, lane: Lane, timerIndex: number, run: Run | undefined): void {
+  onQueued(lanes: Lanes, lane: Lane, itemIndex: number, run: Run | undefined): void {
     const series = this.#seriesOf(lane.groupState.queue);
     if (series === undefined || series.isRecalled) return;
 
     const isSameLane = lane.groupState === series.lane.groupState && lane.route === series.lane.route;
-    if (isSameLane && isBefore(series.place, lanes.placeOf(timerIndex, run))) return;
+    if (isSameLane && isBefore(series.place, lanes.placeOf(itemIndex, run))) return;
 
     // If this keeps happening, prefetching costs more than it saves.
     series.pool.maxDepth /= 2;

@@ -9,7 +9,7 @@
 
 import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
-import { bypassesConcurrencyLimit } from "../../core/model/timers/timer-definition.ts";
+import { bypassesConcurrencyLimit } from "../../core/model/items/item-definition.ts";
 import type { QueuePause, ResolvedQueue } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
@@ -74,7 +74,7 @@ export interface TaskRouterDeps {
   readonly signals: WorkerSignals;
 }
 
-/** Maps timers to lanes, and knows which processes have which tasks. */
+/** Maps items to lanes, and knows which processes have which tasks. */
 export class TaskRouter {
   readonly #deps: TaskRouterDeps;
   readonly #state: State;
@@ -97,28 +97,28 @@ export class TaskRouter {
     return this.#local;
   }
 
-  addressOf(timerIndex: number): LaneAddress {
-    const { timers } = this.#state;
+  addressOf(itemIndex: number): LaneAddress {
+    const { items } = this.#state;
     return {
-      route: this.routeOf(timerIndex),
-      tenant: timers.tenantOf(timerIndex),
-      group: timers.groups.get(timerIndex),
-      isNotification: this.#state.definitionOf(timerIndex).notification !== undefined,
+      route: this.routeOf(itemIndex),
+      tenant: items.tenantOf(itemIndex),
+      group: items.groups.get(itemIndex),
+      isNotification: this.#state.definitionOf(itemIndex).notification !== undefined,
     };
   }
 
-  routeOf(timerIndex: number): string {
-    const definition = this.#state.definitionOf(timerIndex);
+  routeOf(itemIndex: number): string {
+    const definition = this.#state.definitionOf(itemIndex);
     if (definition.target.kind === "task") return definition.target.task;
 
-    const callbacks = this.#deps.apps.groupOf(timerIndex);
+    const callbacks = this.#deps.apps.groupOf(itemIndex);
     if (callbacks === undefined) return bypassesConcurrencyLimit(definition) ? slotlessRoute : localRoute;
-    return this.#deps.runner.canRun(timerIndex) ? callbacks.sharedRoute : callbacks.route;
+    return this.#deps.runner.canRun(itemIndex) ? callbacks.sharedRoute : callbacks.route;
   }
 
-  /** Returns the timer's priority, which it may inherit from its task. */
-  priorityOf(timerIndex: number): number {
-    return this.#deps.defaults.of(timerIndex).definition.priority ?? 0;
+  /** Returns the item's priority, which it may inherit from its task. */
+  priorityOf(itemIndex: number): number {
+    return this.#deps.defaults.of(itemIndex).definition.priority ?? 0;
   }
 
   /** Returns the priority that a route's jobs get unless they have their own. */
@@ -164,14 +164,14 @@ export class TaskRouter {
     return this.#state.queues.groupPauses.find(this.queueOf(route, tenant).names, tenant, group);
   }
 
-  isInPausedGroup(timerIndex: number): boolean {
-    return this.hasGroupPauses && this.groupPauseOf(this.addressOf(timerIndex)) !== undefined;
+  isInPausedGroup(itemIndex: number): boolean {
+    return this.hasGroupPauses && this.groupPauseOf(this.addressOf(itemIndex)) !== undefined;
   }
 
-  /** Returns the timer's task, or undefined for any other target. */
-  taskOf(timerIndex: number): string | undefined {
+  /** Returns the item's task, or undefined for any other target. */
+  taskOf(itemIndex: number): string | undefined {
     if (!this.#state.definitions.hasTasks) return undefined;
-    const { target } = this.#state.definitionOf(timerIndex);
+    const { target } = this.#state.definitionOf(itemIndex);
     return target.kind === "task" ? target.task : undefined;
   }
 
@@ -204,12 +204,12 @@ export class TaskRouter {
   }
 
   /**
-   * Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept
+   * Whether no process has the item's task, and no worker could provide it because this runtime doesn't accept
    * workers.
    */
-  isOrphaned(timerIndex: number): boolean {
+  isOrphaned(itemIndex: number): boolean {
     if (this.#deps.signals.acceptsWorkers) return false;
-    const task = this.taskOf(timerIndex);
+    const task = this.taskOf(itemIndex);
     return task !== undefined && !this.hasHandler(task);
   }
 }

@@ -3,9 +3,9 @@
  * attempt neither repeats nor overlaps them.
  */
 
+import { isNonRetriable, snoozeMsOf } from "../../core/model/items/retry.ts";
 import type { LedgerEntry } from "../../core/model/runs/ledger.ts";
 import { toLoggedError } from "../../core/model/runs/logged-error.ts";
-import { isNonRetriable, snoozeMsOf } from "../../core/model/timers/retry.ts";
 import type { Answers } from "./answers.ts";
 import type { CallGate } from "./call-gate.ts";
 import type { ErrorSources } from "./error-sources.ts";

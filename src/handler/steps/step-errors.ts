@@ -1,5 +1,6 @@
 /** The errors that end an attempt at a wait or a mistake, and the stored form of a step's own. */
 
+import { SnoozeError } from "../../core/model/items/retry.ts";
 import { EntryKind, encodeWaitKey, type WaitKey, waitKeyOf } from "../../core/model/runs/ledger.ts";
 import {
   errorFields,
@@ -10,7 +11,6 @@ import {
   toLoggedError,
 } from "../../core/model/runs/logged-error.ts";
 import type { Hold } from "../../core/model/runs/step-report.ts";
-import { SnoozeError } from "../../core/model/timers/retry.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { formatDuration } from "../../core/time/duration.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";

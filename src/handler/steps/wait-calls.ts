@@ -6,9 +6,9 @@
  * shares those phases.
  */
 
+import { parseRetryDelay } from "../../core/model/items/retry.ts";
 import { encodeCursor } from "../../core/model/runs/cursor.ts";
 import { EntryKind, parseStepName, type Save, type WaitKey } from "../../core/model/runs/ledger.ts";
-import { parseRetryDelay } from "../../core/model/timers/retry.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseDelay } from "../../core/time/duration.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";

@@ -22,8 +22,8 @@ export async function sendAppDownAlert(service: ServedRuntime): Promise<void> {
 
   const pendingIds = (): string[] =>
     [...new Set([...pendingNotificationsOf(state, "app-down"), ...pendingNotificationsOf(state, "app-abandoned")])]
-      .filter((timerIndex) => engine.canRun(timerIndex))
-      .map((timerIndex) => state.timers.ids.read(timerIndex));
+      .filter((itemIndex) => engine.canRun(itemIndex))
+      .map((itemIndex) => state.items.ids.read(itemIndex));
   await Promise.all(pendingIds().map((id) => commands.trigger(id)));
   await poll(engine.clock, alertTimeoutMs, () => !engine.isInService || pendingIds().length === 0);
 }

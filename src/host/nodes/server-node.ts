@@ -159,7 +159,7 @@ export class ServerNode {
   /** The number of timers, and of attempts running in this process and its attached apps. */
   get stats(): { readonly timers: number; readonly running: number } {
     const { state, runningCount } = this.#host.engine;
-    return { timers: state.definitions.publicTimerCount, running: runningCount };
+    return { timers: state.definitions.timerCount, running: runningCount };
   }
 
   /** The runs that `stop` had to interrupt. */

@@ -3,7 +3,7 @@
  * Messages that can't be sent are dropped and reported, since Raft retries the ones that matter.
  */
 
-import { doubledMs } from "../../core/model/timers/retry.ts";
+import { doubledMs } from "../../core/model/items/retry.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Logger } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";

@@ -10,8 +10,8 @@
 import type { ChildProcess } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";
 import type { Socket } from "node:net";
-import type { ModuleTarget } from "../../core/model/timers/definition.ts";
-import { doubledMs } from "../../core/model/timers/retry.ts";
+import type { ModuleTarget } from "../../core/model/items/definition.ts";
+import { doubledMs } from "../../core/model/items/retry.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";

@@ -1,6 +1,6 @@
 /** What a state knows of its payload files: their phases, their places, and how much of each is in use. No I/O. */
 
-import type { Location, SealedFiles } from "../../core/state/timers/payload-files.ts";
+import type { Location, SealedFiles } from "../../core/state/items/payload-files.ts";
 
 /** See the table in `disk-payload-files.ts`. */
 export interface PayloadFile {

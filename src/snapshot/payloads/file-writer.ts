@@ -1,7 +1,7 @@
 /** Creates, syncs, and renames the payload files of a process that has locked their directory. Readers have none. */
 
 import { crc32 as extendCrc32 } from "node:zlib";
-import type { FileRange } from "../../core/state/timers/payload-files.ts";
+import type { FileRange } from "../../core/state/items/payload-files.ts";
 import { syncFile, writeFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { codeOf, ignoreErrors } from "../../primitives/errors.ts";

@@ -1,4 +1,4 @@
-import type { Location } from "../../core/state/timers/payload-files.ts";
+import type { Location } from "../../core/state/items/payload-files.ts";
 import { readFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";

@@ -3,13 +3,13 @@
  * used stay in memory. Nothing is written to disk.
  */
 
-import { maxScans } from "../../core/state/timers/large-payloads.ts";
+import { maxScans } from "../../core/state/items/large-payloads.ts";
 import {
   type Location,
   maxFetchBytes,
   maxReadAheadBytes,
   type RemoteFiles,
-} from "../../core/state/timers/payload-files.ts";
+} from "../../core/state/items/payload-files.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
 

@@ -9,7 +9,7 @@ import { ignoreErrors } from "../../primitives/errors.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 
 const intervalMs = 3_600_000;
-/** Each round visits this fraction of the timers, so a pass takes a day. */
+/** Each round visits this fraction of the items, so a pass takes a day. */
 const roundFraction = 1 / 24;
 /** A very large backlog takes longer instead. */
 const maxRoundBytes = 256 << 20;
@@ -19,7 +19,7 @@ export class Scrubber {
   readonly #state: State;
   readonly #clock: Clock;
   /** Where the next round starts. */
-  #timerIndex: number | undefined;
+  #itemIndex: number | undefined;
   /** Stays set during a round. */
   #cancelWake: CancelWait | undefined;
   #isStopped = false;
@@ -31,8 +31,8 @@ export class Scrubber {
 
   /** Schedules the next round, if there's anything to read. */
   schedule(): void {
-    const { timers, payloadFiles } = this.#state;
-    if (this.#isStopped || timers.payloads.large.filedCount === 0 || payloadFiles?.ownsOriginals !== true) return;
+    const { items, payloadFiles } = this.#state;
+    if (this.#isStopped || items.payloads.large.filedCount === 0 || payloadFiles?.ownsOriginals !== true) return;
     this.#cancelWake ??= this.#clock.wakeAfter(intervalMs, () => void this.#runRound(), false);
   }
 
@@ -42,21 +42,21 @@ export class Scrubber {
   }
 
   async #runRound(): Promise<void> {
-    const { timers } = this.#state;
-    const { large } = timers.payloads;
+    const { items } = this.#state;
+    const { large } = items.payloads;
     const slice = new TimeSlice(this.#clock);
-    const count = Math.ceil(roundFraction * timers.indexCount);
+    const count = Math.ceil(roundFraction * items.indexCount);
     // Start from the time, so that a process that's often restarted doesn't always read the same ones.
-    this.#timerIndex ??= count * Math.floor(this.#clock.nowMs() / intervalMs);
+    this.#itemIndex ??= count * Math.floor(this.#clock.nowMs() / intervalMs);
 
     for (let visited = 0, bytes = 0; visited < count && bytes < maxRoundBytes && !this.#isStopped; visited++) {
-      const timerIndex: number = this.#timerIndex % timers.indexCount;
-      this.#timerIndex = timerIndex + 1;
+      const itemIndex: number = this.#itemIndex % items.indexCount;
+      this.#itemIndex = itemIndex + 1;
 
       // The files report whatever goes wrong.
-      ignoreErrors(() => large.peek(timerIndex));
-      bytes += large.bytesOf(timerIndex);
-      if (slice.spend(large.bytesOf(timerIndex))) await slice.next();
+      ignoreErrors(() => large.peek(itemIndex));
+      bytes += large.bytesOf(itemIndex);
+      if (slice.spend(large.bytesOf(itemIndex))) await slice.next();
     }
 
     this.#cancelWake = undefined;

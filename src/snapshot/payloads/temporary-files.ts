@@ -4,7 +4,7 @@
  */
 
 import { join } from "node:path";
-import type { FileRange } from "../../core/state/timers/payload-files.ts";
+import type { FileRange } from "../../core/state/items/payload-files.ts";
 import { writeFully } from "../../disk/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";

@@ -3,7 +3,7 @@
  * trying them.
  */
 
-import type { TargetSpec } from "../../core/model/timers/definition.ts";
+import type { TargetSpec } from "../../core/model/items/definition.ts";
 import { KronError } from "../../primitives/errors.ts";
 
 export const isBun = "bun" in process.versions;

@@ -2,7 +2,7 @@
 
 import { EventEmitter, once } from "node:events";
 import * as assert from "uvu/assert";
-import { TimerGrouping } from "../../../src/api/dashboard/groups.ts";
+import { ItemGrouping } from "../../../src/api/dashboard/groups.ts";
 import { PrefixIndex } from "../../../src/api/dashboard/prefixes.ts";
 import { executeOperation } from "../../../src/api/handlers.ts";
 import {
@@ -180,7 +180,7 @@ test("counts unresponsive processes beyond the ones that are listed", async () =
 
 test("concurrent requests share one scan when there are many timers", async () => {
   const counts = async (size: number): Promise<number> => {
-    const engine = { state: { timers: { size } } } as Engine;
+    const engine = { state: { items: { size } } } as Engine;
     let count = 0;
     await Promise.all([1, 2].map(() => cachedScan(engine, null, [], async () => ++count)));
     return count;
@@ -189,7 +189,7 @@ test("concurrent requests share one scan when there are many timers", async () =
 });
 
 test("allows at most 64 distinct concurrent scans when there are many timers", async () => {
-  const engine = { state: { timers: { size: 20_000 } } } as Engine;
+  const engine = { state: { items: { size: 20_000 } } } as Engine;
   const query = async (key: number): Promise<number> => cachedScan(engine, null, [key], async () => key);
   const first = Array.from({ length: 64 }, (_, key) => query(key));
   const [shared, rejected] = [query(63), codeOf(() => query(64))];
@@ -198,7 +198,7 @@ test("allows at most 64 distinct concurrent scans when there are many timers", a
 });
 
 test("one tenant can't monopolize scans or evict another tenant's cache", async () => {
-  const engine = { state: { timers: { size: 20_000 } } } as Engine;
+  const engine = { state: { items: { size: 20_000 } } } as Engine;
   const entry = cached(engine, "b", [], () => ({}));
   const scan = (tenant: string, key: number) => codeOf(async () => cachedScan(engine, tenant, [key], async () => key));
   const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
@@ -210,7 +210,7 @@ test("one tenant can't monopolize scans or evict another tenant's cache", async 
 });
 
 test("only the first request stops waiting for a slow scan", async () => {
-  const engine = { state: { timers: { size: 20_000 } } } as Engine;
+  const engine = { state: { items: { size: 20_000 } } } as Engine;
   const scan = new EventEmitter();
   const scanning = once(scan, "end");
   const query = () => withFirstRequestDeadline(engine, null, [], scanning, new Deadline(-1_000));
@@ -448,20 +448,20 @@ test("the timer table loads recent runs incrementally when it runs out of time",
 test("cached groups handle a timer index that's reused by a new timer", async () => {
   const { rig, context } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
-  const timerGroups = await TimerGrouping.of(context, null);
-  const { timers } = rig.engine.state;
+  const timerGroups = await ItemGrouping.of(context, null);
+  const { items } = rig.engine.state;
   const countTimers = async (): Promise<number> => {
     let count = 0;
-    await timerGroups.forEachTimer(context, () => count++);
+    await timerGroups.forEachItem(context, () => count++);
     return count;
   };
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });
   assert.is(await countTimers(), 2);
-  const timerIndex = timers.indexOf("first") as number;
-  const definition = timers.definition.get(timerIndex);
-  timers.remove([timerIndex]);
-  assert.is(timers.insert("acme\u241fother"), timerIndex);
-  timers.definition.set(timerIndex, definition);
+  const itemIndex = items.indexOf("first") as number;
+  const definition = items.definition.get(itemIndex);
+  items.remove([itemIndex]);
+  assert.is(items.insert("acme\u241fother"), itemIndex);
+  items.definition.set(itemIndex, definition);
   assert.is(await countTimers(), 1);
 });
 

@@ -58,7 +58,7 @@ class TreeRig extends ServiceRig {
 
   evict(id: string): Promise<unknown> {
     const { state, logWriter } = this.rig.engine;
-    const timer = state.timers.reference(state.timers.indexOf(id) as number);
+    const timer = state.items.reference(state.items.indexOf(id) as number);
     return this.rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, [timer]]));
   }
 
@@ -92,7 +92,7 @@ test("a resent call creates its children once", async () => {
   const parent = await tree.start("a");
   assert.deepEqual(await Promise.all([tree.invoke(parent), tree.invoke(parent)]), [{}, {}]);
   assert.deepEqual(await tree.invoke(parent), {});
-  assert.equal(tree.rig.engine.state.timers.size, 2);
+  assert.equal(tree.rig.engine.state.items.size, 2);
 });
 
 test("a child can't be named, merged, or blocked", async () => {
@@ -101,7 +101,7 @@ test("a child can't be named, merged, or blocked", async () => {
   for (const options of [{ id: "b" }, { unique: "waiting" }, { dependsOn: ["a"] }])
     await assert.rejects(tree.invoke(parent, [child, { ...child, ...options }]), { code: "KRON_OPTION_INVALID" });
   await assert.rejects(tree.invoke(parent, ["child" as never]));
-  assert.equal(tree.rig.engine.state.timers.size, 1);
+  assert.equal(tree.rig.engine.state.items.size, 1);
 });
 
 test("a call with too many children is refused, rather than taken for a resend", async () => {
@@ -192,7 +192,7 @@ test("a parent that's cancelled as it retries its children leaves none running",
   const { logWriter, state, backPressure } = tree.rig.engine;
   const reserve = backPressure.reserve.bind(backPressure);
   backPressure.reserve = (records) => {
-    logWriter.propose([Kind.TIMER_CANCELLED, state.timers.reference(state.timers.indexOf("a") as number)]);
+    logWriter.propose([Kind.TIMER_CANCELLED, state.items.reference(state.items.indexOf("a") as number)]);
     return reserve(records);
   };
 
@@ -215,7 +215,7 @@ test("a tree that's being cancelled can't grow, or be retried until it has stopp
 
   await tree.act("a", "retry");
   assert.deepEqual(await tree.invoke(await tree.claim("parent"), []), { snoozeMs: 1_000 });
-  assert.equal(tree.rig.engine.state.timers.size, 3);
+  assert.equal(tree.rig.engine.state.items.size, 3);
 });
 
 test("the next leader cancels the children that a parent abandoned", async () => {
@@ -226,7 +226,7 @@ test("the next leader cancels the children that a parent abandoned", async () =>
   const propose = logWriter.propose.bind(logWriter);
   logWriter.propose = (record, ...rest) => (record[0] === Kind.TIMER_CANCELLED ? undefined : propose(record, ...rest));
   await tree.kill(parent);
-  assert.equal(tree.rig.engine.state.timers.children.abandoned.size, 300);
+  assert.equal(tree.rig.engine.state.items.children.abandoned.size, 300);
 
   tree.rig.restart();
   await tree.rig.clock.advance("1s");
@@ -401,7 +401,7 @@ test("a waiting parent's explanation has no time in the future", async () => {
   const tree = new TreeRig();
   const parent = await tree.start("a");
   await tree.invoke(parent);
-  const { id, token } = tree.rig.engine.state.runs.ofTimer(0)[0] as Run;
+  const { id, token } = tree.rig.engine.state.runs.ofItem(0)[0] as Run;
   const wait = [Kind.RUN_SNOOZED, id, token, tree.rig.clock.nowMs() + 9e11, [EntryKind.CHILDREN, "pages"]] as const;
   await tree.rig.settle(tree.rig.engine.logWriter.submit(wait));
 

@@ -96,7 +96,7 @@ test("a page or a repeated count looks at few jobs, and reads no history, howeve
   await call("job.enqueue", { jobs: jobsOf("idle", 8_000) });
   await call("job.enqueue", { jobs: jobsOf("gone", 1_000) });
   await call("job.change", { action: "cancel", task: "gone" });
-  const references = [...engine.state.evictable.keys()].map((timerIndex) => engine.state.timers.reference(timerIndex));
+  const references = [...engine.state.evictable.keys()].map((itemIndex) => engine.state.items.reference(itemIndex));
   await rig.settle(engine.logWriter.submit([Kind.TIMERS_EVICTED, references]));
   assert.equal((await call("job.count", {})).count, 9_000);
 

@@ -118,7 +118,7 @@ class Lab {
     evict: (chance = 0.8) => {
       const { state, logWriter } = this.#context.engine;
       const chosen = [...state.evictable.keys()].filter((at) => state.isEnqueued(at) && this.#random.chance(chance));
-      return logWriter.submit([Kind.TIMERS_EVICTED, chosen.map((timerIndex) => state.timers.reference(timerIndex))]);
+      return logWriter.submit([Kind.TIMERS_EVICTED, chosen.map((itemIndex) => state.items.reference(itemIndex))]);
     },
     wait: () => this.clock.advance(this.#random.int(1, 8) * 60_000),
     setClockBack: async () => this.clock.stepWallClock("-2m"),

@@ -60,10 +60,10 @@ for (const isEvicted of [false, true]) {
     const { rig, call, charges, enqueue, explain } = setUp();
     await enqueue({ task: "order", id, payload: "bad", group: "acme" });
     const { version } = await explain();
-    const { timers } = rig.engine.state;
-    const timer = timers.reference(timers.indexOf(id) as number);
+    const { items } = rig.engine.state;
+    const timer = items.reference(items.indexOf(id) as number);
     if (isEvicted) await rig.settle(rig.engine.logWriter.submit([Kind.TIMERS_EVICTED, [timer]]));
-    is(rig.engine.state.timers.indexOf(id) === undefined, isEvicted);
+    is(rig.engine.state.items.indexOf(id) === undefined, isEvicted);
     is((await explain()).version, version);
 
     const repair = (payload: string) =>

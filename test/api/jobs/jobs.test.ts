@@ -8,8 +8,8 @@ import type { InputOf, ResponseOf } from "../../../src/contract/operations.ts";
 import type { JobRow, JobState } from "../../../src/contract/results/job-views.ts";
 import { explainJob } from "../../../src/contract/text/job-text.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
+import { NonRetriableError } from "../../../src/core/model/items/retry.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { NonRetriableError } from "../../../src/core/model/timers/retry.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
@@ -79,7 +79,7 @@ class Shop {
   /** Evicts every finished job. */
   async evict(): Promise<void> {
     const { state, logWriter } = this.rig.engine;
-    const references = [...state.evictable.keys()].map((timerIndex) => state.timers.reference(timerIndex));
+    const references = [...state.evictable.keys()].map((itemIndex) => state.items.reference(itemIndex));
     await this.rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, references]));
   }
 

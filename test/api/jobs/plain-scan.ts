@@ -7,9 +7,9 @@ import type { JobState } from "../../../src/contract/results/job-views.ts";
 import { splitScopedId, type Tenant } from "../../../src/core/model/ids.ts";
 import type { LoggedError } from "../../../src/core/model/runs/logged-error.ts";
 import { jobIdOfRow } from "../../../src/core/model/runs/timer-job-id.ts";
-import { stateOfTombstone } from "../../../src/core/state/timers/tombstones.ts";
+import { stateOfTombstone } from "../../../src/core/state/items/tombstones.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
-import { isFinishedState, lastErrorOf, type TimerStatus } from "../../../src/core/views/timer-status.ts";
+import { type ItemStatus, isFinishedState, lastErrorOf } from "../../../src/core/views/item-status.ts";
 import { liveStatusOf } from "../../../src/engine/views.ts";
 import { readAll } from "../../history/history-lab.ts";
 
@@ -30,12 +30,12 @@ export interface PlainJob {
 
 export async function scanEveryJob({ engine, history }: QueryContext): Promise<PlainJob[]> {
   const { state, clock } = engine;
-  const { timers, tombstones } = state;
+  const { items, tombstones } = state;
   const jobs: PlainJob[] = [];
 
   for (const row of await readAll(history)) {
     const tombstone = tombstones.get(row.timerId);
-    const isLast = tombstone?.lastRow === row.seq && timers.indexOf(row.timerId) === undefined;
+    const isLast = tombstone?.lastRow === row.seq && items.indexOf(row.timerId) === undefined;
     const jobState = row.isOneShot ? isLast && stateOfTombstone(tombstone) : jobOfRow(state, row)?.state;
     if (!jobState || (row.task === undefined && row.definition?.notification !== undefined)) continue;
 
@@ -48,29 +48,29 @@ export async function scanEveryJob({ engine, history }: QueryContext): Promise<P
     });
   }
 
-  const add = (timerIndex: number, status: TimerStatus, timerJob?: LiveTimerJob): void => {
-    const position = positionOf(engine, timerIndex, status, timerJob);
-    const rank = rankOf(state, timerIndex, timerJob);
+  const add = (itemIndex: number, status: ItemStatus, timerJob?: LiveTimerJob): void => {
+    const position = positionOf(engine, itemIndex, status, timerJob);
+    const rank = rankOf(state, itemIndex, timerJob);
     jobs.push({
-      ...splitScopedId(timerJob?.id ?? timers.ids.read(timerIndex)),
-      task: engine.scheduler.router.taskOf(timerIndex),
-      group: timers.groups.get(timerIndex),
-      tags: state.tagsOf(timerIndex),
+      ...splitScopedId(timerJob?.id ?? items.ids.read(itemIndex)),
+      task: engine.scheduler.router.taskOf(itemIndex),
+      group: items.groups.get(itemIndex),
+      tags: state.tagsOf(itemIndex),
       state: status.state,
       isRecurring: timerJob !== undefined,
-      error: timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, timerIndex),
-      payload: timers.payload(timerIndex),
+      error: timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, itemIndex),
+      payload: items.payload(itemIndex),
       position,
-      mixedPosition: isFinishedState(status.state) ? position : [Number.MIN_SAFE_INTEGER, 0, -rank, timerIndex],
+      mixedPosition: isFinishedState(status.state) ? position : [Number.MIN_SAFE_INTEGER, 0, -rank, itemIndex],
     });
   };
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (!timers.has(timerIndex)) continue;
-    const { target, notification } = state.definitionOf(timerIndex);
-    if (!state.isJob(timerIndex))
-      for (const job of liveJobsOf(engine, timerIndex, clock.nowMs())) add(timerIndex, job.status, job);
+  for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+    if (!items.has(itemIndex)) continue;
+    const { target, notification } = state.definitionOf(itemIndex);
+    if (!state.isJob(itemIndex))
+      for (const job of liveJobsOf(engine, itemIndex, clock.nowMs())) add(itemIndex, job.status, job);
     else if (target.kind === "task" || notification === undefined)
-      add(timerIndex, liveStatusOf(engine, timerIndex, clock.nowMs()));
+      add(itemIndex, liveStatusOf(engine, itemIndex, clock.nowMs()));
   }
   return jobs;
 }

@@ -7,8 +7,8 @@ import { mock } from "node:test";
 import { JobCounts, jobCountsOf } from "../../../src/api/queues/job-counts.ts";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import type { QueryContext } from "../../../src/api/shared/query-context.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { rowsPerRange } from "../../../src/core/state/success-counts.ts";
 import { Kron } from "../../../src/kron.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -55,7 +55,7 @@ class App {
     await this.clock.advance("1s");
 
     const { state, logWriter } = this.context.engine;
-    const references = Array.from(state.evictable.keys(), (timerIndex) => state.timers.reference(timerIndex));
+    const references = Array.from(state.evictable.keys(), (itemIndex) => state.items.reference(itemIndex));
     await logWriter.submit([Kind.TIMERS_EVICTED, references]);
   }
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { overlapPolicies } from "../../../src/core/model/timers/definition.ts";
+import { overlapPolicies } from "../../../src/core/model/items/definition.ts";
 import { History } from "../../../src/history/history.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { createTestKron } from "../../../src/testing.ts";

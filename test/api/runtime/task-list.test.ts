@@ -1,7 +1,7 @@
 import { equal } from "uvu/assert";
 import type { TaskView } from "../../../src/contract/results/results.ts";
+import { NonRetriableError } from "../../../src/core/model/items/retry.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { NonRetriableError } from "../../../src/core/model/timers/retry.ts";
 import type { TimerRow } from "../../../src/core/views/views.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";

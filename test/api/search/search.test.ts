@@ -272,7 +272,7 @@ test("searches a payload that has many items under a long name", async () => {
 test.slow("scans read only the payloads that they match or return", async () => {
   const shop = new Shop();
   for (let n = 0; n < 8; n++) await shop.job(`j${n}`, { after: "1d", payload: "x".repeat(150_000) });
-  const get = mock.method(shop.rig.engine.state.timers.payloads, "get");
+  const get = mock.method(shop.rig.engine.state.items.payloads, "get");
   const countReads = async (name: HandlerName, input: object): Promise<number> => {
     get.mock.resetCalls();
     await executeOperation(shop.runtime, name, input, null);
@@ -319,7 +319,7 @@ test.slow(
     await shop.call("job.change", { action: "remove", ids: removed });
     for (let n = 100; n < 150; n++) await add(n);
 
-    const { payloads } = shop.rig.engine.state.timers;
+    const { payloads } = shop.rig.engine.state.items;
     mock.method(payloads, "bytesOf", () => maxPayloadBytes);
     const get = mock.method(payloads, "get");
     const fetchPage = async (input: InputOf<"search">) => {

@@ -45,7 +45,7 @@ test("returns complete timer views", async () => {
   );
   is(rows[1]?.timer.state, "retrying");
   is(rows[1]?.timer.lastError?.message, "boom");
-  is(rows[0]?.anchorMs, service.rig.engine.state.timers.anchorMs.get(0));
+  is(rows[0]?.anchorMs, service.rig.engine.state.items.anchorMs.get(0));
 });
 
 test.slow("pages contain every timer once, sorted by ID", async () => {

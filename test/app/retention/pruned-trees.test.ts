@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { writeExport } from "../../../src/admin/export/export.ts";
 import { openOffline } from "../../../src/admin/offline.ts";
-import { evictTimers } from "../../../src/core/apply/timers/apply-eviction.ts";
-import { Tombstones } from "../../../src/core/state/timers/tombstones.ts";
+import { evictItems } from "../../../src/core/apply/items/apply-eviction.ts";
+import { Tombstones } from "../../../src/core/state/items/tombstones.ts";
 import { type Kron, NonRetriableError } from "../../../src/index.ts";
 import { noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -53,8 +53,8 @@ test("an export reserves an ID that was evicted after its row was pruned from be
 
     const [progress, nowMs] = [{ begin: noop, add: noop }, shop.clock.nowMs()];
     const source = await openOffline({ dataDir: shop.dataDir, progress, nowMs: () => nowMs });
-    const { timers } = source.state;
-    evictTimers(source.state, nowMs, [timers.reference(timers.indexOf("ship:42") as number)]);
+    const { items } = source.state;
+    evictItems(source.state, nowMs, [items.reference(items.indexOf("ship:42") as number)]);
 
     const lines: { kind: string; key: [number, number]; entries: string }[] = [];
     const write = (text: string): void => void lines.push(JSON.parse(text));

@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { readStateOrEmpty } from "../../../src/admin/offline.ts";
 import { internalsOf } from "../../../src/app/kron-internals.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
-import { Tombstones } from "../../../src/core/state/timers/tombstones.ts";
+import { Tombstones } from "../../../src/core/state/items/tombstones.ts";
 import { type Kron, type KronOptions, NonRetriableError } from "../../../src/index.ts";
 import { taskHashOf } from "../../../src/primitives/hash.ts";
 import { kronAsync } from "../../bin/kron-process.ts";

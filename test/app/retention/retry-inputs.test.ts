@@ -294,7 +294,7 @@ test("are still found after the archive has regrouped its blocks, as PostgreSQL 
       return Array.from(held.keys(), ({ firstSeq }) => firstSeq);
     };
 
-    assert.strictEqual(state.timers.indexOf("total"), undefined);
+    assert.strictEqual(state.items.indexOf("total"), undefined);
     // The children have rows 2 and 3.
     const found = [await findHeld([1, 3]), await findHeld([1, 1], [2, 3]), await findHeld([1, 2], [3, 3])];
     await close();

@@ -125,7 +125,7 @@ test("prints a full line periodically when there's no terminal", async () => {
   assert.is(written.length, 2);
 });
 
-const timerLine = (id: string): string =>
+const itemLine = (id: string): string =>
   JSON.stringify({ kind: "timer", id, status: "active", options: { every: "1h" }, anchorMs: 0, nextAtMs: null });
 
 if (hasTmux()) {
@@ -136,7 +136,7 @@ if (hasTmux()) {
     const file = openSync(pipe, "w");
     writeSync(file, `${"x".repeat(10)}\n`);
     await terminal.shows(/reading lines {2}11 bytes/);
-    writeSync(file, `${timerLine("a")}\n`);
+    writeSync(file, `${itemLine("a")}\n`);
     await terminal.shows(/reading lines {2}1\d\d bytes/);
     closeSync(file);
     const screen = await terminal.shows(/exited with 2/);

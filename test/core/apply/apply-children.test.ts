@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { isUnwantedChild } from "../../../src/core/apply/steps/apply-children.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import {
   atomicBatch,
   CancelMode,
@@ -33,9 +34,8 @@ import { Status } from "../../../src/core/model/runs/outcome.ts";
 import { formatLedger } from "../../../src/core/model/runs/parse-ledger.ts";
 import { type Restart, RestartMode } from "../../../src/core/model/runs/restart.ts";
 import type { Run } from "../../../src/core/model/runs/run.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { jobPlanOf } from "../../../src/core/plan/change-plans.ts";
-import type { PlanContext } from "../../../src/core/plan/timer-request.ts";
+import type { PlanContext } from "../../../src/core/plan/item-request.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { type EncodedValue, encodeTrusted } from "../../../src/core/values/encoded-value.ts";
@@ -72,8 +72,8 @@ const listChanged = listChangedIn("pages");
 class TreeLab extends StateLab {
   /** Starts a job, and creates it first if it's new. */
   start(id: string): Run {
-    if (this.state.timers.indexOf(id) === undefined) this.create(id, onceOf(), 9_000);
-    const [run] = this.state.runs.ofTimer(this.timerIndex(id));
+    if (this.state.items.indexOf(id) === undefined) this.create(id, onceOf(), 9_000);
+    const [run] = this.state.runs.ofItem(this.itemIndex(id));
     return run ? this.resume(run) : this.due(this.reference(id), this.nextAtMs(id), 0);
   }
 
@@ -81,12 +81,12 @@ class TreeLab extends StateLab {
     return this.run([Kind.RUN_STARTED, run.id, run.attempt + 1]);
   }
 
-  invoked(run: Run, count: number, name = "pages", prefix = `${this.state.timers.idOf(run.timerIndex)}:`): LogRecord {
+  invoked(run: Run, count: number, name = "pages", prefix = `${this.state.items.idOf(run.itemIndex)}:`): LogRecord {
     return [Kind.RUN_INVOKED, run.id, run.token, name, prefix, count, listDigest];
   }
 
   /** Creates the children in one batch with their record, and returns what became of that. */
-  invoke(run: Run, count: number, name = "pages", prefix = `${this.state.timers.idOf(run.timerIndex)}:`): string {
+  invoke(run: Run, count: number, name = "pages", prefix = `${this.state.items.idOf(run.itemIndex)}:`): string {
     const jobs = Array.from(
       { length: count },
       (_, index): LogRecord => [Kind.TIMER_CREATED, prefix + index, once, 0, 9_000, null],
@@ -125,7 +125,7 @@ class TreeLab extends StateLab {
 
   planRetry(id: string, restart?: Restart): LogRecord {
     const context = { state: this.state, nowMs: this.atMs } as PlanContext;
-    return jobPlanOf("retry", false, "ada", restart)(context, this.timerIndex(id))[0] as LogRecord;
+    return jobPlanOf("retry", false, "ada", restart)(context, this.itemIndex(id))[0] as LogRecord;
   }
 
   retry(id: string, restart?: Restart): Run {
@@ -133,12 +133,12 @@ class TreeLab extends StateLab {
   }
 
   parentIdOf(id: string): string | undefined {
-    return this.state.timers.children.parentIdOf(this.timerIndex(id));
+    return this.state.items.children.parentIdOf(this.itemIndex(id));
   }
 
   abandoned(): Record<string, CancelMode> {
-    const { timers } = this.state;
-    return Object.fromEntries(Array.from(timers.children.abandoned, ([index, mode]) => [timers.idOf(index), mode]));
+    const { items } = this.state;
+    return Object.fromEntries(Array.from(items.children.abandoned, ([index, mode]) => [items.idOf(index), mode]));
   }
 }
 
@@ -223,7 +223,7 @@ test("a stale, repeated, or malformed call creates no children", () => {
   assert.equal(lab.invoke(run, 1, "\n"), "KRON_PAYLOAD_INVALID");
   assert.equal(lab.invoke(run, 1, "pages", "a"), "KRON_PAYLOAD_INVALID");
   lab.rejected(lab.invoked(run, 10_001), "KRON_PAYLOAD_INVALID");
-  assert.equal(lab.state.timers.size, 1);
+  assert.equal(lab.state.items.size, 1);
 
   lab.invoke(run, 1);
   assert.equal(lab.invoke(run, 1, "pages", "again:"), "KRON_CONFLICT");
@@ -233,7 +233,7 @@ test("a stale, repeated, or malformed call creates no children", () => {
 
   lab.cancel("a");
   assert.equal(lab.invoke(run, 1, "later", "later:"), "KRON_CONFLICT");
-  assert.equal(lab.state.timers.size, 2);
+  assert.equal(lab.state.items.size, 2);
 });
 
 test("a call needs room in the ledger, and keeps it while it waits", () => {
@@ -435,7 +435,7 @@ test("a timer's job can retry its children, but nobody else can while it's dead"
   lab.invoke(first, 1);
   lab.kill(lab.start("acme␟nightly:0"));
   lab.kill(first, listChanged);
-  const isUnwanted = () => isUnwantedChild(lab.state, lab.timerIndex("acme␟nightly:0"));
+  const isUnwanted = () => isUnwantedChild(lab.state, lab.itemIndex("acme␟nightly:0"));
   assert.equal(isUnwanted(), true);
 
   const { ledger = null } = { ...first.metadata };
@@ -574,7 +574,7 @@ test("a snapshot keeps the parents, the abandoned children, and a wait in progre
   lab.invoke(lab.start(longId), 1, "pages", "short:");
   lab.parent("c", 1);
   const before = digest(lab.state);
-  lab.state.timers.children.abandoned.set(lab.timerIndex("c:0"), CancelMode.LET_FINISH);
+  lab.state.items.children.abandoned.set(lab.itemIndex("c:0"), CancelMode.LET_FINISH);
   assert.notEqual(digest(lab.state), before);
   lab.cancel("c");
 
@@ -584,12 +584,12 @@ test("a snapshot keeps the parents, the abandoned children, and a wait in progre
   const loaded = new State();
   await loadSnapshot(backend, readMeta(backend) ?? assert.fail(), loaded);
 
-  const { children } = loaded.timers;
+  const { children } = loaded.items;
   assert.equal(digest(loaded), digest(lab.state));
-  assert.deepEqual([children.parentIdOf(lab.timerIndex("short:0")), children.abandoned.size], [longId, 1]);
+  assert.deepEqual([children.parentIdOf(lab.itemIndex("short:0")), children.abandoned.size], [longId, 1]);
   assert.deepEqual(
     [loaded.runs.following("a:")?.metadata?.children?.unfinishedCount, children.bytes],
-    [1, lab.state.timers.children.bytes],
+    [1, lab.state.items.children.bytes],
   );
 });
 

@@ -13,7 +13,7 @@ test("shifts only timers scheduled under the distrusted clock, and ignores a rep
   lab.entry([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
   lab.create("new", definitionOf(), atMs + 1_000);
   lab.entry([Kind.TIMER_CREATED, "imported", 1, 8_000_000, 8_001_000, null]);
-  const dueTimes = () => [0, 1, 2].map((timerIndex) => state.timers.nextAtMs.get(timerIndex));
+  const dueTimes = () => [0, 1, 2].map((itemIndex) => state.items.nextAtMs.get(itemIndex));
   lab.entry([Kind.CLOCK_DISTRUSTED, 500, 9_000_000], [Kind.CLOCK_DISTRUSTED, 500, 9_000_000]);
   assert.equal(dueTimes(), [atMs + 1_000, atMs + 1_500, 8_001_000]);
   lab.entry([Kind.CLOCK_TRUSTED, 700], [Kind.CLOCK_TRUSTED, 900]);
@@ -28,7 +28,7 @@ test("trusting the clock doesn't give a due time to an interval that has none", 
   const lab = new StateLab();
   lab.entry([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
   lab.create("ended", { ...definitionOf(), endsMs: lab.atMs }, 0);
-  const { anchorMs, nextAtMs } = lab.state.timers;
+  const { anchorMs, nextAtMs } = lab.state.items;
   const beforeMs = anchorMs.get(0);
 
   lab.entry([Kind.CLOCK_TRUSTED, 700]);
@@ -43,7 +43,7 @@ test("trusting the clock skips a timer that has been removed in the meantime", (
   lab.do([Kind.TIMER_CANCELLED, removed]);
   lab.do([Kind.TIMER_REMOVED, "removed"]);
 
-  assert.equal(lab.entry([Kind.CLOCK_TRUSTED, 700]).timerIndexes, [lab.timerIndex("kept")]);
+  assert.equal(lab.entry([Kind.CLOCK_TRUSTED, 700]).itemIndexes, [lab.itemIndex("kept")]);
   assert.is(lab.nextAtMs("kept"), 11_700);
 });
 

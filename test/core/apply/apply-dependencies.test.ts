@@ -3,14 +3,14 @@
 import { fail, throws } from "node:assert/strict";
 import { equal, is, match, ok } from "uvu/assert";
 import { lateAtMs } from "../../../src/core/apply/alerts/apply-alerts.ts";
-import { checkDependencies } from "../../../src/core/apply/timers/apply-dependencies.ts";
+import { checkDependencies } from "../../../src/core/apply/items/apply-dependencies.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { maxDependencies } from "../../../src/core/options/depends-on.ts";
 import { planJobTrigger } from "../../../src/core/plan/change-plans.ts";
-import { isStoredDependent } from "../../../src/core/state/timers/dependency-table.ts";
+import { isStoredDependent } from "../../../src/core/state/items/dependency-table.ts";
 import { definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -23,7 +23,7 @@ function createChain() {
   const head = lab.create("head", onceOf(), dueMs);
   const tail = lab.create("tail", { ...onceOf(), expectMs: 1_000 }, dueMs);
   lab.do([Kind.TIMER_BLOCKED, "tail", 0, ["head"]]);
-  return { lab, state: lab.state, head, tail, tailIndex: lab.timerIndex("tail") };
+  return { lab, state: lab.state, head, tail, tailIndex: lab.itemIndex("tail") };
 }
 
 function mergedRequest(timer: number): LogRecord {
@@ -63,7 +63,7 @@ test("neither a request nor a retry can close a cycle", () => {
 test("a superseded run keeps its own dependencies", () => {
   const { lab, state, head, tail, tailIndex } = createChain();
   lab.succeed(lab.due(head, dueMs, 0));
-  const run = lab.due(tail, state.timers.nextAtMs.get(tailIndex), 0);
+  const run = lab.due(tail, state.items.nextAtMs.get(tailIndex), 0);
   const before = state.dependencies.ofRun(run);
   equal(before, [{ id: "head", status: Status.COMPLETED, row: 1 }]);
 
@@ -132,7 +132,7 @@ test("an earlier run can expire while its follow-up is blocked", () => {
 
   lab.run([Kind.RUN_EXPIRED, run.id]);
   is(lab.history("head")[0]?.outcome, "DEAD");
-  ok(state.dependencies.isBlocked(run.timerIndex));
+  ok(state.dependencies.isBlocked(run.itemIndex));
 });
 
 test("a blocked run is cancelled when its job becomes a recurring timer", () => {

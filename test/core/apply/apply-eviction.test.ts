@@ -1,7 +1,7 @@
 import { equal, is, ok } from "uvu/assert";
 import { generateId } from "../../../src/core/model/generated-id.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -46,7 +46,7 @@ for (const maxEvictable of [0, 10]) {
     lab.rejected([Kind.JOB_PRUNED, "job", 2, 10_000], "KRON_CONFLICT");
 
     is(lab.do([Kind.JOB_PRUNED, "job", 1, 10_000]).kind, "accepted");
-    equal([lab.state.timers.size, lab.state.tombstones.get("job")], [0, undefined]);
+    equal([lab.state.items.size, lab.state.tombstones.get("job")], [0, undefined]);
     ok(lab.state.tombstones.reservationOf("job"));
   });
 }

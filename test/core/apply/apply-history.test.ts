@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { apply } from "../../../src/core/apply/apply.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import type { StoredDependent } from "../../../src/core/model/items/dependent.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { isImportedRow } from "../../../src/core/model/record-shape.ts";
 import { findInvalidField, lostLedger } from "../../../src/core/model/runs/imported-row.ts";
 import { encodeLedger } from "../../../src/core/model/runs/ledger.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import type { StoredDependent } from "../../../src/core/model/timers/dependent.ts";
 import { rejectLostProgress } from "../../../src/core/plan/restart-plans.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { importedRowOf } from "../../support/imported-rows.ts";
@@ -27,12 +27,12 @@ test("leaves a tombstone at each job's last row, and counts nothing toward healt
   ];
   lab.do([Kind.HISTORY_IMPORTED, 0, rows]);
 
-  const { tombstones, timers, tallies, historyCount } = lab.state;
+  const { tombstones, items, tallies, historyCount } = lab.state;
   const { lastRow, status, rowCount } = tombstones.get("receipt") ?? {};
   assert.deepEqual([lastRow, status, rowCount], [2, Status.COMPLETED, 2]);
   assert.equal(tombstones.get("late")?.status, Status.DISMISSED);
   assert.equal(tombstones.ofTimerJob("report@run_0000000010")?.lastRow, 4);
-  assert.deepEqual([historyCount, tombstones.size, timers.size, tallies.size], [5, 3, 0, 0]);
+  assert.deepEqual([historyCount, tombstones.size, items.size, tallies.size], [5, 3, 0, 0]);
   assert.equal(lab.history("receipt").length, 2);
 });
 

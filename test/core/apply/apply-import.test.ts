@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
-import { Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import type { StoredDependency } from "../../../src/core/model/items/dependent.ts";
+import {
+  findInvalidState,
+  type ImportedRun,
+  type ImportedState,
+} from "../../../src/core/model/items/imported-state.ts";
+import { Kind, type LogRecord, previousItem } from "../../../src/core/model/record.ts";
 import { findChildren, packOutcome, withChildren } from "../../../src/core/model/runs/children.ts";
 import { EntryKind, encodeLedger } from "../../../src/core/model/runs/ledger.ts";
 import { outcomeCode, Status } from "../../../src/core/model/runs/outcome.ts";
 import { referencesOf, withRows } from "../../../src/core/model/runs/row-references.ts";
 import { keyRunOf, type Run } from "../../../src/core/model/runs/run.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import type { StoredDependency } from "../../../src/core/model/timers/dependent.ts";
-import {
-  findInvalidState,
-  type ImportedRun,
-  type ImportedState,
-} from "../../../src/core/model/timers/imported-state.ts";
-import { pauseHistoryOf } from "../../../src/core/state/timers/pause-history.ts";
-import { RetryWindow } from "../../../src/core/state/timers/timer-table.ts";
+import { RetryWindow } from "../../../src/core/state/items/item-table.ts";
+import { pauseHistoryOf } from "../../../src/core/state/items/pause-history.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -34,17 +34,17 @@ function stateRecord(timer: number, state: Partial<ImportedState>): LogRecord {
 }
 
 /** Returns the new timer's index. */
-function importTimer(lab: StateLab, id: string, state: Partial<ImportedState>, definition = onceOf()): number {
+function importItem(lab: StateLab, id: string, state: Partial<ImportedState>, definition = onceOf()): number {
   const { outcomes } = lab.entry(
     [Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, dueMs, null],
-    stateRecord(previousTimer, state),
+    stateRecord(previousItem, state),
   );
   assert.equal(outcomes[1]?.kind, "timer");
-  return lab.state.timers.indexOf(id) as number;
+  return lab.state.items.indexOf(id) as number;
 }
 
 function importRun(lab: StateLab, id: string, run: Partial<ImportedRun>): Run {
-  return lab.state.runs.ofTimer(importTimer(lab, id, { isIdle: true, runs: [{ ...waiting, ...run }] }))[0] as Run;
+  return lab.state.runs.ofItem(importItem(lab, id, { isIdle: true, runs: [{ ...waiting, ...run }] }))[0] as Run;
 }
 
 function parentOf(outcomes: number[]): Partial<ImportedRun> {
@@ -96,20 +96,20 @@ test("a run gets a new ID and token, and keeps its key and its failures", () => 
 
   assert.ok(run.id > 900);
   assert.deepEqual([keyRunOf(run), run.token, run.failures?.list(), lab.nextAtMs("a")], [7, run.id, [failure], 0]);
-  lab.rejected(stateRecord(run.timer, {}), "KRON_CONFLICT");
+  lab.rejected(stateRecord(run.item, {}), "KRON_CONFLICT");
 });
 
 test("a finished job stays in the state if it was edited, and a child only keeps a parent that can account for it", () => {
   const lab = new StateLab();
-  const { evictable, timers } = lab.state;
-  const [plain, edited] = [importTimer(lab, "a", succeeded), importTimer(lab, "b", { ...succeeded, isEdited: true })];
+  const { evictable, items } = lab.state;
+  const [plain, edited] = [importItem(lab, "a", succeeded), importItem(lab, "b", { ...succeeded, isEdited: true })];
   assert.deepEqual([evictable.isDisposable(plain), evictable.isDisposable(edited)], [true, false]);
-  lab.rejected(stateRecord(timers.reference(plain), {}), "KRON_CONFLICT");
+  lab.rejected(stateRecord(items.reference(plain), {}), "KRON_CONFLICT");
 
   const states = [{}, { abandoned: 1 }, { rowCount: 1, lastRow: 1 }, succeeded] as const;
-  const children = states.map((state, at) => importTimer(lab, `child:${at}`, { ...state, parentId: "parent" }));
+  const children = states.map((state, at) => importItem(lab, `child:${at}`, { ...state, parentId: "parent" }));
   assert.deepEqual(
-    children.map((timerIndex) => timers.children.has(timerIndex)),
+    children.map((itemIndex) => items.children.has(itemIndex)),
     [false, true, true, false],
   );
 });
@@ -118,26 +118,23 @@ test("a due time that was edited to one that has been used still leaves a valid 
   const lab = new StateLab();
   const retries = new RetryWindow().numbers();
   const state = { numbers: { lastScheduledAtMs: dueMs, rank: 3 }, failingSinceMs: 5, retries };
-  const [job, timer] = [importTimer(lab, "a", state), importTimer(lab, "b", state, definitionOf())];
+  const [job, timer] = [importItem(lab, "a", state), importItem(lab, "b", state, definitionOf())];
 
-  const { timers } = lab.state;
-  assert.deepEqual(
-    [timers.pendingKeyRun(job), timers.pendingKeyRun(timer), timers.failingSinceMs.get(timer)],
-    [3, 0, 5],
-  );
+  const { items } = lab.state;
+  assert.deepEqual([items.pendingKeyRun(job), items.pendingKeyRun(timer), items.failingSinceMs.get(timer)], [3, 0, 5]);
   assert.deepEqual([findInvalidState(state), findInvalidState({ ...state, retries: [1] })], [undefined, "retries"]);
 });
 
 test("a parent adopts its children, and wakes up if they finished before it arrived", () => {
   const lab = new StateLab();
-  const { timers } = lab.state;
-  const child = importTimer(lab, "call:1", { parentId: "parent" });
+  const { items } = lab.state;
+  const child = importItem(lab, "call:1", { parentId: "parent" });
   const parent = importRun(lab, "parent", parentOf([completed, active]));
-  assert.deepEqual([timers.children.parentIdOf(child), parent.retryAtMs], ["parent", 2 ** 40]);
+  assert.deepEqual([items.children.parentIdOf(child), parent.retryAtMs], ["parent", 2 ** 40]);
   assert.equal(findChildren(parent.metadata?.ledger, "earlier")?.endedIn, parent.id);
 
   const late = new StateLab();
-  late.succeed(late.due(late.state.timers.reference(importTimer(late, "call:0", { parentId: "parent" })), dueMs, 0));
+  late.succeed(late.due(late.state.items.reference(importItem(late, "call:0", { parentId: "parent" })), dueMs, 0));
   const woken = importRun(late, "parent", parentOf([active]));
   assert.deepEqual(
     [findChildren(woken.metadata?.ledger, "call")?.outcomes, woken.retryAtMs],
@@ -150,16 +147,16 @@ test("a dependent is released if its dependencies finished before it arrived, an
   const blockedBy = (...dependencies: StoredDependency[]) =>
     ({ dependencies: ["blocked", "completed", 0, dependencies] }) as const;
   lab.succeed(lab.due(lab.create("done", onceOf(), dueMs), dueMs, 0));
-  const released = importTimer(lab, "released", blockedBy(["done", Status.ACTIVE, 0], ["gone", Status.COMPLETED, 0]));
+  const released = importItem(lab, "released", blockedBy(["done", Status.ACTIVE, 0], ["gone", Status.COMPLETED, 0]));
   assert.equal(lab.state.dependencies.get(released)?.phase, "released");
 
-  const followed = importTimer(lab, "followed", {
+  const followed = importItem(lab, "followed", {
     runs: [{ ...waiting, scheduledAtMs: 1, payload: encodeTrusted(1) }],
   });
-  const blocked = importTimer(lab, "blocked", blockedBy(["followed", Status.ACTIVE, 0, waiting.id]));
+  const blocked = importItem(lab, "blocked", blockedBy(["followed", Status.ACTIVE, 0, waiting.id]));
   assert.equal(
     lab.state.dependencies.get(blocked)?.dependencies[0]?.earlierRun,
-    lab.state.runs.ofTimer(followed)[0]?.id,
+    lab.state.runs.ofItem(followed)[0]?.id,
   );
 });
 
@@ -183,12 +180,12 @@ test("a timer's pauses are the exported ones, and not the import's own", () => {
   ] as const;
   const { outcomes } = lab.entry(
     [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, dueMs, null],
-    [Kind.TIMER_PAUSED, previousTimer],
-    stateRecord(previousTimer, { pauses }),
+    [Kind.TIMER_PAUSED, previousItem],
+    stateRecord(previousItem, { pauses }),
   );
 
   assert.equal(outcomes.at(-1)?.kind, "timer");
-  assert.deepEqual(pauseHistoryOf(lab.state.timers, lab.timerIndex("a")), pauses);
+  assert.deepEqual(pauseHistoryOf(lab.state.items, lab.itemIndex("a")), pauses);
   assert.equal(findInvalidState({ numbers: {}, pauses }), undefined);
   assert.equal(findInvalidState({ numbers: {}, pauses: [{ action: "napped", atMs: 5 }] }), "pauses");
 });

@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
 import { Tally } from "../../../src/core/health/tally.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
+import { defaultRetry, noRetry } from "../../../src/core/model/items/retry.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { outcomeOf, Status } from "../../../src/core/model/runs/outcome.ts";
 import type { Run } from "../../../src/core/model/runs/run.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import { defaultRetry, noRetry } from "../../../src/core/model/timers/retry.ts";
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -14,7 +14,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("applying run records");
 const fixedDelay = definitionOf({ overlap: "delay" });
 
-function update(lab: StateLab, timer: number, definition: TimerDefinition, nextAtMs = -1): void {
+function update(lab: StateLab, timer: number, definition: ItemDefinition, nextAtMs = -1): void {
   assert.is(lab.do([Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 0, nextAtMs, null]).kind, "timer");
 }
 
@@ -23,8 +23,8 @@ test("RUN_DUE creates a running or waiting run and advances the timer", () => {
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.atMs = 11_005;
   const run = lab.run([Kind.RUN_DUE, timer, 11_000, 12_000, 4, 1]);
-  const { timers } = lab.state;
-  const timerIndex = lab.timerIndex("a");
+  const { items } = lab.state;
+  const itemIndex = lab.itemIndex("a");
   assert.is(run.id, 2);
   assert.is(run.token, 2);
   assert.is(run.attempt, 1);
@@ -32,15 +32,15 @@ test("RUN_DUE creates a running or waiting run and advances the timer", () => {
   assert.is(run.startedAtMs, 11_005);
   assert.is(run.missedCount, 4);
   assert.is(run.isManual, false);
-  assert.is(timers.lastScheduledAtMs.get(timerIndex), 11_000);
-  assert.is(timers.lastDueAtMs.get(timerIndex), 11_005);
+  assert.is(items.lastScheduledAtMs.get(itemIndex), 11_000);
+  assert.is(items.lastDueAtMs.get(itemIndex), 11_005);
   assert.is(lab.nextAtMs("a"), 12_000);
   assert.is(lab.state.runningCount, 1);
   const waiting = lab.due(timer, 12_000, 13_000, 0);
   assert.is(waiting.state, "waiting");
   assert.is(waiting.attempt, 0);
-  assert.is(timers.waitingRuns.get(timerIndex), 1);
-  assert.is(timers.liveRuns.get(timerIndex), 2);
+  assert.is(items.waitingRuns.get(itemIndex), 1);
+  assert.is(items.liveRuns.get(itemIndex), 2);
 });
 
 test("RUN_DUE is rejected for any occurrence but the next", () => {
@@ -108,8 +108,8 @@ test.slow("live run counters don't overflow at 16 bits", () => {
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 1);
   const records = Array.from({ length: 65_537 }, (_, i): LogRecord => [Kind.RUN_DUE, timer, i + 1, i + 2, 0, 0]);
   lab.entry(...records);
-  assert.is(lab.state.timers.liveRuns.get(lab.timerIndex("a")), 65_537);
-  assert.is(lab.state.timers.waitingRuns.get(lab.timerIndex("a")), 65_537);
+  assert.is(lab.state.items.liveRuns.get(lab.itemIndex("a")), 65_537);
+  assert.is(lab.state.items.waitingRuns.get(lab.itemIndex("a")), 65_537);
 });
 
 test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
@@ -123,7 +123,7 @@ test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
   assert.is(lab.nextAtMs("a"), 11_000);
   lab.succeed(run);
   assert.is(lab.nextAtMs("a"), 11_000);
-  assert.is(lab.state.timers.busyUntilMs.get(lab.timerIndex("a")), 0);
+  assert.is(lab.state.items.busyUntilMs.get(lab.itemIndex("a")), 0);
   assert.ok(lab.history("a")[0]?.isManual);
 });
 
@@ -180,9 +180,9 @@ test("records a success with its result, result note, and earlier failures", () 
   assert.equal(withNote?.detail, { resultOmittedReason: "too large" });
   assert.equal(plain?.detail, { encodedResult: Buffer.from(encodeTrusted({ ok: true })) });
   assert.is(plain?.durationUs, 7);
-  const timerIndex = lab.timerIndex("a");
-  assert.is(lab.state.timers.succeededCount.get(timerIndex), 3);
-  assert.is(outcomeOf(lab.state.timers.lastOutcome.get(timerIndex)), "SUCCEEDED");
+  const itemIndex = lab.itemIndex("a");
+  assert.is(lab.state.items.succeededCount.get(itemIndex), 3);
+  assert.is(outcomeOf(lab.state.items.lastOutcome.get(itemIndex)), "SUCCEEDED");
 });
 
 test("retries a failure while attempts remain, then marks the run dead", () => {
@@ -206,9 +206,9 @@ test("retries a failure while attempts remain, then marks the run dead", () => {
       [3, "FAILED"],
     ],
   );
-  const { timers } = lab.state;
-  assert.is(timers.deadCount.get(lab.timerIndex("a")), 1);
-  assert.is(timers.retriesIn7Days(lab.timerIndex("a"), 10_000), 2);
+  const { items } = lab.state;
+  assert.is(items.deadCount.get(lab.itemIndex("a")), 1);
+  assert.is(items.retriesIn7Days(lab.itemIndex("a"), 10_000), 2);
   assert.is(lab.state.runningCount, 0);
 });
 
@@ -263,10 +263,10 @@ test("RUN_CANCELLED finishes a run in any state", () => {
   const retrying = lab.due(timer, 13_000, 14_000);
   lab.fail(retrying, 30_000);
   for (const run of [waiting, running, retrying]) lab.run([Kind.RUN_CANCELLED, run.id, "requested", 0]);
-  const timerIndex = lab.timerIndex("a");
-  const { timers } = lab.state;
+  const itemIndex = lab.itemIndex("a");
+  const { items } = lab.state;
   assert.equal(
-    [timers.liveRuns.get(timerIndex), timers.runningRuns.get(timerIndex), timers.waitingRuns.get(timerIndex)],
+    [items.liveRuns.get(itemIndex), items.runningRuns.get(itemIndex), items.waitingRuns.get(itemIndex)],
     [0, 0, 0],
   );
   assert.is(lab.history("a")[0]?.detail?.failures?.length, 1);

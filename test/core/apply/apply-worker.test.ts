@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { defaultWorkerLimits } from "../../../src/core/state/worker-table.ts";
 import { boom, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -30,7 +30,7 @@ test("RUN_CLAIMED starts the run created by the previous record, using its seque
   assert.ok(run?.kind === "run" && outcomes[1] === run);
   assert.equal([run.state, run.attempt, run.id, run.token, run.worker], ["running", 1, 3, 4, worker]);
   assert.is(lab.state.leasedCount, 1);
-  assert.is(lab.state.timers.lastToken.get(run.timerIndex), 4);
+  assert.is(lab.state.items.lastToken.get(run.itemIndex), 4);
   lab.succeed(run);
   assert.is(lab.state.leasedCount, 0);
   assert.equal(lab.history("a")[0]?.detail, { worker: "w", token: 4 });
@@ -288,7 +288,7 @@ test("apply() reports each record to its observer in order, including request ma
     [Kind.TIMER_PAUSED, timer],
   ];
   apply(state, state.appliedIndex + 1, state.appliedTerm, entry, ([kind], outcome) => {
-    observed.push(`${kind} ${outcome.kind} ${state.timers.status.get(lab.timerIndex("a"))}`);
+    observed.push(`${kind} ${outcome.kind} ${state.items.status.get(lab.itemIndex("a"))}`);
   });
   assert.equal(observed, ["50 accepted 1", "12 timer 2", "12 rejected 2"]);
 });

@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
+import { applyItem, type TimerRecord } from "../../../src/core/apply/items/apply-item.ts";
 import { applyRun, type RunRecord } from "../../../src/core/apply/runs/apply-run.ts";
-import { applyTimer, type TimerRecord } from "../../../src/core/apply/timers/apply-timer.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { maxMarkBytes } from "../../../src/core/state/sync-marks.ts";
@@ -25,7 +25,7 @@ test("counts entries and records, including rejected ones, and reports which tim
     applied.outcomes.map((outcome) => outcome.kind),
     ["timer", "rejected", "run", "accepted"],
   );
-  assert.equal(applied.timerIndexes, [0, 0]);
+  assert.equal(applied.itemIndexes, [0, 0]);
   assert.is(applied.runs[0]?.id, 3);
   const { state } = lab;
   assert.equal([state.appliedIndex, state.appliedTerm, state.recordCount, state.atMs], [1, 0, 4, 10_000]);
@@ -67,11 +67,11 @@ test("an entry with a corrupt definition changes nothing", () => {
 test("throws on an unknown record kind", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const emptyResult = { outcomes: [], timerIndexes: [], runs: [], evictable: [], runsToStop: [] };
+  const emptyResult = { outcomes: [], itemIndexes: [], runs: [], evictable: [], runsToStop: [] };
   assert.throws(() => lab.do([99] as unknown as LogRecord), /Unexpected value 99/);
   assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, emptyResult), /Unexpected value 99/);
   assert.throws(
-    () => applyTimer(lab.state, 5, [99, timer] as unknown as TimerRecord, emptyResult),
+    () => applyItem(lab.state, 5, [99, timer] as unknown as TimerRecord, emptyResult),
     /Unexpected value 99/,
   );
 });
@@ -100,7 +100,7 @@ test("RUNTIME_STARTED makes @reboot timers due, unless they're already due", () 
   lab.create("other", cronOf("0 0 1 1 * 2020"), 0);
   lab.create("every", definitionOf(), 11_000);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.equal(applied.timerIndexes, [lab.timerIndex("a")]);
+  assert.equal(applied.itemIndexes, [lab.itemIndex("a")]);
   assert.is(lab.nextAtMs("a"), 10_000);
   assert.is(lab.nextAtMs("other"), 0);
   lab.atMs = 20_000;
@@ -117,7 +117,7 @@ test("RUNTIME_STARTED ignores cancelled and evicted @reboot timers", () => {
   const timers = ["a", "b", "c"].map((id) => lab.create(id, cronOf("@reboot"), 0));
   for (const timer of timers.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, timer]);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.equal(applied.timerIndexes, [lab.timerIndex("c")]);
+  assert.equal(applied.itemIndexes, [lab.itemIndex("c")]);
   assert.is(lab.nextAtMs("b"), 0);
 });
 

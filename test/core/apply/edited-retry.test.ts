@@ -1,11 +1,11 @@
 import { equal, is, throws } from "uvu/assert";
 import { editedRetrySinceFormat } from "../../../src/core/apply/steps/edited-retry.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { atomicBatch, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { timerEdited } from "../../../src/core/model/record-builders.ts";
 import { type Restart, RestartMode } from "../../../src/core/model/runs/restart.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { planEditedRetry } from "../../../src/core/plan/change-plans.ts";
-import type { PlanContext } from "../../../src/core/plan/timer-request.ts";
+import type { PlanContext } from "../../../src/core/plan/item-request.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { onceOf, storedValue } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -21,12 +21,12 @@ class EditLab extends JobLab {
 
   plan(restart?: Restart, { changesPayload = true } = {}): readonly LogRecord[] {
     const edit = timerEdited({
-      timer: this.timer,
+      item: this.timer,
       definition: encodeDefinition(onceOf()),
       payload: storedValue("new"),
     });
     const plan = planEditedRetry(() => (changesPayload ? [edit] : []), restart && "ada", restart);
-    return plan({ state: this.state, nowMs: this.atMs } as PlanContext, this.timerIndex("a"));
+    return plan({ state: this.state, nowMs: this.atMs } as PlanContext, this.itemIndex("a"));
   }
 
   /** Returns whether each record was applied. */
@@ -36,7 +36,7 @@ class EditLab extends JobLab {
   }
 
   get payload(): unknown {
-    return decodeValue(this.state.timers.payloads.get(this.timerIndex("a")));
+    return decodeValue(this.state.items.payloads.get(this.itemIndex("a")));
   }
 }
 
@@ -70,7 +70,7 @@ test("neither applies to a child whose parent has stopped waiting for it", () =>
   lab.fail(lab.due(timer, 9_000, 0), 0);
   lab.succeed(parent);
 
-  const edit = timerEdited({ timer, definition: encodeDefinition(onceOf()), payload: storedValue("new") });
+  const edit = timerEdited({ item: timer, definition: encodeDefinition(onceOf()), payload: storedValue("new") });
   equal(lab.commit([edit, [Kind.RUN_REOPENED, timer, null, ""]]), [false, false]);
 });
 

@@ -1,9 +1,9 @@
 import { equal, is, match, throws } from "uvu/assert";
 import { foreignProgressError, hasForeignProgress } from "../../../src/core/apply/runs/former-task.ts";
+import type { TargetSpec } from "../../../src/core/model/items/definition.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind, keepDueTime } from "../../../src/core/model/record.ts";
 import { RestartMode } from "../../../src/core/model/runs/restart.ts";
-import type { TargetSpec } from "../../../src/core/model/timers/definition.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { rejectForeignProgress } from "../../../src/core/plan/restart-plans.ts";
 import type { EncodedValue } from "../../../src/core/values/encoded-value.ts";
 import { definitionOf, StateLab, storedValue } from "../../support/state-lab.ts";

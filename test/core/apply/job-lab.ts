@@ -1,16 +1,16 @@
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
 import { JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { idempotencyKeyOf, keyRunOf, type Run } from "../../../src/core/model/runs/run.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, onceOf, StateLab } from "../../support/state-lab.ts";
 
 /** A state with one job, "a", that's already due unless `dueMs` says otherwise. */
 export class JobLab extends StateLab {
   readonly timer: number;
-  readonly #definition: TimerDefinition;
+  readonly #definition: ItemDefinition;
 
-  constructor(dueMs = 9_000, overrides: Partial<TimerDefinition> = {}) {
+  constructor(dueMs = 9_000, overrides: Partial<ItemDefinition> = {}) {
     super();
     this.#definition = onceOf(overrides);
     this.timer = this.create("a", this.#definition, dueMs, "old");

@@ -2,7 +2,7 @@
 
 import { equal, is } from "uvu/assert";
 import { canReopen } from "../../../src/core/apply/runs/trigger-run.ts";
-import { Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
+import { Kind, type LogRecord, previousItem } from "../../../src/core/model/record.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, definitionOf, StateLab } from "../../support/state-lab.ts";
@@ -45,7 +45,7 @@ test("only an unfinished recurring timer imports runs", () => {
 test("imported runs come in order, before the timer's next occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("t", definitionOf({ overlap: "allow" }), 11_000);
-  lab.entry([Kind.RUN_IMPORTED, timer, 8_000], [Kind.RUN_IMPORTED, previousTimer, 9_000]);
+  lab.entry([Kind.RUN_IMPORTED, timer, 8_000], [Kind.RUN_IMPORTED, previousItem, 9_000]);
   for (const atMs of [9_000, 11_000]) lab.rejected([Kind.RUN_IMPORTED, timer, atMs], "KRON_CONFLICT");
 
   equal(
@@ -129,7 +129,7 @@ test("a timer's dead job is retried once, with its cursor, unless the timer is c
   lab.fail(lab.run([Kind.RUN_STARTED, run.id, 1]), 0);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.rejected(retry, "KRON_TIMER_STATE");
-  is(canReopen(lab.state, run.timerIndex), false);
+  is(canReopen(lab.state, run.itemIndex), false);
 });
 
 test("a triggered job's retry needs its scheduled time, to keep its key", () => {

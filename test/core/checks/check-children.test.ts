@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { checkState } from "../../../src/core/checks/invariants.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { CancelMode, Kind } from "../../../src/core/model/record.ts";
 import { type LiveChildren, packOutcome } from "../../../src/core/model/runs/children.ts";
 import { EntryKind } from "../../../src/core/model/runs/ledger.ts";
 import { Status } from "../../../src/core/model/runs/outcome.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { maxDurationMs } from "../../../src/core/time/duration.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -29,9 +29,9 @@ function createTree() {
   lab.succeed(start(0));
   lab.fail(start(1), 0);
 
-  const { timers, runs } = lab.state;
+  const { items, runs } = lab.state;
   const children = parent.metadata?.children as LiveChildren;
-  return { lab, timers, runs, parent, children, start, last: lab.timerIndex(`${prefix}2`) };
+  return { lab, items, runs, parent, children, start, last: lab.itemIndex(`${prefix}2`) };
 }
 
 function assertDetects(message: RegExp, corrupt: (tree: ReturnType<typeof createTree>) => unknown): void {
@@ -54,7 +54,7 @@ test("detects counts and outcomes that don't match the children", () => {
       children.outcomes.splice(index, 1, outcome),
     );
   }
-  assertDetects(/wrong outcome for its child/, ({ timers, last }) => timers.children.delete(last));
+  assertDetects(/wrong outcome for its child/, ({ items, last }) => items.children.delete(last));
 });
 
 test("detects a parent that its children or its ledger don't know", () => {
@@ -79,20 +79,20 @@ test("a parent that was woken may be moved to any date", () => {
 });
 
 test("detects a child that runs for nobody, and marks that are out of place", () => {
-  assertDetects(/no run is waiting for/, ({ lab, timers }) => {
+  assertDetects(/no run is waiting for/, ({ lab, items }) => {
     lab.do([Kind.TIMER_CANCELLED, lab.reference("book")]);
-    timers.children.abandoned.clear();
+    items.children.abandoned.clear();
   });
-  assertDetects(/marked abandoned, but isn't/, ({ lab, timers }) =>
-    timers.children.abandoned.set(lab.timerIndex(`${prefix}0`), CancelMode.ABORT),
+  assertDetects(/marked abandoned, but isn't/, ({ lab, items }) =>
+    items.children.abandoned.set(lab.itemIndex(`${prefix}0`), CancelMode.ABORT),
   );
-  assertDetects(/marked abandoned, but isn't/, ({ lab, timers }) =>
-    timers.children.abandoned.set(lab.timerIndex("book"), CancelMode.ABORT),
+  assertDetects(/marked abandoned, but isn't/, ({ lab, items }) =>
+    items.children.abandoned.set(lab.itemIndex("book"), CancelMode.ABORT),
   );
-  assertDetects(/leftover parent/, ({ lab, timers }) => {
-    const timerIndex = lab.timerIndex(`${prefix}0`);
-    lab.do([Kind.TIMERS_EVICTED, [timers.reference(timerIndex)]]);
-    timers.children.add(timerIndex, "book");
+  assertDetects(/leftover parent/, ({ lab, items }) => {
+    const itemIndex = lab.itemIndex(`${prefix}0`);
+    lab.do([Kind.TIMERS_EVICTED, [items.reference(itemIndex)]]);
+    items.children.add(itemIndex, "book");
   });
 });
 

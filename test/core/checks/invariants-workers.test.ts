@@ -38,9 +38,9 @@ test("detects leases held by unknown workers, and incorrect lease counts", () =>
 
 test("detects a token newer than its timer's last token, and a worker missing from the ID index", () => {
   const { lab, run } = createLeasedRun();
-  lab.state.timers.lastToken.set(run.timerIndex, 1);
+  lab.state.items.lastToken.set(run.itemIndex, 1);
   assert.equal(checkState(lab.state), [`run ${run.id} has token ${run.token}, but its timer's last token is 1`]);
-  lab.state.timers.lastToken.set(run.timerIndex, run.token);
+  lab.state.items.lastToken.set(run.itemIndex, run.token);
   Object.assign(lab.state.workers.get(2) ?? {}, { id: "other" });
   assert.equal(checkState(lab.state), [`worker "other" can't be found by its ID`]);
 });

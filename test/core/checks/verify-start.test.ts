@@ -3,10 +3,10 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { LogVerifier } from "../../../src/core/checks/verify.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import { defaultRetry } from "../../../src/core/model/items/retry.ts";
 import { type Entry, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import { defaultRetry } from "../../../src/core/model/timers/retry.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -93,7 +93,7 @@ test.slow("starting partway through a log reports no problems that a full verifi
         for (const run of state.runs.values()) generator.trackRun(run);
       };
       step(...generator.prelude(draw));
-      for (const timerIndex of [0, 1]) generator.trackTimer(state.timers.reference(timerIndex));
+      for (const itemIndex of [0, 1]) generator.trackTimer(state.items.reference(itemIndex));
       for (let i = 0; i < drawn.length / 4; i++) {
         generator.atMs += draw.below(50);
         step(hostile ? generator.hostile(draw) : generator.plausible(draw));

@@ -1,14 +1,14 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { LogVerifier, RunVerifier } from "../../../src/core/checks/verify.ts";
-import { Findings, maxFindings, type RecurrenceOf, TimerVerifier } from "../../../src/core/checks/verify-timers.ts";
+import { Findings, ItemVerifier, maxFindings, type RecurrenceOf } from "../../../src/core/checks/verify-items.ts";
 import { maxFormat } from "../../../src/core/model/format.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
+import { defaultRetry } from "../../../src/core/model/items/retry.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import type { Run } from "../../../src/core/model/runs/run.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import { defaultRetry } from "../../../src/core/model/timers/retry.ts";
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import type { State, StateLimits } from "../../../src/core/state/state.ts";
 import { CronCache } from "../../../src/core/time/cron.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
@@ -48,7 +48,7 @@ class Lab {
     return this;
   }
 
-  create(id: string, definition: TimerDefinition, nextAtMs: number, anchorMs = 0): this {
+  create(id: string, definition: ItemDefinition, nextAtMs: number, anchorMs = 0): this {
     return this.entry([Kind.TIMER_CREATED, id, encodeDefinition(definition), anchorMs, nextAtMs, null]);
   }
 
@@ -62,7 +62,7 @@ class Lab {
 
 const everyMinute = cronOf("* * * * *");
 const fixedDelay = definitionOf({ overlap: "delay" });
-const zoned = (expression: string): TimerDefinition =>
+const zoned = (expression: string): ItemDefinition =>
   cronOf(expression, { schedule: { kind: "cron", expression, timezone: "Europe/Riga", dst: "vixie", dayMatch: "or" } });
 
 test("doesn't expect an occurrence again if the previous schedule consumed it", () => {
@@ -87,7 +87,7 @@ test("reports no problems for a healthy log, and tallies its records", () => {
   lab.entry([Kind.RUN_TRIGGERED, 1, 0, null], [Kind.RUN_CANCELLED, 14, "requested", 0]);
   lab.entry([Kind.RUN_CANCELLED, 14, "requested", 0], [Kind.CLOCK_STEPPED, 5], [Kind.RUNTIME_STARTED, "b"]);
   assert.equal(lab.codes(), []);
-  const { runs, timers, rejected, records, startCount, crashCount } = lab.verifier;
+  const { runs, items, rejected, records, startCount, crashCount } = lab.verifier;
   assert.equal(runs.tally, {
     scheduled: 1,
     manual: 2,
@@ -100,7 +100,7 @@ test("reports no problems for a healthy log, and tallies its records", () => {
     lost: 1,
     released: 0,
   });
-  assert.equal(timers.tally, { ran: 1, missed: 4, skipped: 2 });
+  assert.equal(items.tally, { ran: 1, missed: 4, skipped: 2 });
   assert.equal([...rejected], [["RUN_CANCELLED", 1]]);
   assert.is(records.get("RUN_TRIGGERED"), 2);
   assert.equal([startCount, crashCount], [2, 1]);
@@ -149,7 +149,7 @@ test("reports a change that drops a due occurrence, unless the same entry accoun
   const updated: LogRecord = [Kind.TIMER_UPDATED, 0, 1, 5 * minuteMs, 6 * minuteMs, null];
   const { lab, findings, timers } = createDetachedVerifiers();
   const created: LogRecord = [Kind.TIMER_CREATED, "a", everyMinute, 0, 2 * minuteMs, null];
-  const timerOutcome = { kind: "timer", timerIndex: lab.timerIndex("a") } as const;
+  const timerOutcome = { kind: "item", itemIndex: lab.itemIndex("a") } as const;
   const changes: LogRecord[] = [updated, [Kind.TIMER_CANCELLED, 0]];
   for (const change of changes) {
     for (const atMs of [2 * minuteMs, 2 * minuteMs - 1]) {
@@ -242,9 +242,9 @@ test("notes an unknown time zone, but rethrows unexpected errors", () => {
 test("counts records for timers that are evicted immediately", () => {
   const lab = new Lab().create("a", onceOf(), 7, 7);
   lab.entry([Kind.RUN_MISSED, 0, 7, 7, 1, 0, "late"], [Kind.TIMERS_EVICTED, [0]]);
-  assert.is(lab.state.timers.size, 0);
+  assert.is(lab.state.items.size, 0);
   assert.equal(lab.codes(), []);
-  assert.is(lab.verifier.timers.tally.missed, 1);
+  assert.is(lab.verifier.items.tally.missed, 1);
 });
 
 test("verifies a log whose first entries are missing", () => {
@@ -273,12 +273,12 @@ function createDetachedVerifiers(): {
   lab: StateLab;
   findings: Findings;
   runs: RunVerifier;
-  timers: TimerVerifier;
+  timers: ItemVerifier;
 } {
   const lab = new StateLab();
   const findings = new Findings();
   const runs = new RunVerifier(lab.state, findings);
-  const timers = new TimerVerifier(lab.state, findings, recurrenceOf);
+  const timers = new ItemVerifier(lab.state, findings, recurrenceOf);
   const run = lab.due(lab.create("a", everyMinute, minuteMs), minuteMs, 2 * minuteMs);
   return { run, lab, findings, runs, timers };
 }
@@ -307,8 +307,8 @@ test("reports an attempt by a cancelled run or a paused job", () => {
   for (const isPaused of [false, true]) {
     const { lab, findings, runs } = createDetachedVerifiers();
     const run = lab.due(lab.create("job", onceOf(), 7), 7, 0, 0);
-    runs.verify(1, [Kind.RUN_DUE, run.timer, 7, 0, 0, 0], run);
-    if (isPaused) lab.do([Kind.TIMER_PAUSED, run.timer]);
+    runs.verify(1, [Kind.RUN_DUE, run.item, 7, 0, 0, 0], run);
+    if (isPaused) lab.do([Kind.TIMER_PAUSED, run.item]);
     else runs.onCancelled([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 0], run);
     runs.verify(2, [Kind.RUN_STARTED, run.id, 1], { ...run, attempt: 1, token: run.id + 1 });
     assert.equal(codesOf(findings), ["attempt-not-allowed"]);
@@ -322,7 +322,7 @@ test("reports a job that gains or loses a pending run without a record", () => {
   ] as const) {
     const lab = new Lab().create("a", onceOf(), 7, 7);
     if (nextAtMs !== 0) lab.entry([Kind.RUN_DUE, 0, 7, 0, 0, 1]);
-    lab.state.timers.nextAtMs.set(0, nextAtMs);
+    lab.state.items.nextAtMs.set(0, nextAtMs);
     assert.equal(lab.entry([Kind.TIMER_PAUSED, 0]).codes(), [code]);
   }
 });
@@ -365,9 +365,9 @@ test("reports timers that will never be due again", () => {
   lab.create("cron", everyMinute, 0);
   lab.create("exhausted", cronOf("0 0 0 1 1 * 1970"), 0);
   lab.create("delay", fixedDelay, 7);
-  for (const id of ["once", "delay"]) lab.state.timers.nextAtMs.set(lab.timerIndex(id), 0);
+  for (const id of ["once", "delay"]) lab.state.items.nextAtMs.set(lab.itemIndex(id), 0);
   const findings = new Findings();
-  new TimerVerifier(lab.state, findings, recurrenceOf).finish();
+  new ItemVerifier(lab.state, findings, recurrenceOf).finish();
   assert.equal(
     findings.problems.map(({ code, timerId }) => `${code} ${timerId}`),
     ["timer-stuck once", "timer-stuck cron", "timer-stuck delay"],
@@ -380,22 +380,22 @@ test("tells a timer that has ended from one that's stuck, or due after its end",
   lab.atMs = hourMs;
   for (const [id, endsMs] of Object.entries({ stuck: dayMs, ended: hourMs })) {
     lab.create(id, { ...fixedDelay, endsMs }, hourMs);
-    lab.state.timers.nextAtMs.set(lab.timerIndex(id), 0);
+    lab.state.items.nextAtMs.set(lab.itemIndex(id), 0);
   }
 
   // Its end was moved to a time that had also passed.
   lab.create("renewed", { ...everyMinute, endsMs: 5 * minuteMs }, 0);
-  lab.state.timers.lastScheduledAtMs.set(lab.timerIndex("renewed"), minuteMs);
-  lab.state.timers.anchorMs.set(lab.timerIndex("renewed"), hourMs);
+  lab.state.items.lastScheduledAtMs.set(lab.itemIndex("renewed"), minuteMs);
+  lab.state.items.anchorMs.set(lab.itemIndex("renewed"), hourMs);
 
   const findings = new Findings();
-  new TimerVerifier(lab.state, findings, recurrenceOf).finish();
+  new ItemVerifier(lab.state, findings, recurrenceOf).finish();
   assert.equal(
     findings.problems.map(({ timerId }) => timerId),
     ["stuck"],
   );
 
-  lab.state.timers.nextAtMs.set(lab.timerIndex("ended"), dayMs);
+  lab.state.items.nextAtMs.set(lab.itemIndex("ended"), dayMs);
   assert.match(checkState(lab.state).join(), "after its end");
 });
 
@@ -425,7 +425,7 @@ test.slow("the verifier agrees with the state for any log", () => {
         for (const run of lab.state.runs.values()) generator.trackRun(run);
       };
       step(...generator.prelude(draw));
-      for (const timerIndex of [0, 1]) generator.trackTimer(lab.state.timers.reference(timerIndex));
+      for (const itemIndex of [0, 1]) generator.trackTimer(lab.state.items.reference(itemIndex));
       for (let i = 0; i < drawn.length / 4; i++) {
         generator.atMs += draw.below(50);
         step(hostile ? generator.hostile(draw) : generator.plausible(draw));

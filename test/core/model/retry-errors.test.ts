@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
-import { fromLoggedError, toLoggedError } from "../../../src/core/model/runs/logged-error.ts";
 import {
   isNonRetriable,
   NonRetriableError,
   RetryAfterError,
   retryDelayMs,
   snoozeMsOf,
-} from "../../../src/core/model/timers/retry.ts";
+} from "../../../src/core/model/items/retry.ts";
+import { fromLoggedError, toLoggedError } from "../../../src/core/model/runs/logged-error.ts";
 import { maxDurationMs } from "../../../src/core/time/duration.ts";
 import { suite } from "../../support/suite.ts";
 

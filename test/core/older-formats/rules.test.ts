@@ -8,11 +8,11 @@ import { readFileSync } from "node:fs";
 import { equal, is } from "uvu/assert";
 import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { apply } from "../../../src/core/apply/apply.ts";
-import { inCode } from "../../../src/core/apply/timers/define-timer.ts";
+import { inCode } from "../../../src/core/apply/items/define-item.ts";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import { EntryKind, encodeLedger, type LedgerEntry, maxStepCount } from "../../../src/core/model/runs/ledger.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { hasOldRule } from "../../../src/core/older-formats/rules.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
@@ -72,7 +72,7 @@ test("until format 5, any declared time is only a time", () => {
   const declaredTimeIn = (format: number) => {
     const { lab } = startJob(format);
     lab.do([Kind.TIMER_DECLARED, 0, inCode]);
-    return lab.state.timers.declaredTime.get(0);
+    return lab.state.items.declaredTime.get(0);
   };
   equal([4, 5].map(declaredTimeIn), [inCode, 0]);
 });

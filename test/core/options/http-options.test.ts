@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { decodeTarget, encodeTarget } from "../../../src/core/model/timers/definition.ts";
+import { decodeTarget, encodeTarget } from "../../../src/core/model/items/definition.ts";
 import { parseHttp } from "../../../src/core/options/target-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";

@@ -3,7 +3,7 @@ import {
   decodeDefinition,
   encodeDefinition,
   formatRequiredBy,
-} from "../../../src/core/model/timers/definition-codec.ts";
+} from "../../../src/core/model/items/definition-codec.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";

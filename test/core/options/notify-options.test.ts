@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
-import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
-import { renderNotification } from "../../../src/core/model/render-notification.ts";
 import {
   decodeDefinition,
   definitionKey,
   encodeDefinition,
   ownDefinition,
-} from "../../../src/core/model/timers/definition-codec.ts";
+} from "../../../src/core/model/items/definition-codec.ts";
+import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
+import { renderNotification } from "../../../src/core/model/render-notification.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { parseNotify } from "../../../src/core/options/notify-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";

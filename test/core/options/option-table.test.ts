@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { minFormat } from "../../../src/core/model/format.ts";
-import { decodeDefinition, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import { retryInheritBits } from "../../../src/core/model/timers/retry.ts";
+import { decodeDefinition, encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import { retryInheritBits } from "../../../src/core/model/items/retry.ts";
 import { identityLabel } from "../../../src/core/options/option-parser.ts";
 import { inheritedPolicies, optionalPolicies } from "../../../src/core/options/option-table.ts";
 import { type Codec, duration, integer, oneOf, string } from "../../../src/core/options/option-types.ts";

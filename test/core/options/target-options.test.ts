@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { encodeTarget } from "../../../src/core/model/timers/definition.ts";
+import { encodeTarget } from "../../../src/core/model/items/definition.ts";
 import { parseSize } from "../../../src/core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { maxTargetBytes, parseTarget, targetOptionNames } from "../../../src/core/options/target-options.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { defaultMisfire, type MisfirePolicy } from "../../../src/core/model/timers/definition.ts";
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
+import { defaultMisfire, type MisfirePolicy } from "../../../src/core/model/items/definition.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
 import {
   fixedDelayDueMs,
   lateGraceMs,
@@ -41,7 +41,7 @@ const expressions = [
   "0 0 */6 5-7 3 ? 2020",
 ];
 
-function every(everyMs: number, anchorMs: number, overrides: Partial<TimerDefinition> = {}): Recurrence {
+function every(everyMs: number, anchorMs: number, overrides: Partial<ItemDefinition> = {}): Recurrence {
   const schedule = { kind: "every", everyMs } as const;
   return { definition: definitionOf({ schedule, ...overrides }), anchorMs, cron: undefined };
 }

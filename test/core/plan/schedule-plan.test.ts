@@ -1,16 +1,16 @@
 import * as assert from "uvu/assert";
 import { liveJobsOf } from "../../../src/api/shared/timer-jobs.ts";
 import { maxFormat } from "../../../src/core/model/format.ts";
+import type { ScheduleSpec } from "../../../src/core/model/items/definition.ts";
+import { definitionKey, encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
+import { noRetry } from "../../../src/core/model/items/retry.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { ScheduleSpec } from "../../../src/core/model/timers/definition.ts";
-import { definitionKey, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
-import { noRetry } from "../../../src/core/model/timers/retry.ts";
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { planCancelledOccurrence } from "../../../src/core/plan/change-plans.ts";
+import type { PlanContext } from "../../../src/core/plan/item-request.ts";
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
 import { planMissedOccurrences, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
-import type { PlanContext } from "../../../src/core/plan/timer-request.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
@@ -27,7 +27,7 @@ class Lab extends StateLab {
     this.state.format = maxFormat;
   }
 
-  plan(definition: TimerDefinition, payload?: unknown, isDeclared = true) {
+  plan(definition: ItemDefinition, payload?: unknown, isDeclared = true) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
     const key = definitionKey(definition);
     const request = {
@@ -42,7 +42,7 @@ class Lab extends StateLab {
     return planSchedule(this.planContext, request, encodeDefinition(definition));
   }
 
-  schedule(definition: TimerDefinition, payload?: unknown): number {
+  schedule(definition: ItemDefinition, payload?: unknown): number {
     const plan = this.plan(definition, payload);
     assert.ok(plan);
     for (const outcome of this.entry(...(plan.missed === undefined ? [] : [plan.missed]), plan.change).outcomes)
@@ -83,7 +83,7 @@ test("a new schedule starts from now, after the old one's due occurrences are re
   const plan = lab.plan(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } }));
   assert.equal(plan?.missed, [Kind.RUN_MISSED, lab.reference("a"), 11_000, 13_000, 3, 14_000, "updated"]);
   assert.is(lab.schedule(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } })), 15_500);
-  assert.is(planMissedOccurrences(lab.planContext, lab.timerIndex("a"), "cancelled"), undefined);
+  assert.is(planMissedOccurrences(lab.planContext, lab.itemIndex("a"), "cancelled"), undefined);
 });
 
 test("an occurrence isn't missed while jitter is still delaying it", () => {
@@ -91,9 +91,9 @@ test("an occurrence isn't missed while jitter is still delaying it", () => {
   const dueMs = lab.schedule(definitionOf({ jitterMs: 900 }));
   const jitter = jitterMs(definitionOf({ jitterMs: 900 }), "a", dueMs);
   lab.atMs = dueMs + jitter - 1;
-  assert.is(planMissedOccurrences(lab.planContext, lab.timerIndex("a"), "paused"), undefined);
+  assert.is(planMissedOccurrences(lab.planContext, lab.itemIndex("a"), "paused"), undefined);
   lab.atMs += 1;
-  assert.ok(planMissedOccurrences(lab.planContext, lab.timerIndex("a"), "paused"));
+  assert.ok(planMissedOccurrences(lab.planContext, lab.itemIndex("a"), "paused"));
 });
 
 test("a fixed delay changed during a run waits for that run to finish", () => {
@@ -142,7 +142,7 @@ test("cancelling an occurrence that dates from a distrusted clock replaces it wi
   lab.atMs = 9_010_000;
   lab.do([Kind.CLOCK_TRUSTED, 9_000_000]);
 
-  lab.entry(...planCancelledOccurrence(lab.planContext, lab.timerIndex("a"), staleMs));
+  lab.entry(...planCancelledOccurrence(lab.planContext, lab.itemIndex("a"), staleMs));
   assert.equal([lab.nextAtMs("a"), lab.history("a")], [9_060_000, []]);
 });
 
@@ -155,7 +155,7 @@ test("cancelling an occurrence just after the clock is trusted leaves the later 
     lab.do([Kind.CLOCK_TRUSTED, 9_000_000]);
 
     lab.atMs = 9_190_000;
-    lab.entry(...planCancelledOccurrence(lab.planContext, lab.timerIndex("a"), atMs ?? staleMs));
+    lab.entry(...planCancelledOccurrence(lab.planContext, lab.itemIndex("a"), atMs ?? staleMs));
     return [lab.nextAtMs("a"), ...lab.history("a").map((row) => `${row.count} ${row.detail?.reason}`)];
   };
 
@@ -172,7 +172,7 @@ test("an occurrence that dates from a distrusted clock isn't listed as a job", (
   lab.do([Kind.CLOCK_TRUSTED, 9_000_000]);
 
   const engine = { state: lab.state, recurrences } as Engine;
-  const listAt = (nowMs: number) => liveJobsOf(engine, lab.timerIndex("a"), nowMs).map((job) => job.scheduledAtMs);
+  const listAt = (nowMs: number) => liveJobsOf(engine, lab.itemIndex("a"), nowMs).map((job) => job.scheduledAtMs);
   assert.equal([listAt(9_010_000), listAt(9_070_000)], [[], [9_060_000]]);
 });
 

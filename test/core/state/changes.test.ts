@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { Changes, timersPerPage } from "../../../src/core/state/changes.ts";
+import { Changes, itemsPerPage } from "../../../src/core/state/changes.ts";
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -9,7 +9,7 @@ const noop = { page: (): void => undefined };
 
 test("a page is marked dirty once, however many of its timers change", () => {
   const changes = new Changes();
-  for (const timerIndex of [0, 1, timersPerPage - 1, timersPerPage, 5 * timersPerPage]) changes.touch(timerIndex);
+  for (const itemIndex of [0, 1, itemsPerPage - 1, itemsPerPage, 5 * itemsPerPage]) changes.touch(itemIndex);
   changes.touchLargePayload(1);
   assert.is(changes.pageCount, 3);
   const frozen = changes.freeze(noop);
@@ -19,14 +19,14 @@ test("a page is marked dirty once, however many of its timers change", () => {
 
 test("a frozen page is copied once before it's modified, unless it's already been written", () => {
   const changes = new Changes();
-  for (const page of [0, 1, 2]) changes.touch(page * timersPerPage);
+  for (const page of [0, 1, 2]) changes.touch(page * itemsPerPage);
   const captured: number[] = [];
   const frozen = changes.freeze({ page: (page) => captured.push(page) });
   changes.release(0);
   changes.touch(0);
-  changes.touch(timersPerPage);
-  changes.touch(timersPerPage + 1);
-  changes.touch(9 * timersPerPage);
+  changes.touch(itemsPerPage);
+  changes.touch(itemsPerPage + 1);
+  changes.touch(9 * itemsPerPage);
   assert.equal(captured, [1]);
   assert.equal(
     [0, 1, 2, 9].map((page) => changes.release(page)),
@@ -38,18 +38,18 @@ test("a frozen page is copied once before it's modified, unless it's already bee
 
 test("a frozen payload is only copied when its own timer changes", () => {
   const changes = new Changes();
-  for (const timerIndex of [0, 1]) changes.touchLargePayload(timerIndex);
+  for (const itemIndex of [0, 1]) changes.touchLargePayload(itemIndex);
   const captured: number[] = [];
-  changes.freeze({ ...noop, largePayload: (timerIndex) => captured.push(timerIndex) });
+  changes.freeze({ ...noop, largePayload: (itemIndex) => captured.push(itemIndex) });
 
-  for (const timerIndex of [1, 1, 2]) changes.touch(timerIndex);
+  for (const itemIndex of [1, 1, 2]) changes.touch(itemIndex);
 
   assert.equal([captured, changes.releaseLargePayload(0), changes.releaseLargePayload(1)], [[1], true, false]);
 });
 
 test("a failed checkpoint marks its pages dirty again, without duplicates", () => {
   const changes = new Changes();
-  for (const page of [0, 1, 2]) changes.touch(page * timersPerPage);
+  for (const page of [0, 1, 2]) changes.touch(page * itemsPerPage);
   changes.touchLargePayload(7);
   const frozen = changes.freeze(noop);
   changes.release(1);
@@ -82,7 +82,7 @@ test("a change of format during a checkpoint copies the frozen pages, and then t
 
   const captured: unknown[] = [];
   const frozen = changes.freeze({ page: (page) => captured.push(page), run: (each) => captured.push(each) });
-  changes.touchAll(timersPerPage + 1, [run]);
+  changes.touchAll(itemsPerPage + 1, [run]);
   assert.equal(captured, [0, run]);
 
   changes.thaw(frozen, true);

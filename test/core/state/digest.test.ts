@@ -72,7 +72,7 @@ function changeFailure(lab: StateLab, change: Partial<AttemptRecord>): void {
 }
 
 test("covers the log position, runtime, timers, definitions, and runs", () => {
-  const timerIndex = (lab: StateLab): number => lab.timerIndex("a");
+  const itemIndex = (lab: StateLab): number => lab.itemIndex("a");
   const runOf = (lab: StateLab): Run => [...lab.state.runs.values()][0] as Run;
   const changes: ((lab: StateLab) => unknown)[] = [
     ({ state }) => (state.appliedIndex += 1),
@@ -82,13 +82,13 @@ test("covers the log position, runtime, timers, definitions, and runs", () => {
     ({ state }) => (state.atMs += 1),
     ({ state }) => (state.runtimeId += "x"),
     ({ state }) => (state.isRunning = false),
-    (lab) => lab.state.timers.payloads.set(timerIndex(lab), encodeTrusted({ b: [1, 2], a: null })),
-    (lab) => lab.state.timers.recordRetry(timerIndex(lab), 1),
-    (lab) => lab.state.timers.deadCount.add(timerIndex(lab), 1),
-    (lab) => lab.state.timers.revision.add(timerIndex(lab), 1),
-    (lab) => lab.state.timers.remove([lab.timerIndex("c")]),
-    (lab) => lab.state.timers.insert("new"),
-    (lab) => lab.state.timers.historyCount.add(timerIndex(lab), 1),
+    (lab) => lab.state.items.payloads.set(itemIndex(lab), encodeTrusted({ b: [1, 2], a: null })),
+    (lab) => lab.state.items.recordRetry(itemIndex(lab), 1),
+    (lab) => lab.state.items.deadCount.add(itemIndex(lab), 1),
+    (lab) => lab.state.items.revision.add(itemIndex(lab), 1),
+    (lab) => lab.state.items.remove([lab.itemIndex("c")]),
+    (lab) => lab.state.items.insert("new"),
+    (lab) => lab.state.items.historyCount.add(itemIndex(lab), 1),
     (lab) => lab.state.definitions.retain(definitionOf()),
     (lab) => lab.state.definitions.retain(onceOf()),
     (lab) => (runOf(lab).retryAtMs += 1),
@@ -155,9 +155,9 @@ test("ignores key order, and treats -0 as 0 and undefined as null", () => {
 test.slow("rarely collides, and is stable across a JSON round trip", () => {
   const seen = new Set<string>();
   const lab = new StateLab();
-  const timerIndex = lab.create("a", definitionOf(), 11_000);
+  const itemIndex = lab.create("a", definitionOf(), 11_000);
   for (let n = 0; n < 20_000; n++) {
-    lab.state.timers.payloads.set(timerIndex, encodeTrusted(n));
+    lab.state.items.payloads.set(itemIndex, encodeTrusted(n));
     seen.add(digest(lab.state));
   }
   assert.is(seen.size, 20_000);
@@ -172,7 +172,7 @@ test("handles a state with thousands of timers", () => {
   const lab = new StateLab();
   const text = "x".repeat(1_000);
   lab.create("a", definitionOf(), 11_000);
-  const number = lab.state.timers.definition.get(0);
+  const number = lab.state.items.definition.get(0);
   const records = Array.from(
     { length: 2_000 },
     (_, n) => [Kind.TIMER_CREATED, `t${n}`, number, 0, 11_000, encodeTrusted(text)] as const,

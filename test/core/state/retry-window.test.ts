@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { RetryWindow } from "../../../src/core/state/timers/timer-table.ts";
+import { RetryWindow } from "../../../src/core/state/items/item-table.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -5,8 +5,8 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("run table");
 
-function run(id: number, timerIndex: number): Run {
-  return { id, timerIndex, payload: null, failures: null } as Run;
+function run(id: number, itemIndex: number): Run {
+  return { id, itemIndex, payload: null, failures: null } as Run;
 }
 
 test("looks up runs by ID and by timer, in creation order", () => {
@@ -22,20 +22,20 @@ test("looks up runs by ID and by timer, in creation order", () => {
     [1, 2, 3, 4],
   );
   assert.equal([...table.values()], runs);
-  assert.equal(table.ofTimer(7), [runs[0], runs[2], runs[3]]);
-  assert.equal(table.ofTimer(8), [runs[1]]);
-  assert.equal(table.ofTimer(9), []);
+  assert.equal(table.ofItem(7), [runs[0], runs[2], runs[3]]);
+  assert.equal(table.ofItem(8), [runs[1]]);
+  assert.equal(table.ofItem(9), []);
 });
 
 test("remove() deletes a run without mutating previously returned lists", () => {
   const table = new RunTable();
   const runs = [run(1, 7), run(2, 7), run(3, 8)];
   for (const item of runs) table.add(item);
-  const before = table.ofTimer(7);
+  const before = table.ofItem(7);
   for (const item of runs) table.remove(item);
   assert.equal(before, [runs[0], runs[1]]);
-  assert.equal(table.ofTimer(7), []);
-  assert.equal(table.ofTimer(8), []);
+  assert.equal(table.ofItem(7), []);
+  assert.equal(table.ofItem(8), []);
   assert.is(table.size, 0);
 });
 
@@ -43,9 +43,9 @@ test("remove() ignores an unknown run", () => {
   const table = new RunTable();
   const stored = [run(1, 7), run(2, 7), run(3, 8)];
   for (const item of stored) table.add(item);
-  for (const timerIndex of [7, 8, 9]) table.remove(run(99, timerIndex));
-  assert.equal(table.ofTimer(7), stored.slice(0, 2));
-  assert.equal(table.ofTimer(8), stored.slice(2));
+  for (const itemIndex of [7, 8, 9]) table.remove(run(99, itemIndex));
+  assert.equal(table.ofItem(7), stored.slice(0, 2));
+  assert.equal(table.ofItem(8), stored.slice(2));
   assert.is(table.size, 3);
 });
 

@@ -12,17 +12,17 @@ test("clearing a finished job's error frees its bytes", () => {
   lab.fail(lab.due(lab.create("a", onceOf(), 11_000), 11_000, 0), 0);
   assert.ok(lab.state.evictable.errorBytes > 0);
 
-  lab.state.setLastError(lab.timerIndex("a"), undefined);
+  lab.state.setLastError(lab.itemIndex("a"), undefined);
   assert.is(lab.state.evictable.errorBytes, 0);
 });
 
 test("what a cancellation would write includes the run's log", () => {
   const lab = new StateLab();
   const run = lab.due(lab.create("a", onceOf(), 11_000), 11_000, 0);
-  assert.is(lab.state.historyBytesOf(run.timerIndex), 0);
+  assert.is(lab.state.historyBytesOf(run.itemIndex), 0);
 
   lab.do([Kind.RUN_LOGGED, run.id, [[11_000, 1, "info", "x".repeat(100)]], 0]);
-  assert.is(lab.state.historyBytesOf(run.timerIndex), 100);
+  assert.is(lab.state.historyBytesOf(run.itemIndex), 100);
 });
 
 test("a tenant stops using a task's name when its timer drops onDead", () => {

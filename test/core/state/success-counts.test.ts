@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
+import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
 import { maxOwnerCounts, rowsPerRange, SuccessCounts } from "../../../src/core/state/success-counts.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("success counts");
 
-const job = { schedule: { kind: "after", afterMs: 0 }, target: { kind: "task", task: "mail" } } as TimerDefinition;
+const job = { schedule: { kind: "after", afterMs: 0 }, target: { kind: "task", task: "mail" } } as ItemDefinition;
 
 function addSuccess(counts: SuccessCounts, seq: number, definition = job, tenant: string | null = null): void {
   const range = counts.addRow(seq);
@@ -42,8 +42,8 @@ test("a frozen copy doesn't change, and continues where it was once restored", (
 
 test("a notification without a task has no owner, and a job's own age is kept apart", () => {
   const counts = new SuccessCounts();
-  addSuccess(counts, 1, { ...job, history: { ageMs: 7_200_000 } } as TimerDefinition);
-  addSuccess(counts, 2, { ...job, target: { kind: "http" }, notification: {} } as TimerDefinition);
+  addSuccess(counts, 1, { ...job, history: { ageMs: 7_200_000 } } as ItemDefinition);
+  addSuccess(counts, 2, { ...job, target: { kind: "http" }, notification: {} } as ItemDefinition);
 
   const owners = [{ tenant: null, task: "mail", series: "jobs", count: 1 }];
   const times = { oldestMs: 1_002, ownKeptThroughMs: 7_201_001 };

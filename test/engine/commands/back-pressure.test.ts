@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
@@ -146,7 +146,7 @@ test("a retry keeps no reservation for the dependents that it restores", async (
   await rig.add("newer", { after: 0, task: "mail", retry: false });
   rig.restart();
   await rig.clock.advance("1m");
-  assert.is(rig.engine.state.timers.indexOf("second"), undefined);
+  assert.is(rig.engine.state.items.indexOf("second"), undefined);
 
   await rig.settle(rig.changeJob("first", "retry"));
   const usage = rig.engine.backPressure.usage();
@@ -252,12 +252,12 @@ test.slow("jobs whose cursors don't all fit take turns, without using an attempt
 test("an imported timer needs room for its waiting jobs", async () => {
   const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, heap: 20_000 } });
   await rig.clock.settle();
-  const importTimer = (length: number) => {
+  const importItem = (length: number) => {
     const imported = { isPaused: true, waitingAtMs: Array.from({ length }, (_, n) => n + 1) };
     return rig.settle(codeOf(() => rig.schedule("t", { cron: "0 * * * *" }, undefined, { imported })));
   };
 
-  assert.equal([await importTimer(200), await importTimer(1)], ["KRON_BACKLOG_FULL", "none"]);
+  assert.equal([await importItem(200), await importItem(1)], ["KRON_BACKLOG_FULL", "none"]);
 });
 
 test.run();

@@ -131,9 +131,9 @@ test("a timer paused during a run reports as paused, so it can be resumed", asyn
 });
 
 /** Skips an hourly timer's next occurrence. */
-const planSkipNext: ChangePlan = ({ state: { timers } }, timerIndex) => {
-  const atMs = timers.nextAtMs.get(timerIndex);
-  return [[Kind.RUN_MISSED, timers.reference(timerIndex), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
+const planSkipNext: ChangePlan = ({ state: { items } }, itemIndex) => {
+  const atMs = items.nextAtMs.get(itemIndex);
+  return [[Kind.RUN_MISSED, items.reference(itemIndex), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
 };
 
 test("change() applies once per request ID, and the timer continues from the new due time", async () => {
@@ -154,11 +154,11 @@ test("change() applies once per request ID, and the timer continues from the new
 test("change() replans when its record is rejected, and reports when there's nothing to change", async () => {
   const rig = new EngineRig();
   await rig.add("a", { cron: "0 * * * *" }, new Work(rig, 10).run);
-  const outdated: ChangePlan = ({ state }, timerIndex) => [
-    [Kind.RUN_MISSED, state.timers.reference(timerIndex), 1, 1, 1, 2, "updated"],
+  const outdated: ChangePlan = ({ state }, itemIndex) => [
+    [Kind.RUN_MISSED, state.items.reference(itemIndex), 1, 1, 1, 2, "updated"],
   ];
   const plans = [outdated, planSkipNext];
-  const plan: ChangePlan = (planning, timerIndex) => plans.shift()?.(planning, timerIndex) ?? [];
+  const plan: ChangePlan = (planning, itemIndex) => plans.shift()?.(planning, itemIndex) ?? [];
   assert.is((await rig.settle(rig.once("first", (call) => rig.commands.change("a", plan, call)))).changed, true);
   assert.is(rig.eventsOf("missed").length, 1);
   assert.is((await rig.settle(rig.once("second", (call) => rig.commands.change("a", plan, call)))).changed, false);

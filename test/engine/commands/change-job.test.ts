@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
+import { overlapPolicies } from "../../../src/core/model/items/definition.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import type { HistoryFilter } from "../../../src/core/model/runs/history.ts";
-import { overlapPolicies } from "../../../src/core/model/timers/definition.ts";
 import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";

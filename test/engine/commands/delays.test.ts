@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { timerLine } from "../../../src/admin/export/timer-line.ts";
-import { SnoozeError } from "../../../src/core/model/timers/retry.ts";
+import { itemLine } from "../../../src/admin/export/item-line.ts";
+import { SnoozeError } from "../../../src/core/model/items/retry.ts";
 import { parseDependsOn } from "../../../src/core/options/depends-on.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import type { Registration } from "../../../src/engine/commands/registration.ts";
@@ -37,7 +37,7 @@ test("jobs share a definition, but each keeps its delay", async () => {
   assert.is(state.definitions.size, 1);
   for (const after of delays) {
     assert.is(rig.view(after).options.after, after);
-    const { options } = timerLine(state, state.timers.indexOf(after) as number, true);
+    const { options } = itemLine(state, state.items.indexOf(after) as number, true);
     assert.is((options as { after: string }).after, after);
   }
 

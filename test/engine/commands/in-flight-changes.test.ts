@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
-import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../../src/engine/commands/find-item.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -19,7 +19,7 @@ function enqueue({ engine, clock }: EngineRig, id: string, options: object, inte
 function update(rig: EngineRig, id: string, intent: "edit" | "move", options: ScheduleOptions) {
   return rig.commands.schedules.scheduleWithLock(id, () => {
     const { state } = rig.engine;
-    const payload = state.timers.payload(findTimer(state, id));
+    const payload = state.items.payload(findItem(state, id));
     return { ...rig.registrationOf(id, { task: "t", payload, ...options }), intent };
   });
 }
@@ -87,7 +87,7 @@ test("schedule doesn't overtake an earlier enqueue by replacing a waiting schedu
     schedule("last"),
   ];
   await rig.settle(Promise.all(calls));
-  assert.is(rig.engine.state.timers.payload(findTimer(rig.engine.state, "a")), "last");
+  assert.is(rig.engine.state.items.payload(findItem(rig.engine.state, "a")), "last");
 });
 
 test("concurrent requests for one job share a log entry, and the last one's payload and group win", async () => {
@@ -97,16 +97,16 @@ test("concurrent requests for one job share a log entry, and the last one's payl
   const groups = ["second", "third", "first"];
   await rig.settle(Promise.all(groups.map((group, payload) => enqueue(rig, "a", { group, payload }, "coalesce"))));
   assert.is(rig.store.length, before + 1);
-  const { timers } = rig.engine.state;
-  const timerIndex = findTimer(rig.engine.state, "a");
-  assert.equal([timers.groups.get(timerIndex), timers.payload(timerIndex)], ["first", 2]);
+  const { items } = rig.engine.state;
+  const itemIndex = findItem(rig.engine.state, "a");
+  assert.equal([items.groups.get(itemIndex), items.payload(itemIndex)], ["first", 2]);
 });
 
 test("a request keeps the options that one in flight has set", async () => {
   const rig = new EngineRig();
   await rig.settle(enqueue(rig, "a", { group: "old" }));
   await rig.settle(Promise.all([{ group: "new" }, {}].map((options) => enqueue(rig, "a", options, "coalesce"))));
-  assert.is(rig.engine.state.timers.groups.get(findTimer(rig.engine.state, "a")), "new");
+  assert.is(rig.engine.state.items.groups.get(findItem(rig.engine.state, "a")), "new");
 });
 
 test("a request that arrives while its job is being created isn't overtaken", async () => {
@@ -120,7 +120,7 @@ test("a request that arrives while its job is being created isn't overtaken", as
   }
   rig.log.release();
   await rig.settle(Promise.all(calls));
-  assert.is(rig.engine.state.timers.payload(findTimer(rig.engine.state, "a")), 3);
+  assert.is(rig.engine.state.items.payload(findItem(rig.engine.state, "a")), 3);
 });
 
 test("concurrent requests for one job keep the most urgent priority", async () => {
@@ -180,7 +180,7 @@ test("a remove that's resent after a crash finishes the removal, but spares a la
   rig.log.commit(1);
   rig.restart();
   await rig.settle(rig.once("request", (call) => rig.commands.changeJob("a", { action: "remove" }, call)));
-  assert.is(rig.engine.state.timers.size, 0);
+  assert.is(rig.engine.state.items.size, 0);
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
   await rig.settle(rig.once("request", (call) => rig.commands.changeJob("a", { action: "remove" }, call)));
   assert.is(rig.view("a").state, "scheduled");

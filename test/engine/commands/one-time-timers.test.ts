@@ -266,7 +266,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => rig.add("nightly", { task: "receipt", after: 0 }),
   ];
   for (const call of rejected) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
-  assert.is(rig.engine.state.timers.indexOf("new"), undefined);
+  assert.is(rig.engine.state.items.indexOf("new"), undefined);
   const concurrent = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
   assert.equal(await Promise.all(concurrent.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
   const accepted = [
@@ -284,22 +284,22 @@ test("an imported timer keeps its original anchor, and reimporting a finished jo
   const nowMs = rig.clock.nowMs();
   const work = new Work(rig, 0);
   rig.task("work", work.run);
-  const importTimer = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
+  const importItem = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
     const registration = { ...rig.registrationOf(id, { ...options, task: "work" }), requestedAtMs: fromMs ?? nowMs };
     const imported = { fromMs, isPaused: false };
     return (await rig.settle(rig.commands.schedules.schedule({ ...registration, isDeclared: true, imported }))).action;
   };
-  await importTimer("every", { every: "1h" }, nowMs - 3_598_000);
-  await importTimer("after", { after: "1h" }, nowMs - 3_599_000);
-  await importTimer("old", { at: nowMs - 7 * 86_400_000 });
+  await importItem("every", { every: "1h" }, nowMs - 3_598_000);
+  await importItem("after", { after: "1h" }, nowMs - 3_599_000);
+  await importItem("old", { at: nowMs - 7 * 86_400_000 });
   await rig.clock.advance("3s");
   assert.equal(work.startedAt, [0, 1, 2]);
   const reimported = [
-    await importTimer("after", { after: "1h" }, nowMs - 3_599_000),
-    await importTimer("after", { after: "1h" }),
+    await importItem("after", { after: "1h" }, nowMs - 3_599_000),
+    await importItem("after", { after: "1h" }),
   ];
   assert.equal(reimported, ["unchanged", "unchanged"]);
-  assert.is(await importTimer("after", { after: "1h" }, nowMs), "updated");
+  assert.is(await importItem("after", { after: "1h" }, nowMs), "updated");
 });
 
 test.run();

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../../src/engine/commands/find-item.ts";
 import { nextDueMs } from "../../../src/engine/views.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -26,8 +26,8 @@ async function pauseOvernight(catchUp: boolean): Promise<{ readonly rig: EngineR
   for (const { id, options, work } of entries) {
     await rig.add(id, options, work.run);
     await rig.settle(rig.commands.pause(id));
-    const timerIndex = findTimer(state, id);
-    assert.is(nextDueMs(state, timerIndex), undefined, "a paused timer reports no due time");
+    const itemIndex = findItem(state, id);
+    assert.is(nextDueMs(state, itemIndex), undefined, "a paused timer reports no due time");
   }
   await rig.clock.advance("33h");
   for (const { id } of entries) await rig.settle(rig.commands.resume(id, catchUp));

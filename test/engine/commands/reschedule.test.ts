@@ -71,7 +71,7 @@ test.slow("the last call wins for any random sequence of concurrent calls", asyn
     const calls = [schedule()];
     if (random.chance(0.7)) await rig.clock.settle();
     for (let left = random.int(2, 7); left > 0; left--) {
-      const exists = rig.engine.state.timers.size > 0;
+      const exists = rig.engine.state.items.size > 0;
       const choice = exists ? random.int(0, 5) : 0;
       if (choice < 3) calls.push(schedule());
       else if (choice === 3) calls.push(rig.commands.cancel("t", false));

@@ -85,7 +85,7 @@ test("a lost worker's task tags apply only while no live worker has that task", 
     rig.settle(work.registerWorker({ id, tenant: null, tasks: ["mail"], tags: [["mail", tag]], leaseMs }));
   const tagsOfNew = async (id: string): Promise<readonly string[]> => {
     await rig.add(id, { task: "mail", after: "1d" });
-    return rig.engine.state.tagsOf(rig.engine.state.timers.indexOf(id) as number);
+    return rig.engine.state.tagsOf(rig.engine.state.items.indexOf(id) as number);
   };
   await register("steady", "post", 3_600_000);
   await register("trial", "tried", 1_000);

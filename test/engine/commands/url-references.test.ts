@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { decodeDefinition, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { decodeDefinition, encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { codeOf } from "../../../src/primitives/errors.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";

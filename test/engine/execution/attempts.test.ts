@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { NonRetriableError, RetryAfterError } from "../../../src/core/model/timers/retry.ts";
+import { NonRetriableError, RetryAfterError } from "../../../src/core/model/items/retry.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";

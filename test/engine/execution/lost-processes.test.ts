@@ -213,7 +213,7 @@ test("a start that's being written when the handler goes away is recorded as los
 test("a handler that disappears without notice doesn't cause early misses", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", overlap: "skip" });
-  rig.callbacks.leave(rig.engine.state.timers.indexOf("t") ?? -1);
+  rig.callbacks.leave(rig.engine.state.items.indexOf("t") ?? -1);
   await rig.clock.advance("69s");
   assert.equal(rig.historySummary("t"), []);
   await rig.clock.advance("1s");
@@ -225,7 +225,7 @@ test("a handler change notification ignores runnable timers and unused indexes",
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance("10s");
-  rig.engine.onRunnersChanged([rig.engine.state.timers.indexOf("t") ?? -1, 4_000]);
+  rig.engine.onRunnersChanged([rig.engine.state.items.indexOf("t") ?? -1, 4_000]);
   await rig.clock.advance("10s");
   assert.is(work.startedAt.length, 20);
   assert.is(rig.engine.orphanDeadlines.nextDeadlineMs(), Number.POSITIVE_INFINITY);
@@ -234,14 +234,14 @@ test("a handler change notification ignores runnable timers and unused indexes",
 test("an evicted timer's missing handler doesn't delay the next timer at its index", async () => {
   const rig = new EngineRig({ limits: { maxEvictable: 0 } });
   await rig.add("old", { every: "1h" });
-  const timerIndex = rig.engine.state.timers.indexOf("old");
+  const itemIndex = rig.engine.state.items.indexOf("old");
   rig.leave("old");
   await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("old", false));
   await rig.clock.advance("1ms");
   const work = new Work(rig, 0);
   await rig.add("new", { every: "1s", overlap: "skip" }, work.run);
-  assert.is(rig.engine.state.timers.indexOf("new"), timerIndex);
+  assert.is(rig.engine.state.items.indexOf("new"), itemIndex);
   await rig.clock.advance("1500ms");
   assert.equal(work.startedAt, [1]);
 });

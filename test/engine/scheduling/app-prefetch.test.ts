@@ -224,7 +224,7 @@ test("a prefetched job that takes a new payload never gets its old cost back", a
 
   const { state } = rig.engine;
   const superseded = [...state.runs.values()].filter(({ payload }) => payload !== null);
-  const costs = superseded.map((run) => state.costOf(run.timerIndex, run));
+  const costs = superseded.map((run) => state.costOf(run.itemIndex, run));
   equal([payloadsOf(work, "job-3"), costs], [["second"], [undefined]]);
 });
 

@@ -23,7 +23,7 @@ async function crashTwice(): Promise<EngineRig> {
 
 function runningIds({ engine: { state: engineState } }: EngineRig): string {
   const running = [...engineState.runs.values()].filter(({ state }) => state === "running");
-  return running.map(({ timerIndex }) => engineState.timers.idOf(timerIndex)).join(" ");
+  return running.map(({ itemIndex }) => engineState.items.idOf(itemIndex)).join(" ");
 }
 
 for (const [maxInterruptions, poisonLimit, jobMs] of [
@@ -65,7 +65,7 @@ test("suspects keep their order, and hold up their own queue for a limited time"
   await rig.add("other", { task: "sms", after: 0 });
   await rig.clock.advance("30s");
   assert.is(runningIds(rig), "a other");
-  assert.match(rig.engine.scheduler.delayedBy(rig.engine.state.timers.indexOf("b") ?? -1) ?? "", /crashes/);
+  assert.match(rig.engine.scheduler.delayedBy(rig.engine.state.items.indexOf("b") ?? -1) ?? "", /crashes/);
 
   await rig.clock.advance("1m");
   assert.is(runningIds(rig), "a b other");

@@ -5,7 +5,7 @@ import { Deadlocks } from "../../../src/api/health/deadlocks.ts";
 import type { Claim } from "../../../src/contract/work-api.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
-import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../../src/engine/commands/find-item.ts";
 import type { Callback } from "../../../src/handler/run-context.ts";
 import { lendSlotUntil } from "../../../src/runners/callback.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -45,7 +45,7 @@ function declare({ engine }: EngineRig, name: string, tasks: string[], limits: L
 }
 
 const startOrder = ({ contexts }: Work): string => contexts.map(({ timerId }) => timerId).join(" ");
-const delayOf = ({ engine }: EngineRig, id: string) => engine.scheduler.delayedBy(findTimer(engine.state, id));
+const delayOf = ({ engine }: EngineRig, id: string) => engine.scheduler.delayedBy(findItem(engine.state, id));
 
 // The model: queue `a` has the tasks `a1` and `a2`, and is limited. Task `b` is alone in its queue.
 
@@ -173,9 +173,9 @@ function pick<Item>(items: readonly Item[], number: number): Item | undefined {
 
 /** Replays the new starts in log order, and checks that nothing else could have started. */
 function checkStarts({ engine }: EngineRig, model: Model): void {
-  const { runs, timers, workers } = engine.state;
+  const { runs, items, workers } = engine.state;
   for (const run of [...runs.values()].sort((a, b) => a.token - b.token)) {
-    const job = model.waiting.find(({ id }) => id === timers.idOf(run.timerIndex));
+    const job = model.waiting.find(({ id }) => id === items.idOf(run.itemIndex));
     if (job === undefined) continue;
     const executor = run.worker === 0 ? "local" : workers.isApp(run.worker) ? "app" : "worker";
     is(job.id, model.eligibleFor(executor).find((other) => queueOf(other) === queueOf(job))?.id);
@@ -282,7 +282,7 @@ for (const where of ["this process", "an app"]) {
       await enqueue(rig, { id: "a", task: "work" }, { id: "a-child", task: "work" });
       await rig.clock.advance("5m");
       equal(
-        ["a", "a-child"].map((id) => new Deadlocks(rig.engine).of(rig.engine.state.timers.indexOf(id) as number)),
+        ["a", "a-child"].map((id) => new Deadlocks(rig.engine).of(rig.engine.state.items.indexOf(id) as number)),
         ["slots", "slots"],
       );
     });

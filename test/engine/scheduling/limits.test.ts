@@ -55,7 +55,7 @@ test("gives the next slot to the longest-overdue run, including retries", async 
 });
 
 test("rejects a timer over the limit, and accepts it after another is evicted", async () => {
-  const rig = new EngineRig({ limits: { maxTimers: 2, maxEvictable: 0 } });
+  const rig = new EngineRig({ limits: { maxItems: 2, maxEvictable: 0 } });
   await rig.add("a", { every: "1h" });
   await rig.add("b", { every: "1h" });
   const { length } = rig.store.entries();
@@ -165,7 +165,7 @@ test.slow("splits a burst of changes across several entries and applies them all
   const all: Promise<unknown>[] = [];
   for (let n = 0; n < 10_000; n++) all.push(rig.schedule(`t${n}`, { every: "1h" }));
   await rig.settle(Promise.all(all));
-  assert.is(rig.engine.state.timers.size, 10_000);
+  assert.is(rig.engine.state.items.size, 10_000);
   assert.ok(rig.store.length >= 3 && rig.store.length < 10);
 });
 

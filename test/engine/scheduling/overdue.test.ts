@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
+import type { OverlapPolicy } from "../../../src/core/model/items/definition.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { OverlapPolicy } from "../../../src/core/model/timers/definition.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -121,7 +121,7 @@ for (const executor of ["engine", "app", "worker"] as const) {
     await advance(75);
     await rig.settle(rig.commands.remove("hung"));
     await advance(5);
-    assert.equal([rig.engine.state.timers.indexOf("hung"), [...rig.engine.scheduler.slots.values()]], [undefined, []]);
+    assert.equal([rig.engine.state.items.indexOf("hung"), [...rig.engine.scheduler.slots.values()]], [undefined, []]);
   });
 }
 
@@ -132,7 +132,7 @@ test("a recurring timer with an overdue handler can be removed", async () => {
     await rig.clock.advance("5m");
     await rig.settle(rig.commands.remove("sync"));
     rig.restart();
-    assert.equal([rig.engine.state.timers.indexOf("sync"), rig.engine.state.runs.size], [undefined, 0]);
+    assert.equal([rig.engine.state.items.indexOf("sync"), rig.engine.state.runs.size], [undefined, 0]);
   }
 });
 

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
+import type { OverlapPolicy } from "../../../src/core/model/items/definition.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
-import type { OverlapPolicy } from "../../../src/core/model/timers/definition.ts";
 import type { ScheduleOptions, TimerOptions } from "../../../src/core/options/timer-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";

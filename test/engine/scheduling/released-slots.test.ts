@@ -2,7 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../../src/engine/commands/find-item.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -31,7 +31,7 @@ test("a run that's given another slot gives back the first", async () => {
 
   const { starter, slots } = rig.engine.scheduler;
   const record = [Kind.RUN_STARTED, run.id, 2] as const;
-  starter.reserveSlot(record, run.timerIndex, 0);
+  starter.reserveSlot(record, run.itemIndex, 0);
   slots.settle(record, run);
   await rig.add("second", { after: 0 }, work.run);
 
@@ -71,9 +71,9 @@ test("a queue moves on if a waiting occurrence turns out to have no callback", a
   await rig.clock.advance("66s");
 
   // The engine isn't told, so it finds out when it tries to make the occurrence a run.
-  const timerIndex = findTimer(rig.engine.state, "timer");
-  rig.callbacks.leave(timerIndex);
-  rig.callbacks.lose(timerIndex);
+  const itemIndex = findItem(rig.engine.state, "timer");
+  rig.callbacks.leave(itemIndex);
+  rig.callbacks.lose(itemIndex);
   await rig.clock.advance("30s");
 
   equal(work.startedAt, [0, 90]);

@@ -77,7 +77,7 @@ test("a job that joins the back recalls nothing", async () => {
 
 test("the jobs behind a recalled one don't overtake it", async () => {
   const { rig, finish } = await startBacklog();
-  rig.engine.dispatcher.prefetch.recallForTimer(rig.engine.state.timers.indexOf("job-5") ?? -1);
+  rig.engine.dispatcher.prefetch.recallForItem(rig.engine.state.items.indexOf("job-5") ?? -1);
   assert.deepEqual(await finish(), ids);
 });
 

@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { listWorkers } from "../../../src/api/workers/engine-work-api.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { findItem } from "../../../src/engine/commands/find-item.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
@@ -198,7 +198,7 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
   const { engine } = rig;
-  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findTimer(engine.state, id)));
+  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findItem(engine.state, id)));
   assert.equal(reasons, ['no process handles task "mail"', "rate 1/1h"]);
   const work = new Work(rig, 100);
   rig.task("mail", work.run);

@@ -92,7 +92,7 @@ test.slow("a backlog goes straight to its lane at startup", async () => {
   await rig.clock.settle();
   const { scheduler } = rig.engine;
   assert.is(scheduler.dueCount(rig.clock.nowMs()), 5_000);
-  assert.is(scheduler.lanes.timerCount, 5_000);
+  assert.is(scheduler.lanes.itemCount, 5_000);
 });
 
 test("retries a failed job, and reruns an interrupted one in the next process", async () => {

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { ModuleTarget } from "../../../src/core/model/timers/definition.ts";
+import type { ModuleTarget } from "../../../src/core/model/items/definition.ts";
 import { ModuleFile } from "../../../src/runners/module/module-file.ts";
 import { suite } from "../../support/suite.ts";
 import { ModuleFiles } from "../module-rig.ts";

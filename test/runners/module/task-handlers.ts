@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
-import { SnoozeError } from "../../../src/core/model/timers/retry.ts";
+import { SnoozeError } from "../../../src/core/model/items/retry.ts";
 import type { RunContext } from "../../../src/handler/run-context.ts";
 
 export const module = new URL(import.meta.url);

@@ -156,7 +156,7 @@ test("a clock that's behind the log doesn't revive an expired token", () => {
   assert.not.ok(isAccepted(), "on a follower");
 
   state.atMs = clock.nowMs();
-  state.untrustedClock = { untilMs: expiresAtMs, shiftMs: 0, timers: new Set(), runs: new Set() };
+  state.untrustedClock = { untilMs: expiresAtMs, shiftMs: 0, items: new Set(), runs: new Set() };
   assert.not.ok(isAccepted(), "on a leader that has written with its old clock");
 });
 

@@ -7,8 +7,8 @@
 import { deepEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
+import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
-import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { readDirectory, readReplayBase } from "../../../src/host/storage/read-directory.ts";

@@ -12,6 +12,9 @@
  */
 
 import { lookupId, noTenant, splitScopedId } from "../../model/ids.ts";
+import { defaultMisfire, isZoned } from "../../model/items/definition.ts";
+import { encodeDefinition } from "../../model/items/definition-codec.ts";
+import { defaultRetry } from "../../model/items/retry.ts";
 import type { DeadJob, NotifiedTimer } from "../../model/notification.ts";
 import { maxPayloadBytes } from "../../model/payload.ts";
 import {
@@ -36,9 +39,6 @@ import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts"
 import { Status } from "../../model/runs/outcome.ts";
 import { formatRunId, outcomeFrom, type Run } from "../../model/runs/run.ts";
 import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
-import { defaultMisfire, isZoned } from "../../model/timers/definition.ts";
-import { encodeDefinition } from "../../model/timers/definition-codec.ts";
-import { defaultRetry } from "../../model/timers/retry.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import { policyOptions } from "../../options/option-table.ts";
 import { isOneShot } from "../../plan/recurrence.ts";
@@ -75,31 +75,31 @@ export function hasAlerts({ alerts, definitions }: State): boolean {
 /** Updates the alert state after a record is applied, and reports any problem it reveals. */
 export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: Outcome): void {
   if (record[0] === Kind.ALL_RESUMED && outcome.kind === "accepted") restartExpectWindows(context, record);
-  if (outcome.kind !== "run" && outcome.kind !== "timer") return;
+  if (outcome.kind !== "run" && outcome.kind !== "item") return;
 
-  const { timerIndex } = outcome;
-  if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) updateAlerts(context, record, run);
+  const { itemIndex } = outcome;
+  if (outcome.kind === "item") for (const run of outcome.cancelledRuns ?? []) updateAlerts(context, record, run);
   // Notifications never trigger further notifications.
-  if (context.state.definitionOf(timerIndex).notification !== undefined) {
+  if (context.state.definitionOf(itemIndex).notification !== undefined) {
     if (outcome.kind === "run" && outcome.state !== "running") onDeliveryAttempt(context, record, outcome);
   } else if (outcome.kind === "run" && outcome.state === "finished") onRunFinished(context, record, outcome);
   else if (outcome.kind === "run" && (record[0] === Kind.RUN_FAILED || record[0] === Kind.RUN_TIMED_OUT))
     onRetry(context, outcome);
-  else if (record[0] === Kind.RUN_DUE) onDue(context.state, timerIndex, record);
-  else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onOccurrencesMissed(context, timerIndex, record);
+  else if (record[0] === Kind.RUN_DUE) onDue(context.state, itemIndex, record);
+  else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onOccurrencesMissed(context, itemIndex, record);
   else if (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)
-    waiveExpectation(context.state, timerIndex, record);
-  else if (record[0] === Kind.TIMER_RESUMED) restartExpectWindow(context.state, timerIndex, context.atMs);
-  else if (startsSchedule(record)) context.state.timers.expectedMs.set(timerIndex, 0);
+    waiveExpectation(context.state, itemIndex, record);
+  else if (record[0] === Kind.TIMER_RESUMED) restartExpectWindow(context.state, itemIndex, context.atMs);
+  else if (startsSchedule(record)) context.state.items.expectedMs.set(itemIndex, 0);
 }
 
 function startsSchedule(record: LogRecord): boolean {
   return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== keepDueTime);
 }
 
-function onDue(state: State, timerIndex: number, record: RunDue): void {
+function onDue(state: State, itemIndex: number, record: RunDue): void {
   const { scheduledAtMs } = runDueFields(record);
-  expectSuccess(state, timerIndex, scheduledAtMs);
+  expectSuccess(state, itemIndex, scheduledAtMs);
 }
 
 function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void {
@@ -108,7 +108,7 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, durationUsOf(record));
   else if (outcomeFrom(record, run) === "MISSED") {
     if (!hasOldRule(state, "noOnDeadForExpired")) createOnDeadJob(context, run, expiredError);
-    onMissed(context, run.timerIndex, { firstAtMs: run.scheduledAtMs, count: 1, reason: "late" });
+    onMissed(context, run.itemIndex, { firstAtMs: run.scheduledAtMs, count: 1, reason: "late" });
   } else if (run.cancellation === undefined) onRunDead(context, run, run.failures?.latest().error as LoggedError);
 }
 
@@ -117,10 +117,10 @@ function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const { name, message, code } = errorFields(logged);
   const step = failedStepOf(logged);
   const error = { name, message, ...(code !== null && { code }), ...(step !== undefined && { step }) };
-  const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
+  const { timer, isOneOff } = alertSubjectOf(state, run.itemIndex, run.scheduledAtMs);
   createOnDeadJob(context, run, error);
 
-  const rules = rulesForDeath(state, run.timerIndex);
+  const rules = rulesForDeath(state, run.itemIndex);
   if (rules.length === 0) return;
 
   const alert: AlertEvent = {
@@ -134,14 +134,14 @@ function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
 }
 
 /** A rule that covers a failed dependency hears about it once, rather than for each job that it takes down. */
-function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[] {
+function rulesForDeath(state: State, itemIndex: number): readonly ChannelRule[] {
   const { rules } = state.alerts;
-  const cause = state.dependencies.causeOf(timerIndex);
+  const cause = state.dependencies.causeOf(itemIndex);
   if (cause === undefined) return rules;
 
-  const causeIndex = state.timers.indexOf(cause.id);
+  const causeIndex = state.items.indexOf(cause.id);
   const subject =
-    causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeTimer(state, causeIndex, 0);
+    causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeItem(state, causeIndex, 0);
   const event = cause.status === Status.MISSED ? "missed" : "dead";
   return rules.filter(({ rule }) => {
     const { on, match } = ruleFields(rule);
@@ -150,21 +150,20 @@ function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[]
 }
 
 /** Work that came due, but never became a run. */
-interface Occurrence extends Pick<Run, "timerIndex" | "scheduledAtMs"> {
+interface Occurrence extends Pick<Run, "itemIndex" | "scheduledAtMs"> {
   readonly kind: "occurrence";
 }
 
 /** Creates the `onDead` job, if any. It doesn't inherit `onDead` from its own task, which rules out endless chains. */
 function createOnDeadJob(context: ApplyContext, work: Run | Occurrence, error: DeadJob["error"]): void {
   const { state, atMs } = context;
-  const { timerIndex, scheduledAtMs } = work;
-  const { onDead: task } = state.definitionOf(timerIndex);
+  const { itemIndex, scheduledAtMs } = work;
+  const { onDead: task } = state.definitionOf(itemIndex);
   if (task === undefined) return;
 
   const run = work.kind === "run" ? work : undefined;
-  const { tenant = null, sinceMs, timerId, ...rest } = describeTimer(state, timerIndex, scheduledAtMs);
-  const timer =
-    hasOldRule(state, "onDeadAlwaysNamesTimer") || state.isPublicTimer(timerIndex) ? { timerId, ...rest } : rest;
+  const { tenant = null, sinceMs, timerId, ...rest } = describeItem(state, itemIndex, scheduledAtMs);
+  const timer = hasOldRule(state, "onDeadAlwaysNamesTimer") || state.isTimer(itemIndex) ? { timerId, ...rest } : rest;
   // A run is numbered after the record that created it, so none has this record's number.
   const runId = formatRunId(run?.id ?? state.recordCount);
   const jobId = splitScopedId(jobIdOf(state, work)).name;
@@ -186,21 +185,21 @@ function createOnDeadJob(context: ApplyContext, work: Run | Occurrence, error: D
     inheritedOptions: retry.inheritBit + timeout.inheritBit + grace.inheritBit + expect.inheritBit,
   });
 
-  const stored = run ? payloadOfRun(state, run) : state.timers.payloads.get(timerIndex);
+  const stored = run ? payloadOfRun(state, run) : state.items.payloads.get(itemIndex);
   // Another node may still have the payload, but all of them have to create the same job.
   const isLost = isLostValue(stored) || (!hasOldRule(state, "noPayloadFiles") && error.code === "KRON_PAYLOAD_LOST");
   const payload = isLost ? { ...job, payloadOmitted: true } : withPayload(job, decodeValue(stored));
   const id = lookupId(tenant, `kron:dead:${runId}`) as string;
   // It has a copy of the payload, so removing the group's jobs has to find it.
-  const group = hasOldRule(state, "onDeadHasNoGroup") ? undefined : state.timers.groups.get(timerIndex);
+  const group = hasOldRule(state, "onDeadHasNoGroup") ? undefined : state.items.groups.get(itemIndex);
   createJob(context, { id, definition, dueMs: atMs, payload, group });
 }
 
 function jobIdOf(state: State, work: Run | Occurrence): string {
   if (work.kind === "run") return state.jobIdOf(work);
-  const { timerIndex, scheduledAtMs } = work;
-  const timerId = state.timers.ids.read(timerIndex);
-  return state.isJob(timerIndex) ? timerId : timerJobIdOf({ timerId, keyRun: 0, scheduledAtMs });
+  const { itemIndex, scheduledAtMs } = work;
+  const timerId = state.items.ids.read(itemIndex);
+  return state.isJob(itemIndex) ? timerId : timerJobIdOf({ timerId, keyRun: 0, scheduledAtMs });
 }
 
 function withPayload(job: DeadJob, payload: unknown): DeadJob {
@@ -215,58 +214,58 @@ function withPayload(job: DeadJob, payload: unknown): DeadJob {
 }
 
 /** A timer's occurrences that expire together get one `onDead` job, for the last of them. */
-function onOccurrencesMissed(context: ApplyContext, timerIndex: number, record: RunMissed): void {
+function onOccurrencesMissed(context: ApplyContext, itemIndex: number, record: RunMissed): void {
   const { state, atMs } = context;
   const missed = fieldsOf(record);
-  const { expireAfterMs } = state.definitionOf(timerIndex);
+  const { expireAfterMs } = state.definitionOf(itemIndex);
   // The misfire policy also drops occurrences that are still within their deadline.
   const hasExpired = expireAfterMs !== undefined && missed.lastAtMs + expireAfterMs < atMs;
 
   if (hasExpired && !hasOldRule(state, "noOnDeadForExpired"))
-    createOnDeadJob(context, { kind: "occurrence", timerIndex, scheduledAtMs: missed.lastAtMs }, expiredError);
-  onMissed(context, timerIndex, missed);
+    createOnDeadJob(context, { kind: "occurrence", itemIndex, scheduledAtMs: missed.lastAtMs }, expiredError);
+  onMissed(context, itemIndex, missed);
 }
 
 function onMissed(
   context: ApplyContext,
-  timerIndex: number,
+  itemIndex: number,
   missed: Pick<FieldsOf<RunMissed>, "firstAtMs" | "count" | "reason">,
 ): void {
   const { firstAtMs, count, reason } = missed;
   const { state } = context;
-  expectSuccess(state, timerIndex, firstAtMs);
-  report(context, { event: "missed", ...alertSubjectOf(state, timerIndex, firstAtMs), reason, count });
+  expectSuccess(state, itemIndex, firstAtMs);
+  report(context, { event: "missed", ...alertSubjectOf(state, itemIndex, firstAtMs), reason, count });
 }
 
-function onRetry(context: ApplyContext, { timerIndex }: Run): void {
+function onRetry(context: ApplyContext, { itemIndex }: Run): void {
   if (context.state.alerts.incidents.size > 0)
-    cancelRecovering(context, alertSubjectOf(context.state, timerIndex, 0).timer);
+    cancelRecovering(context, alertSubjectOf(context.state, itemIndex, 0).timer);
 }
 
-function onSuccess(context: ApplyContext, { timerIndex, token }: Run, durationUs: number): void {
+function onSuccess(context: ApplyContext, { itemIndex, token }: Run, durationUs: number): void {
   const { state, atMs } = context;
-  const { timers, alerts } = state;
+  const { items, alerts } = state;
   // The success can reach the log before `DEADLINES_PASSED` does, for example if the handler blocked the event loop.
   const isSuccessExpected =
-    timers.expectedMs.get(timerIndex) > reportedLate && state.definitionOf(timerIndex).expectMs !== undefined;
-  if (isSuccessExpected && state.pauseOf(timerIndex) === undefined && expectedByMs(state, timerIndex) < atMs)
-    reportLate(context, timerIndex);
-  timers.expectedMs.set(timerIndex, 0);
+    items.expectedMs.get(itemIndex) > reportedLate && state.definitionOf(itemIndex).expectMs !== undefined;
+  if (isSuccessExpected && state.pauseOf(itemIndex) === undefined && expectedByMs(state, itemIndex) < atMs)
+    reportLate(context, itemIndex);
+  items.expectedMs.set(itemIndex, 0);
 
   const durationMs = Math.floor(durationUs / 1_000) + 1;
-  if (alerts.subscribesTo("slow") && durationMs > longestMsOf(state, timerIndex)) {
-    const task = taskOfJob(state, timerIndex);
-    if (task === undefined) timers.longestMs.set(timerIndex, durationMs);
+  if (alerts.subscribesTo("slow") && durationMs > longestMsOf(state, itemIndex)) {
+    const task = taskOfJob(state, itemIndex);
+    if (task === undefined) items.longestMs.set(itemIndex, durationMs);
     else alerts.recordLongest(task, durationMs);
   }
 
   if (alerts.incidents.size === 0) return;
-  if (alerts.slowRuns.size > 0 && state.runs.ofTimer(timerIndex).some(({ id }) => alerts.slowRuns.has(id))) return;
+  if (alerts.slowRuns.size > 0 && state.runs.ofItem(itemIndex).some(({ id }) => alerts.slowRuns.has(id))) return;
 
-  const subject = alertSubjectOf(state, timerIndex, 0);
+  const subject = alertSubjectOf(state, itemIndex, 0);
   markRecovering(context, subject, token);
   if (subject.timer.isTask)
-    markRecovering(context, { timer: describeTimer(state, timerIndex, 0), isOneOff: true }, token);
+    markRecovering(context, { timer: describeItem(state, itemIndex, 0), isOneOff: true }, token);
 }
 
 // Deadlines.
@@ -276,8 +275,8 @@ export function applyDeadlines(context: ApplyContext, record: DeadlinesPassed): 
   const { timers: references, runs } = fieldsOf(record);
   const { state, atMs } = context;
   for (const reference of references) {
-    const timerIndex = state.timers.resolve(reference);
-    if (timerIndex !== undefined && lateAtMs(state, timerIndex) <= atMs) reportLate(context, timerIndex);
+    const itemIndex = state.items.resolve(reference);
+    if (itemIndex !== undefined && lateAtMs(state, itemIndex) <= atMs) reportLate(context, itemIndex);
   }
 
   for (const id of runs) {
@@ -289,91 +288,90 @@ export function applyDeadlines(context: ApplyContext, record: DeadlinesPassed): 
 }
 
 /** Returns the time at which the timer becomes late if nothing changes, or Infinity if it can't. */
-export function lateAtMs(state: State, timerIndex: number): number {
-  const { timers, alerts } = state;
-  const expectedMs = timers.expectedMs.get(timerIndex);
+export function lateAtMs(state: State, itemIndex: number): number {
+  const { items, alerts } = state;
+  const expectedMs = items.expectedMs.get(itemIndex);
   const isWatched =
-    timers.status.get(timerIndex) === Status.ACTIVE &&
+    items.status.get(itemIndex) === Status.ACTIVE &&
     expectedMs !== reportedLate &&
-    !state.dependencies.isBlocked(timerIndex) &&
-    state.pauseOf(timerIndex) === undefined;
-  if (!isWatched || (expectedMs === 0 && timers.nextAtMs.get(timerIndex) === 0)) return Number.POSITIVE_INFINITY;
+    !state.dependencies.isBlocked(itemIndex) &&
+    state.pauseOf(itemIndex) === undefined;
+  if (!isWatched || (expectedMs === 0 && items.nextAtMs.get(itemIndex) === 0)) return Number.POSITIVE_INFINITY;
 
-  const definition = state.definitionOf(timerIndex);
-  const isAwaitingStart =
-    alerts.subscribesTo("late") && !isOneShot(definition) && timers.liveRuns.get(timerIndex) === 0;
+  const definition = state.definitionOf(itemIndex);
+  const isAwaitingStart = alerts.subscribesTo("late") && !isOneShot(definition) && items.liveRuns.get(itemIndex) === 0;
   return definition.expectMs !== undefined || isAwaitingStart
-    ? expectedByMs(state, timerIndex)
+    ? expectedByMs(state, itemIndex)
     : Number.POSITIVE_INFINITY;
 }
 
-function expectedByMs(state: State, timerIndex: number): number {
-  const { expectMs = defaultLateMs, jitterMs } = state.definitionOf(timerIndex);
-  return expectedSinceMs(state, timerIndex) + jitterMs + expectMs;
+function expectedByMs(state: State, itemIndex: number): number {
+  const { expectMs = defaultLateMs, jitterMs } = state.definitionOf(itemIndex);
+  return expectedSinceMs(state, itemIndex) + jitterMs + expectMs;
 }
 
 /**
  * Returns the start of the window in which a success is expected. If the timer came due mid-run, that's the end of that
  * run.
  */
-function expectedSinceMs({ timers }: State, timerIndex: number): number {
-  const dueMs = Math.max(timers.nextAtMs.get(timerIndex), timers.anchorMs.get(timerIndex));
-  return timers.expectedMs.get(timerIndex) || Math.max(dueMs, timers.lastFinishedAtMs.get(timerIndex));
+function expectedSinceMs({ items }: State, itemIndex: number): number {
+  const dueMs = Math.max(items.nextAtMs.get(itemIndex), items.anchorMs.get(itemIndex));
+  return items.expectedMs.get(itemIndex) || Math.max(dueMs, items.lastFinishedAtMs.get(itemIndex));
 }
 
 /**
  * Call when the occurrence at `dueMs` becomes a run or is missed. With `expect`, this opens the window for a success.
  */
-function expectSuccess(state: State, timerIndex: number, dueMs: number): void {
-  const { timers } = state;
-  const expectedMs = timers.expectedMs.get(timerIndex);
+function expectSuccess(state: State, itemIndex: number, dueMs: number): void {
+  const { items } = state;
+  const expectedMs = items.expectedMs.get(itemIndex);
   if (expectedMs === reportedLate) return;
-  const sinceMs = expectedMs || Math.max(dueMs, timers.lastFinishedAtMs.get(timerIndex));
-  timers.expectedMs.set(timerIndex, state.definitionOf(timerIndex).expectMs === undefined ? 0 : sinceMs);
+  const sinceMs = expectedMs || Math.max(dueMs, items.lastFinishedAtMs.get(itemIndex));
+  items.expectedMs.set(itemIndex, state.definitionOf(itemIndex).expectMs === undefined ? 0 : sinceMs);
 }
 
 /**
  * Call when occurrences are skipped, or missed because of a user's change. No success is expected for them, only for a
  * live run.
  */
-function waiveExpectation(state: State, timerIndex: number, [kind]: LogRecord): void {
-  const { timers } = state;
-  const hasRun = kind === Kind.RUN_SKIPPED_OVERLAP || timers.liveRuns.get(timerIndex) > 0;
-  const isSuccessExpected = hasRun && state.definitionOf(timerIndex).expectMs !== undefined;
-  if (!isSuccessExpected && timers.expectedMs.get(timerIndex) !== reportedLate) timers.expectedMs.set(timerIndex, 0);
+function waiveExpectation(state: State, itemIndex: number, [kind]: LogRecord): void {
+  const { items } = state;
+  const hasRun = kind === Kind.RUN_SKIPPED_OVERLAP || items.liveRuns.get(itemIndex) > 0;
+  const isSuccessExpected = hasRun && state.definitionOf(itemIndex).expectMs !== undefined;
+  if (!isSuccessExpected && items.expectedMs.get(itemIndex) !== reportedLate) items.expectedMs.set(itemIndex, 0);
 }
 
 /** Restarts the window at `atMs`, the end of a pause, so that time spent paused doesn't count. */
-function restartExpectWindow(state: State, timerIndex: number, atMs: number): void {
-  const { timers } = state;
-  const definition = state.definitionOf(timerIndex);
-  const nextAtMs = timers.nextAtMs.get(timerIndex);
+function restartExpectWindow(state: State, itemIndex: number, atMs: number): void {
+  const { items } = state;
+  const definition = state.definitionOf(itemIndex);
+  const nextAtMs = items.nextAtMs.get(itemIndex);
   const hasExpect = definition.expectMs !== undefined;
-  if (timers.expectedMs.get(timerIndex) === reportedLate || (!hasExpect && isOneShot(definition))) return;
+  if (items.expectedMs.get(itemIndex) === reportedLate || (!hasExpect && isOneShot(definition))) return;
 
-  const isSuccessExpected = (nextAtMs !== 0 && nextAtMs <= atMs) || (hasExpect && timers.liveRuns.get(timerIndex) > 0);
-  state.changes.touch(timerIndex);
-  timers.expectedMs.set(timerIndex, isSuccessExpected ? atMs : 0);
+  const isSuccessExpected = (nextAtMs !== 0 && nextAtMs <= atMs) || (hasExpect && items.liveRuns.get(itemIndex) > 0);
+  state.changes.touch(itemIndex);
+  items.expectedMs.set(itemIndex, isSuccessExpected ? atMs : 0);
 }
 
 function restartExpectWindows({ state, atMs }: ApplyContext, record: AllResumed): void {
   const { tenant } = fieldsOf(record);
-  const { timers } = state;
+  const { items } = state;
   const isGlobal = tenant === noTenant;
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (timers.has(timerIndex) && (isGlobal || timers.tenantOf(timerIndex) === tenant))
-      restartExpectWindow(state, timerIndex, atMs);
+  for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {
+    if (items.has(itemIndex) && (isGlobal || items.tenantOf(itemIndex) === tenant))
+      restartExpectWindow(state, itemIndex, atMs);
   }
 }
 
-function reportLate(context: ApplyContext, timerIndex: number): void {
+function reportLate(context: ApplyContext, itemIndex: number): void {
   const { state } = context;
-  const { expectMs } = state.definitionOf(timerIndex);
-  const subject = alertSubjectOf(state, timerIndex, expectedSinceMs(state, timerIndex));
+  const { expectMs } = state.definitionOf(itemIndex);
+  const subject = alertSubjectOf(state, itemIndex, expectedSinceMs(state, itemIndex));
   const timer = { ...subject.timer, ...(expectMs && { withinMs: expectMs }) };
 
-  state.changes.touch(timerIndex);
-  state.timers.expectedMs.set(timerIndex, reportedLate);
+  state.changes.touch(itemIndex);
+  state.items.expectedMs.set(itemIndex, reportedLate);
   report(context, { event: "late", ...subject, timer });
 }
 
@@ -381,7 +379,7 @@ function reportLate(context: ApplyContext, timerIndex: number): void {
 export function slowAtMs(state: State, run: Run): number {
   const { alerts } = state;
   const isWatched = alerts.subscribesTo("slow") && run.state === "running" && !alerts.slowRuns.has(run.id);
-  const longestMs = isWatched ? longestMsOf(state, run.timerIndex) : 0;
+  const longestMs = isWatched ? longestMsOf(state, run.itemIndex) : 0;
   return longestMs === 0 ? Number.POSITIVE_INFINITY : run.startedAtMs + longestMs + Math.max(longestMs, slowMarginMs);
 }
 
@@ -389,23 +387,23 @@ export function slowAtMs(state: State, run: Run): number {
  * Returns the duration of the longest successful run, or 0 if there hasn't been one. For a job, that's across all of
  * its task's jobs.
  */
-function longestMsOf(state: State, timerIndex: number): number {
-  if (state.definitionOf(timerIndex).notification !== undefined) return 0;
-  const task = taskOfJob(state, timerIndex);
-  return task === undefined ? state.timers.longestMs.get(timerIndex) : (state.alerts.longestMs.get(task) ?? 0);
+function longestMsOf(state: State, itemIndex: number): number {
+  if (state.definitionOf(itemIndex).notification !== undefined) return 0;
+  const task = taskOfJob(state, itemIndex);
+  return task === undefined ? state.items.longestMs.get(itemIndex) : (state.alerts.longestMs.get(task) ?? 0);
 }
 
-function reportSlow(context: ApplyContext, { id, timerIndex, startedAtMs }: Run): void {
+function reportSlow(context: ApplyContext, { id, itemIndex, startedAtMs }: Run): void {
   const { state } = context;
   state.alerts.slowRuns.add(id);
-  const subject = alertSubjectOf(state, timerIndex, startedAtMs);
-  const timer = { ...subject.timer, runId: formatRunId(id), longestMs: longestMsOf(state, timerIndex) };
+  const subject = alertSubjectOf(state, itemIndex, startedAtMs);
+  const timer = { ...subject.timer, runId: formatRunId(id), longestMs: longestMsOf(state, itemIndex) };
   report(context, { event: "slow", ...subject, timer });
 }
 
-function describeTimer(state: State, timerIndex: number, sinceMs: number): NotifiedTimer {
-  const { tenant, name } = splitScopedId(state.timers.idOf(timerIndex) as string);
-  const { target } = state.definitionOf(timerIndex);
+function describeItem(state: State, itemIndex: number, sinceMs: number): NotifiedTimer {
+  const { tenant, name } = splitScopedId(state.items.idOf(itemIndex) as string);
+  const { target } = state.definitionOf(itemIndex);
   return {
     timerId: name,
     ...(tenant !== null && { tenant }),
@@ -414,19 +412,19 @@ function describeTimer(state: State, timerIndex: number, sinceMs: number): Notif
   };
 }
 
-/** Identifies the timer in a notification, where a job stands for its task. */
-function alertSubjectOf(state: State, timerIndex: number, sinceMs: number): Pick<AlertEvent, "timer" | "isOneOff"> {
-  const timer = describeTimer(state, timerIndex, sinceMs);
-  if (taskOfJob(state, timerIndex) !== undefined) return { timer: { ...timer, isTask: true }, isOneOff: false };
+/** Identifies the item in a notification, where a job stands for its task. */
+function alertSubjectOf(state: State, itemIndex: number, sinceMs: number): Pick<AlertEvent, "timer" | "isOneOff"> {
+  const timer = describeItem(state, itemIndex, sinceMs);
+  if (taskOfJob(state, itemIndex) !== undefined) return { timer: { ...timer, isTask: true }, isOneOff: false };
 
-  const definition = state.definitionOf(timerIndex);
+  const definition = state.definitionOf(itemIndex);
   const { schedule } = definition;
   const zone = isZoned(schedule) && schedule.timezone !== "UTC" && { timezone: schedule.timezone };
   return { timer: { ...timer, ...zone }, isOneOff: isOneShot(definition) };
 }
 
-/** Returns undefined unless the timer is a one-time job for a task. */
-export function taskOfJob(state: State, timerIndex: number): string | undefined {
-  const definition = state.definitionOf(timerIndex);
+/** Returns undefined unless the item is a one-time job for a task. */
+export function taskOfJob(state: State, itemIndex: number): string | undefined {
+  const definition = state.definitionOf(itemIndex);
   return definition.target.kind === "task" && isOneShot(definition) ? definition.target.task : undefined;
 }

@@ -38,8 +38,8 @@ import {
 } from "../../state/alerts.ts";
 import type { State } from "../../state/state.ts";
 import { encodeTrusted } from "../../values/encoded-value.ts";
-import type { TimerChange } from "../applied.ts";
-import { applyTimer } from "../timers/apply-timer.ts";
+import type { ItemChange } from "../applied.ts";
+import { applyItem } from "../items/apply-item.ts";
 
 /** A task has recovered once no attempt has failed for this long after a success. */
 const recoveryMs = 60_000;
@@ -57,7 +57,7 @@ const maxOneOffGroups = 3;
 const maxCauses = 10;
 
 /** The state, timestamp, and accumulated effects of the entry being applied. */
-export type ApplyContext = Omit<TimerChange, "timerIndex">;
+export type ApplyContext = Omit<ItemChange, "itemIndex">;
 
 /** Something to report about one subject. */
 export interface AlertEvent extends Pick<NotificationFacts, "error" | "fingerprint" | "reason"> {
@@ -325,11 +325,11 @@ function sendsRecoveries({ rule }: ChannelRule): boolean {
 function undeliveredSubjects(state: State): Map<string, number> {
   const earliestMs = new Map<string, number>();
   for (const group of state.alerts.groups.values()) {
-    const timerIndex = liveTimerIndexOf(state, group);
-    if (timerIndex === undefined) continue;
+    const itemIndex = liveItemIndexOf(state, group);
+    if (itemIndex === undefined) continue;
 
     const unsent = group.unsent === undefined ? [] : [group.unsent.facts];
-    for (const { timers, firstAtMs } of [pendingFacts(state, timerIndex), ...unsent]) {
+    for (const { timers, firstAtMs } of [pendingFacts(state, itemIndex), ...unsent]) {
       for (const timer of timers) {
         const key = `${group.ruleKey} ${subjectOf(timer)}`;
         earliestMs.set(key, Math.min(firstAtMs, earliestMs.get(key) ?? firstAtMs));
@@ -372,19 +372,19 @@ function withdrawRecovery(
   const { groups } = state.alerts;
   for (const key of groupKeys(`${ruleKey} recovered `, maxGroups + 1)) {
     const existing = groups.get(key);
-    const timerIndex = existing && liveTimerIndexOf(state, existing);
-    if (existing === undefined || timerIndex === undefined) continue;
+    const itemIndex = existing && liveItemIndexOf(state, existing);
+    if (existing === undefined || itemIndex === undefined) continue;
 
     const { unsent, ...group } = existing;
     const stillUnsent = unsent && withoutRecovery(unsent.facts, subject);
     groups.set(key, { ...group, ...(stillUnsent && { unsent: { ...unsent, facts: stillUnsent } }) });
 
-    const pending = pendingFacts(state, timerIndex);
+    const pending = pendingFacts(state, itemIndex);
     const remaining = withoutRecovery(pending, subject);
     if (remaining === pending) continue;
 
-    setFacts(context, timerIndex, remaining ?? problem ?? pending);
-    if (remaining !== undefined || problem === undefined || hasBeenAttempted(state, timerIndex)) continue;
+    setFacts(context, itemIndex, remaining ?? problem ?? pending);
+    if (remaining !== undefined || problem === undefined || hasBeenAttempted(state, itemIndex)) continue;
     groups.delete(key);
     return true;
   }
@@ -432,16 +432,16 @@ function addToNotification(
   };
 
   const dueMs = Math.max(sendAtMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
-  const timerIndex = last && liveTimerIndexOf(state, last);
-  if (last === undefined || timerIndex === undefined) {
+  const itemIndex = last && liveItemIndexOf(state, last);
+  if (last === undefined || itemIndex === undefined) {
     // A recovery has already waited for the notification of its problem.
     const next = { ruleKey, subjects, dueMs, repeatMs: alert.event === "recovered" ? 0 : repeatMs };
     createNotification(context, key, { ...next, ...(alert.error && { cause }) }, definition, facts);
     return { dueMs, isRelapse };
   }
 
-  if (!hasBeenAttempted(state, timerIndex)) {
-    setFacts(context, timerIndex, merge(pendingFacts(state, timerIndex), facts, alert));
+  if (!hasBeenAttempted(state, itemIndex)) {
+    setFacts(context, itemIndex, merge(pendingFacts(state, itemIndex), facts, alert));
     groups.set(key, { ...last, subjects });
     return { dueMs: last.dueMs, isRelapse };
   }
@@ -479,8 +479,8 @@ function chooseGroup(
   }
 
   const isAboutToBeSent = (group: NotificationGroup): boolean => {
-    const timerIndex = liveTimerIndexOf(state, group);
-    return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= sendAtMs;
+    const itemIndex = liveItemIndexOf(state, group);
+    return itemIndex !== undefined && !hasBeenAttempted(state, itemIndex) && group.dueMs <= sendAtMs;
   };
   const chosen =
     candidates.find(([, group]) => group !== undefined && isAboutToBeSent(group)) ??
@@ -503,7 +503,7 @@ function activeGroup(context: ApplyContext, key: string, rule: NotifyRule): Noti
 }
 
 function isExpired({ state, atMs }: ApplyContext, group: NotificationGroup): boolean {
-  return group.dueMs + group.repeatMs <= atMs && liveTimerIndexOf(state, group) === undefined;
+  return group.dueMs + group.repeatMs <= atMs && liveItemIndexOf(state, group) === undefined;
 }
 
 /** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
@@ -560,11 +560,11 @@ function merge(facts: NotificationFacts, added: NotificationFacts, { isUpdate }:
 
 // Notification jobs.
 
-/** Returns the timer indexes of the unfinished notifications about this kind of issue. */
+/** Returns the item indexes of the unfinished notifications about this kind of issue. */
 export function pendingNotificationsOf(state: State, kind: IssueReport["kind"]): number[] {
   return [...state.alerts.groups.values()]
-    .flatMap((group) => liveTimerIndexOf(state, group) ?? [])
-    .filter((timerIndex) => pendingFacts(state, timerIndex).timers.some(({ issue }) => issue?.kind === kind));
+    .flatMap((group) => liveItemIndexOf(state, group) ?? [])
+    .filter((itemIndex) => pendingFacts(state, itemIndex).timers.some(({ issue }) => issue?.kind === kind));
 }
 
 /**
@@ -574,15 +574,15 @@ export function pendingNotificationsOf(state: State, kind: IssueReport["kind"]):
 export function onDeliveryAttempt(
   context: ApplyContext,
   [kind]: LogRecord,
-  { timerIndex, state: phase, startedAtMs, cancellation }: Run,
+  { itemIndex, state: phase, startedAtMs, cancellation }: Run,
 ): void {
   const { state, atMs } = context;
-  const { timers, alerts } = state;
-  if (kind === Kind.RUN_SUCCEEDED) alerts.markChannelHealthy(state.definitionOf(timerIndex));
+  const { items, alerts } = state;
+  if (kind === Kind.RUN_SUCCEEDED) alerts.markChannelHealthy(state.definitionOf(itemIndex));
   if (kind === Kind.RUN_FAILED || kind === Kind.RUN_TIMED_OUT)
-    alerts.markChannelFailing(state.definitionOf(timerIndex), atMs);
+    alerts.markChannelFailing(state.definitionOf(itemIndex), atMs);
 
-  const id = timers.idOf(timerIndex);
+  const id = items.idOf(itemIndex);
   for (const [key, group] of alerts.groups) {
     if (group.id !== id) continue;
 
@@ -595,7 +595,7 @@ export function onDeliveryAttempt(
       alerts.groups.delete(key);
     } else {
       const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };
-      createNotification(context, key, next, timers.definition.get(timerIndex), unsent.facts);
+      createNotification(context, key, next, items.definition.get(itemIndex), unsent.facts);
     }
   }
 }
@@ -612,27 +612,27 @@ function createNotification(
   context.state.alerts.groups.set(key, { ...group, id });
 }
 
-/** Returns the timer index of the group's notification, or undefined unless it's still to be sent. */
-function liveTimerIndexOf(state: State, { id }: NotificationGroup): number | undefined {
-  const timerIndex = state.timers.indexOf(id);
-  if (timerIndex === undefined || state.timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
-  // The API reserves the ID, but `apply` can't rely on that: a record may have given it to another timer.
-  return state.definitionOf(timerIndex).notification === undefined ? undefined : timerIndex;
+/** Returns the item index of the group's notification, or undefined unless it's still to be sent. */
+function liveItemIndexOf(state: State, { id }: NotificationGroup): number | undefined {
+  const itemIndex = state.items.indexOf(id);
+  if (itemIndex === undefined || state.items.status.get(itemIndex) !== Status.ACTIVE) return undefined;
+  // The API reserves the ID, but `apply` can't rely on that: a record may have given it to another item.
+  return state.definitionOf(itemIndex).notification === undefined ? undefined : itemIndex;
 }
 
-function hasBeenAttempted({ runs }: State, timerIndex: number): boolean {
-  return runs.ofTimer(timerIndex).some(({ attempt }) => attempt > 0);
+function hasBeenAttempted({ runs }: State, itemIndex: number): boolean {
+  return runs.ofItem(itemIndex).some(({ attempt }) => attempt > 0);
 }
 
-function pendingFacts({ timers }: State, timerIndex: number): NotificationFacts {
-  return timers.payload(timerIndex) as NotificationFacts;
+function pendingFacts({ items }: State, itemIndex: number): NotificationFacts {
+  return items.payload(itemIndex) as NotificationFacts;
 }
 
-function setFacts({ state, atMs, applied }: ApplyContext, timerIndex: number, facts: NotificationFacts): void {
-  const { timers } = state;
-  const definition = timers.definition.get(timerIndex);
-  const record = timerEdited({ timer: timers.reference(timerIndex), definition, payload: encodeTrusted(facts) });
-  applyTimer(state, atMs, record, applied);
+function setFacts({ state, atMs, applied }: ApplyContext, itemIndex: number, facts: NotificationFacts): void {
+  const { items } = state;
+  const definition = items.definition.get(itemIndex);
+  const record = timerEdited({ item: items.reference(itemIndex), definition, payload: encodeTrusted(facts) });
+  applyItem(state, atMs, record, applied);
 }
 
 interface AlertJob {
@@ -644,7 +644,7 @@ interface AlertJob {
 }
 
 /**
- * Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is
+ * Creates a one-time item as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the item table is
  * full.
  */
 export function createJob(
@@ -652,9 +652,9 @@ export function createJob(
   { id, definition, dueMs, payload, group = "" }: AlertJob,
 ): void {
   const record = [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, encodeTrusted(payload), [], group] as const;
-  const created = applyTimer(state, atMs, record, applied);
+  const created = applyItem(state, atMs, record, applied);
   if (created.kind === "rejected") return;
-  applied.timerIndexes.push(created.timerIndex);
+  applied.itemIndexes.push(created.itemIndex);
   applied.createdJobs = applied.createdJobs ?? [];
-  applied.createdJobs.push(created.timerIndex);
+  applied.createdJobs.push(created.itemIndex);
 }

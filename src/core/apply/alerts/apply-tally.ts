@@ -11,7 +11,7 @@ import type { HistoryRow } from "../../model/runs/history.ts";
 import { queueKey } from "../../policy/queue.ts";
 import type { State, TallyKey } from "../../state/state.ts";
 import { minuteMs } from "../../time/units.ts";
-import { waitingSinceMs } from "../../views/timer-status.ts";
+import { waitingSinceMs } from "../../views/item-status.ts";
 
 /** Beyond this many tallies, the one that has been idle the longest is dropped. */
 const maxTallies = 10_000;
@@ -19,8 +19,8 @@ const maxTallies = 10_000;
 const maxQuickCount = 20;
 const quickMs = minuteMs;
 
-/** Counts a history row. Call it before updating the timer's `lastFinishedAtMs`. */
-export function tallyRow(state: State, timerIndex: number, row: HistoryRow, triedSinceMs = 0): void {
+/** Counts a history row. Call it before updating the item's `lastFinishedAtMs`. */
+export function tallyRow(state: State, itemIndex: number, row: HistoryRow, triedSinceMs = 0): void {
   const { outcome, startedAtMs, finishedAtMs, detail } = row;
   const isSuccess = outcome === "SUCCEEDED";
   const isFailure = outcome === "DEAD" || detail?.reason === "late" || detail?.reason === "orphaned";
@@ -29,7 +29,7 @@ export function tallyRow(state: State, timerIndex: number, row: HistoryRow, trie
   if (!isSuccess && !isFailure && !isReplaced) return;
 
   const fromMs = Math.min(triedSinceMs || startedAtMs || finishedAtMs, finishedAtMs);
-  const tally = openTally(state, timerIndex, isSuccess && finishedAtMs - fromMs < quickMs, finishedAtMs);
+  const tally = openTally(state, itemIndex, isSuccess && finishedAtMs - fromMs < quickMs, finishedAtMs);
   if (tally !== undefined) {
     tally.lastStartedAtMs = startedAtMs || tally.lastStartedAtMs;
     tally.add("due", Math.min(waitingSinceMs(row), fromMs));
@@ -37,41 +37,40 @@ export function tallyRow(state: State, timerIndex: number, row: HistoryRow, trie
     else tally.add("lost", fromMs);
   }
 
-  const { failingSinceMs } = state.timers;
-  if (isSuccess) failingSinceMs.delete(timerIndex);
-  else if (isFailure && !state.isJob(timerIndex) && !failingSinceMs.has(timerIndex))
-    failingSinceMs.set(timerIndex, finishedAtMs);
+  const { failingSinceMs } = state.items;
+  if (isSuccess) failingSinceMs.delete(itemIndex);
+  else if (isFailure && !state.isJob(itemIndex) && !failingSinceMs.has(itemIndex))
+    failingSinceMs.set(itemIndex, finishedAtMs);
 }
 
 /** Returns the tally of a timer that has no task. If none is stored, its latest job stands for its past. */
-export function timerTallyOf({ tallies, timers }: State, timerIndex: number): Tally {
-  const stored = tallies.get(timers.reference(timerIndex));
+export function timerTallyOf({ tallies, items }: State, itemIndex: number): Tally {
+  const stored = tallies.get(items.reference(itemIndex));
   if (stored !== undefined) return stored;
 
   const tally = new Tally();
-  const failingSinceMs = timers.failingSinceMs.get(timerIndex);
-  const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
+  const failingSinceMs = items.failingSinceMs.get(itemIndex);
+  const finishedAtMs = items.lastFinishedAtMs.get(itemIndex);
   if (failingSinceMs !== undefined) tally.add("lost", failingSinceMs);
-  else if (finishedAtMs !== 0 && timers.succeededCount.get(timerIndex) > 0)
-    tally.addSuccess(finishedAtMs, finishedAtMs);
+  else if (finishedAtMs !== 0 && items.succeededCount.get(itemIndex) > 0) tally.addSuccess(finishedAtMs, finishedAtMs);
   return tally;
 }
 
 /** Returns the tally that a job counts toward, or undefined if it doesn't need one. */
-function openTally(state: State, timerIndex: number, isQuick: boolean, nowMs: number): Tally | undefined {
-  const { tallies, timers } = state;
-  const { target, notification } = state.definitionOf(timerIndex);
+function openTally(state: State, itemIndex: number, isQuick: boolean, nowMs: number): Tally | undefined {
+  const { tallies, items } = state;
+  const { target, notification } = state.definitionOf(itemIndex);
   if (notification !== undefined) return undefined;
 
   const isTask = target.kind === "task";
-  const key = isTask ? queueKey(timers.tenantOf(timerIndex), target.task) : timers.reference(timerIndex);
+  const key = isTask ? queueKey(items.tenantOf(itemIndex), target.task) : items.reference(itemIndex);
   const stored = tallies.get(key);
   if (!isTask && isQuick && (stored === undefined || stored.quickCount >= maxQuickCount)) {
     tallies.delete(key);
     return undefined;
   }
 
-  const tally = stored ?? (isTask ? new Tally() : timerTallyOf(state, timerIndex));
+  const tally = stored ?? (isTask ? new Tally() : timerTallyOf(state, itemIndex));
   tally.quickCount = isQuick ? tally.quickCount + 1 : 0;
   tally.forgetAfter(nowMs);
 

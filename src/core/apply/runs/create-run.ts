@@ -9,75 +9,75 @@ import type { State } from "../../state/state.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import {
   type Applied,
+  type ItemChange,
+  itemGone,
   jobBlocked,
   type Rejection,
   rejected,
-  resolveTimer,
-  type TimerChange,
-  timerGone,
+  resolveItem,
 } from "../applied.ts";
+import { movePendingRun } from "../items/apply-job.ts";
 import { takeEarlySignals } from "../steps/apply-steps.ts";
-import { movePendingRun } from "../timers/apply-job.ts";
 import { adjustRunningCount, countRuns } from "./finish-run.ts";
 import { checkCanStart, leaseToWorker, recordStart, wrongTargetKind } from "./start-attempt.ts";
 
 export function createDueRun(state: State, atMs: number, record: RunDue, applied: Applied): Run | Rejection {
   const { timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0, waitedFor = 0 } = runDueFields(record);
-  const { timers } = state;
+  const { items } = state;
 
-  const timerIndex = resolveTimer(state, timer, applied);
-  if (timerIndex === undefined) return timerGone;
-  if (timers.status.get(timerIndex) !== Status.ACTIVE) return rejected("KRON_TIMER_STATE", "it's paused or finished");
-  if (scheduledAtMs !== timers.nextAtMs.get(timerIndex) || scheduledAtMs === 0) {
+  const itemIndex = resolveItem(state, timer, applied);
+  if (itemIndex === undefined) return itemGone;
+  if (items.status.get(itemIndex) !== Status.ACTIVE) return rejected("KRON_TIMER_STATE", "it's paused or finished");
+  if (scheduledAtMs !== items.nextAtMs.get(itemIndex) || scheduledAtMs === 0) {
     return rejected("KRON_CONFLICT", "the occurrence already has an outcome");
   }
   if (nextAtMs !== 0 && nextAtMs <= scheduledAtMs) return rejected("KRON_CONFLICT", "due times must increase");
-  if (nextAtMs !== 0 && isOneShot(state.definitionOf(timerIndex))) {
+  if (nextAtMs !== 0 && isOneShot(state.definitionOf(itemIndex))) {
     return rejected("KRON_CONFLICT", "a one-time timer has only one occurrence");
   }
-  const rejection = checkOverlap(state, timerIndex, start, worker);
+  const rejection = checkOverlap(state, itemIndex, start, worker);
   if (rejection !== undefined) return rejection;
 
-  const run = takeOccurrence(state, atMs, timerIndex, { nextAtMs, missedCount, start, worker });
+  const run = takeOccurrence(state, atMs, itemIndex, { nextAtMs, missedCount, start, worker });
   run.waitedFor = waitedFor;
   return run;
 }
 
-/** Turns the occurrence in the timer's `nextAtMs` into a run. */
+/** Turns the occurrence in the item's `nextAtMs` into a run. */
 export function takeOccurrence(
   state: State,
   atMs: number,
-  timerIndex: number,
+  itemIndex: number,
   { nextAtMs, missedCount, start, worker }: Pick<NewRun, "missedCount" | "start" | "worker"> & { nextAtMs: number },
 ): Run {
-  const { timers } = state;
-  const scheduledAtMs = timers.nextAtMs.get(timerIndex);
+  const { items } = state;
+  const scheduledAtMs = items.nextAtMs.get(itemIndex);
 
-  state.changes.touch(timerIndex);
-  timers.nextAtMs.set(timerIndex, nextAtMs);
-  countRuns(state, timerIndex, 1);
-  timers.lastScheduledAtMs.set(timerIndex, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(timerIndex)));
-  timers.lastDueAtMs.set(timerIndex, atMs);
+  state.changes.touch(itemIndex);
+  items.nextAtMs.set(itemIndex, nextAtMs);
+  countRuns(state, itemIndex, 1);
+  items.lastScheduledAtMs.set(itemIndex, Math.max(scheduledAtMs, items.lastScheduledAtMs.get(itemIndex)));
+  items.lastDueAtMs.set(itemIndex, atMs);
 
   const newRun = { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null };
-  const run = createRun(state, atMs, timerIndex, newRun);
+  const run = createRun(state, atMs, itemIndex, newRun);
 
-  const keyRun = timers.pendingKeyRun(timerIndex);
+  const keyRun = items.pendingKeyRun(itemIndex);
   if (keyRun !== 0) run.metadata = { ...run.metadata, keyRun };
-  if (timers.reopenLedgers.size > 0) takeEarlySignals(state, run);
+  if (items.reopenLedgers.size > 0) takeEarlySignals(state, run);
   return run;
 }
 
 /**
  * Turns a blocked job's due time into a run. A future time isn't marked as used, for the same reason as in `cancelJob`.
  */
-export function takeBlockedRun(job: TimerChange): Run {
-  const { state, atMs, timerIndex } = job;
-  const dueMs = state.timers.nextAtMs.get(timerIndex);
+export function takeBlockedRun(job: ItemChange): Run {
+  const { state, atMs, itemIndex } = job;
+  const dueMs = state.items.nextAtMs.get(itemIndex);
 
-  state.changes.touch(timerIndex);
+  state.changes.touch(itemIndex);
   movePendingRun(job, atMs);
-  const run = takeOccurrence(state, atMs, timerIndex, {
+  const run = takeOccurrence(state, atMs, itemIndex, {
     nextAtMs: 0,
     missedCount: 0,
     start: RunStart.LATER,
@@ -91,21 +91,21 @@ export function takeBlockedRun(job: TimerChange): Run {
  * A job has one run at a time. Unless its policy is `allow`, a recurring timer has at most one running attempt and one
  * waiting run.
  */
-export function checkOverlap(state: State, timerIndex: number, start: RunStart, worker: number): Rejection | undefined {
-  const { timers } = state;
-  const definition = state.definitionOf(timerIndex);
+export function checkOverlap(state: State, itemIndex: number, start: RunStart, worker: number): Rejection | undefined {
+  const { items } = state;
+  const definition = state.definitionOf(itemIndex);
   const isJob = isOneShot(definition);
-  if (state.dependencies.isBlocked(timerIndex)) return jobBlocked;
+  if (state.dependencies.isBlocked(itemIndex)) return jobBlocked;
   if (isJob || definition.overlap !== "allow") {
-    if ((isJob || start !== RunStart.LATER) && timers.liveRuns.get(timerIndex) > 0)
+    if ((isJob || start !== RunStart.LATER) && items.liveRuns.get(itemIndex) > 0)
       return rejected("KRON_CONFLICT", "a run is already in progress");
-    if (start === RunStart.LATER && timers.waitingRuns.get(timerIndex) > 0)
+    if (start === RunStart.LATER && items.waitingRuns.get(itemIndex) > 0)
       return rejected("KRON_LIMIT_REACHED", "a run is already waiting");
   }
 
   if (start === RunStart.LATER) return undefined;
   if ((start === RunStart.TASK_NOW) !== (definition.target.kind === "task")) return wrongTargetKind();
-  return checkCanStart(state, timerIndex, definition, { worker });
+  return checkCanStart(state, itemIndex, definition, { worker });
 }
 
 export interface NewRun {
@@ -117,17 +117,17 @@ export interface NewRun {
   readonly payload: EncodedValue | null;
 }
 
-export function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRun): Run {
-  const { timers } = state;
-  state.changes.touch(timerIndex);
+export function createRun(state: State, atMs: number, itemIndex: number, newRun: NewRun): Run {
+  const { items } = state;
+  state.changes.touch(itemIndex);
 
   const sequence = state.recordCount;
   const startsNow = newRun.start !== RunStart.LATER;
   const run: Run = {
     kind: "run",
     id: sequence,
-    timerIndex,
-    timer: timers.reference(timerIndex),
+    itemIndex,
+    item: items.reference(itemIndex),
     isManual: newRun.isManual,
     scheduledAtMs: newRun.scheduledAtMs,
     dueAtMs: atMs,
@@ -151,18 +151,18 @@ export function createRun(state: State, atMs: number, timerIndex: number, newRun
   };
 
   state.runs.add(run);
-  if (timers.traceparents.size > 0 && !newRun.isManual) takeTraceparent(state, run);
-  timers.liveRuns.add(timerIndex, 1);
-  if (startsNow) adjustRunningCount(state, timerIndex, 1);
-  else timers.waitingRuns.add(timerIndex, 1);
+  if (items.traceparents.size > 0 && !newRun.isManual) takeTraceparent(state, run);
+  items.liveRuns.add(itemIndex, 1);
+  if (startsNow) adjustRunningCount(state, itemIndex, 1);
+  else items.waitingRuns.add(itemIndex, 1);
 
   if (startsNow && newRun.worker !== 0) leaseToWorker(state, run, newRun.worker);
   if (startsNow) recordStart(state, run, 0);
   return run;
 }
 
-function takeTraceparent({ timers }: State, run: Run): void {
-  const traceparent = timers.traceparents.get(run.timerIndex);
+function takeTraceparent({ items }: State, run: Run): void {
+  const traceparent = items.traceparents.get(run.itemIndex);
   if (traceparent !== undefined) run.metadata = { traceparent };
-  timers.setTraceparent(run.timerIndex, undefined);
+  items.setTraceparent(run.itemIndex, undefined);
 }

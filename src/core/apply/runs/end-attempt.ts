@@ -1,5 +1,6 @@
 /** The part of `apply` that takes an attempt's outcome, and either finishes its run or schedules the next attempt. */
 
+import { hasRetryDelay, maxInterruptionsOf } from "../../model/items/retry.ts";
 import {
   fieldsOf,
   Kind,
@@ -17,17 +18,16 @@ import type { HistoryDetail } from "../../model/runs/history.ts";
 import { decodeWaitKey } from "../../model/runs/ledger.ts";
 import type { AttemptOutcome } from "../../model/runs/outcome.ts";
 import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../../model/runs/run.ts";
-import { hasRetryDelay, maxInterruptionsOf } from "../../model/timers/retry.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
 import { minuteMs } from "../../time/units.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import { type Accepted, type Applied, type Rejection, rejected } from "../applied.ts";
+import { absorbCoalescedRun, inheritWait } from "../items/apply-job.ts";
 import { settleHold } from "../steps/apply-hold.ts";
-import { keepTimerPayload } from "../steps/apply-restart.ts";
+import { keepItemPayload } from "../steps/apply-restart.ts";
 import { beginWait, keepIfReplaced } from "../steps/apply-steps.ts";
 import { traceAttempt } from "../steps/apply-trace.ts";
-import { absorbCoalescedRun, inheritWait } from "../timers/apply-job.ts";
 import { endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
 export function succeedAttempt(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Rejection {
@@ -35,8 +35,8 @@ export function succeedAttempt(state: State, atMs: number, record: RunSucceeded,
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
 
-  state.changes.touch(run.timerIndex, run);
-  state.timers.succeededCount.add(run.timerIndex, 1);
+  state.changes.touch(run.itemIndex, run);
+  state.items.succeededCount.add(run.itemIndex, 1);
   const calls = summarizeCalls(run.metadata?.ledger);
 
   const isPlain = run.failures === null && result === null && resultOmittedReason === null && calls === undefined;
@@ -81,8 +81,8 @@ export function failAttempt(state: State, atMs: number, record: RunFailed, appli
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
 
-  const { timers } = state;
-  state.changes.touch(run.timerIndex, run);
+  const { items } = state;
+  state.changes.touch(run.itemIndex, run);
   const worker = state.workers.displayIdOf(run.worker) ?? null;
   const outcome = failureOutcomes[kind];
   const attemptToken = worker === null ? 0 : token;
@@ -107,23 +107,23 @@ export function failAttempt(state: State, atMs: number, record: RunFailed, appli
   const isShutdown = interrupted === 1 && wasStopped === 1;
   if (isShutdown) run.metadata = { ...run.metadata, excusedCount: (run.metadata?.excusedCount ?? 0) + 1 };
 
-  const { retry } = state.definitionOf(run.timerIndex);
+  const { retry } = state.definitionOf(run.itemIndex);
   const mayRestart = maxInterruptionsOf(retry) >= (isShutdown ? 1 : chargedInterruptionsOf(run));
   const mayRetry = interrupted === 1 ? mayRestart : run.attempt < attemptLimitOf(run, retry);
   const isDead = retryAtMs === 0 || !mayRetry;
 
   if (run.cancellation !== undefined) {
-    if (hasRetryDelay(error)) inheritWait({ state, atMs, timerIndex: run.timerIndex, applied }, run, retryAtMs);
+    if (hasRetryDelay(error)) inheritWait({ state, atMs, itemIndex: run.itemIndex, applied }, run, retryAtMs);
     return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs, isTraced: true });
   }
   if (isDead) {
-    timers.deadCount.add(run.timerIndex, 1);
+    items.deadCount.add(run.itemIndex, 1);
     const detail = { failures: failures.list() };
     return finishRun(state, atMs, run, { outcome: "DEAD", durationUs, nextAtMs, detail, isTraced: true }, applied);
   }
 
-  timers.recordRetry(run.timerIndex, atMs);
-  timers.lastTookUs.set(run.timerIndex, durationUs);
+  items.recordRetry(run.itemIndex, atMs);
+  items.lastTookUs.set(run.itemIndex, durationUs);
   return scheduleNextAttempt(state, run, retryAtMs);
 }
 
@@ -132,17 +132,17 @@ export function snoozeAttempt(state: State, atMs: number, record: RunSnoozed, ap
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   if (waitKey !== undefined) keepIfReplaced(state, run);
   if (run.cancellation !== undefined) {
-    inheritWait({ state, atMs, timerIndex: run.timerIndex, applied }, run, untilMs);
+    inheritWait({ state, atMs, itemIndex: run.itemIndex, applied }, run, untilMs);
     return finishCancelled(state, atMs, run, applied);
   }
 
   // A signal or a promotion may have arrived after the handler last looked.
   const isWoken =
     waitKey === undefined ? run.metadata?.isPromoted : !beginWait(state, atMs, run, decodeWaitKey(waitKey));
-  if (waitKey !== undefined) keepTimerPayload(state, run);
+  if (waitKey !== undefined) keepItemPayload(state, run);
   settleHold(state, run, waitKey === undefined);
   if (waitKey !== undefined || isExcusedSnooze(state, run, untilMs - atMs)) run.triedSinceMs = 0;
 
@@ -165,7 +165,7 @@ function isExcusedSnooze(state: State, run: Run, snoozeMs: number): boolean {
     return false;
 
   const isFresh = run.metadata?.snoozeCount === undefined || run.progressAtMs >= run.startedAtMs;
-  return isFresh && state.definitionOf(run.timerIndex).expectMs === undefined;
+  return isFresh && state.definitionOf(run.itemIndex).expectMs === undefined;
 }
 
 /** Applies `RUN_PROMOTED`. The attempt may have ended since it was proposed, but a wait that it began then isn't cut short. */
@@ -177,7 +177,7 @@ export function promoteRunning(
   const run = state.runs.get(fieldsOf(record).run);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   if (run.state === "running") run.metadata = { ...run.metadata, isPromoted: true };
   if (run.state !== "retrying" || run.metadata?.waitKey !== undefined) return { kind: "accepted" };
 
@@ -202,13 +202,13 @@ export function releaseAttempt(state: State, atMs: number, record: RunReleased, 
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   if (run.triedSinceMs === run.startedAtMs) run.triedSinceMs = 0;
   run.attempt -= 1;
   if (run.attempt > 0) scheduleNextAttempt(state, run, atMs);
   else {
     endAttempt(state, run);
-    state.timers.waitingRuns.add(run.timerIndex, 1);
+    state.items.waitingRuns.add(run.itemIndex, 1);
     Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
   }
 
@@ -221,7 +221,7 @@ export function cancelRun(state: State, atMs: number, record: RunCancelled, appl
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   run.cancellation = { reason, abort: true };
   return finishCancelled(state, atMs, run, applied, { nextAtMs, detail: termination && { termination } });
 }

@@ -12,8 +12,8 @@ import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts"
 import { hasStarted, type Run } from "../../model/runs/run.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
-import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "../applied.ts";
-import { canFail, dependencyErrorOf } from "../timers/apply-dependencies.ts";
+import { type Applied, type ItemChange, itemGone, type Rejection, rejected, resolveItem } from "../applied.ts";
+import { canFail, dependencyErrorOf } from "../items/apply-dependencies.ts";
 import { takeBlockedRun } from "./create-run.ts";
 import { finishRun } from "./finish-run.ts";
 
@@ -24,32 +24,32 @@ export function failDependent(
   applied: Applied,
 ): Run | Rejection {
   const { timer } = fieldsOf(record);
-  const { timers, dependencies, runs } = state;
-  const dependent = dependencies.get(timers.resolve(timer) ?? -1);
+  const { items, dependencies, runs } = state;
+  const dependent = dependencies.get(items.resolve(timer) ?? -1);
   if (dependent === undefined || dependent.failedCount === 0 || !canFail(state, dependent)) {
     return rejected("KRON_CONFLICT", "the job isn't blocked by a failed dependency");
   }
 
-  const { timerIndex } = dependent;
-  const run = runs.ofTimer(timerIndex)[0] ?? takeBlockedRun({ state, atMs, timerIndex, applied });
+  const { itemIndex } = dependent;
+  const run = runs.ofItem(itemIndex)[0] ?? takeBlockedRun({ state, atMs, itemIndex, applied });
   const error = dependencyErrorOf(state, dependent);
 
-  state.changes.touch(timerIndex, run);
+  state.changes.touch(itemIndex, run);
   dependencies.setPhase(dependent, "failed", run.retryAtMs);
-  return failPendingRun({ state, atMs, timerIndex, applied }, run, error);
+  return failPendingRun({ state, atMs, itemIndex, applied }, run, error);
 }
 
 export function rejectJob(state: State, atMs: number, record: RunRejected, applied: Applied): Run | Rejection {
   const { timer, error } = fieldsOf(record);
-  const { timers, dependencies } = state;
-  const timerIndex = resolveTimer(state, timer, applied);
-  if (timerIndex === undefined) return timerGone;
-  if (!state.isJob(timerIndex) || timers.nextAtMs.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0)
+  const { items, dependencies } = state;
+  const itemIndex = resolveItem(state, timer, applied);
+  if (itemIndex === undefined) return itemGone;
+  if (!state.isJob(itemIndex) || items.nextAtMs.get(itemIndex) === 0 || items.liveRuns.get(itemIndex) > 0)
     return rejected("KRON_CONFLICT", "it isn't a new job");
 
-  const job = { state, atMs, timerIndex, applied };
+  const job = { state, atMs, itemIndex, applied };
   const run = takeBlockedRun(job);
-  dependencies.set(timerIndex, ["rejected", "completed", 0, []]);
+  dependencies.set(itemIndex, ["rejected", "completed", 0, []]);
   return failPendingRun(job, run, error);
 }
 
@@ -58,13 +58,13 @@ export function expireRun(state: State, atMs: number, record: RunExpired, applie
   const run = findPendingRun(state, id);
   if (run.kind === "rejected") return run;
 
-  const { timerIndex } = run;
-  state.changes.touch(timerIndex, run);
-  const isMissed = state.isJob(timerIndex)
+  const { itemIndex } = run;
+  state.changes.touch(itemIndex, run);
+  const isMissed = state.isJob(itemIndex)
     ? !hasStarted(run)
     : state.isWaitingOccurrence(run) && !hasOldRule(state, "noWaitingOccurrences");
   if (isMissed) {
-    state.timers.missedCount.add(timerIndex, 1);
+    state.items.missedCount.add(itemIndex, 1);
     return finishRun(
       state,
       atMs,
@@ -76,7 +76,7 @@ export function expireRun(state: State, atMs: number, record: RunExpired, applie
 
   const cause = run.failures === null ? "" : `. Last error: ${errorFields(run.failures.latest().error).message}`;
   const error = ["KronError", `The job expired before its next attempt${cause}`, null, "KRON_JOB_EXPIRED"] as const;
-  return failPendingRun({ state, atMs, timerIndex, applied }, run, error);
+  return failPendingRun({ state, atMs, itemIndex, applied }, run, error);
 }
 
 export function discardRun(state: State, atMs: number, record: RunDiscarded, applied: Applied): Run | Rejection {
@@ -84,20 +84,20 @@ export function discardRun(state: State, atMs: number, record: RunDiscarded, app
   const run = findPendingRun(state, id);
   if (run.kind === "rejected") return run;
 
-  state.changes.touch(run.timerIndex, run);
-  return failPendingRun({ state, atMs, timerIndex: run.timerIndex, applied }, run, error);
+  state.changes.touch(run.itemIndex, run);
+  return failPendingRun({ state, atMs, itemIndex: run.itemIndex, applied }, run, error);
 }
 
 /** A blocked job's run is left to its dependencies. */
 function findPendingRun(state: State, id: number): Run | Rejection {
   const run = state.runs.get(id);
-  if (run === undefined || run.state === "running" || (state.dependencies.isBlocked(run.timerIndex) && !run.payload))
+  if (run === undefined || run.state === "running" || (state.dependencies.isBlocked(run.itemIndex) && !run.payload))
     return rejected("KRON_CONFLICT", "the run isn't waiting to start");
   return run;
 }
 
 /** Ends a run as dead, without another attempt. The caller must already have called `changes.touch` for it. */
-function failPendingRun({ state, atMs, timerIndex, applied }: TimerChange, run: Run, error: LoggedError): Run {
+function failPendingRun({ state, atMs, itemIndex, applied }: ItemChange, run: Run, error: LoggedError): Run {
   const failures = Failures.append(run.failures, {
     attempt: run.attempt,
     outcome: "FAILED",
@@ -110,7 +110,7 @@ function failPendingRun({ state, atMs, timerIndex, applied }: TimerChange, run: 
   });
 
   state.runs.update(run, { failures });
-  state.timers.deadCount.add(timerIndex, 1);
+  state.items.deadCount.add(itemIndex, 1);
 
   const detail = { failures: failures.list() };
   return finishRun(state, atMs, run, { outcome: "DEAD", durationUs: 0, nextAtMs: 0, detail }, applied);

@@ -1,4 +1,4 @@
-/** The part of `apply` that ends attempts and runs, and advances their timer afterward. */
+/** The part of `apply` that ends attempts and runs, and advances their item afterward. */
 
 import { assert } from "../../../primitives/assert.ts";
 import type { CancelReason } from "../../model/record.ts";
@@ -16,10 +16,10 @@ import { maxDurationMs } from "../../time/duration.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import { tallyRow } from "../alerts/apply-tally.ts";
 import type { Applied } from "../applied.ts";
+import { addDeadTimerJob } from "../items/apply-timer-job.ts";
 import { settleHold } from "../steps/apply-hold.ts";
 import { completeTrace } from "../steps/apply-trace.ts";
 import { endChildren } from "../steps/end-children.ts";
-import { addDeadTimerJob } from "../timers/apply-timer-job.ts";
 
 export interface RunCompletion {
   readonly outcome: RunOutcome;
@@ -33,10 +33,10 @@ export interface RunCompletion {
 
 /** Moves a run to the history. The caller must already have called `changes.touch` for it. */
 export function finishRun(state: State, atMs: number, run: Run, end: RunCompletion, applied: Applied): Run {
-  const { timers } = state;
+  const { items } = state;
   const { outcome } = end;
-  const { timerIndex } = run;
-  const isJob = state.isJob(timerIndex);
+  const { itemIndex } = run;
+  const isJob = state.isJob(itemIndex);
   const worker = state.workers.displayIdOf(run.worker);
   // The occurrences behind one that has expired have deadlines of their own.
   const skipsOverlapping = !run.isManual && (isJob || outcome !== "MISSED") && !catchesUpAfter(state, run);
@@ -44,8 +44,8 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   const durationUs = (run.metadata && endLedger(state, atMs, run, end)) ?? end.durationUs;
   endChildren(state, atMs, run);
   if (run.state === "running") endAttempt(state, run);
-  if (run.state === "waiting") timers.waitingRuns.add(timerIndex, -1);
-  timers.liveRuns.add(timerIndex, -1);
+  if (run.state === "waiting") items.waitingRuns.add(itemIndex, -1);
+  items.liveRuns.add(itemIndex, -1);
   run.state = "finished";
   state.runs.remove(run);
 
@@ -53,7 +53,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   // instead.
   const isSuperseded = isJob && run.payload !== null;
   if (isJob && outcome !== "SUCCEEDED" && !isSuperseded)
-    setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run), run.metadata?.ledger);
+    setReopenable(state, itemIndex, run.scheduledAtMs, keyRunOf(run), run.metadata?.ledger);
 
   const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...encodeMetadata(run.metadata) };
   const row: HistoryRow = {
@@ -73,27 +73,27 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
     waitedFor: run.waitedFor,
     detail: worker === undefined ? detail : { ...detail, worker, token: run.token },
   };
-  tallyRow(state, timerIndex, row, run.triedSinceMs);
+  tallyRow(state, itemIndex, row, run.triedSinceMs);
 
   // A job's retention counts from this time, so it's dated like its history row.
   const { untrustedClock } = state;
   const isRedated = untrustedClock !== undefined && isJob;
-  timers.lastFinishedAtMs.set(timerIndex, isRedated ? Math.max(atMs, untrustedClock.untilMs) : atMs);
-  if (skipsOverlapping) timers.busyUntilMs.set(timerIndex, atMs);
-  timers.lastTookUs.set(timerIndex, durationUs);
+  items.lastFinishedAtMs.set(itemIndex, isRedated ? Math.max(atMs, untrustedClock.untilMs) : atMs);
+  if (skipsOverlapping) items.busyUntilMs.set(itemIndex, atMs);
+  items.lastTookUs.set(itemIndex, durationUs);
 
-  addHistory(state, timerIndex, row, run.payload);
+  addHistory(state, itemIndex, row, run.payload);
   if (!isJob && outcome === "DEAD") addDeadTimerJob(state, run);
 
-  if (isJob) finishJobIfDone(state, timerIndex, outcome);
-  else advanceTimer(state, atMs, run, end.nextAtMs);
-  markEvictableIfDone(state, timerIndex, applied);
+  if (isJob) finishJobIfDone(state, itemIndex, outcome);
+  else advanceItem(state, atMs, run, end.nextAtMs);
+  markEvictableIfDone(state, itemIndex, applied);
 
   // A superseded run's history row lacks the job's current payload, so an edit made since the job was last scheduled
   // might not be in any row. Backdating the finish to that point makes the job count as edited after it finished, which
   // keeps it in memory.
-  const rank = timers.rank.get(timerIndex);
-  if (isSuperseded && rank !== 0 && timers.revision.get(timerIndex) > rank) state.evictable.backdate(timerIndex, rank);
+  const rank = items.rank.get(itemIndex);
+  if (isSuperseded && rank !== 0 && items.revision.get(itemIndex) > rank) state.evictable.backdate(itemIndex, rank);
   return run;
 }
 
@@ -121,7 +121,7 @@ function endLedger(state: State, atMs: number, run: Run, end: RunCompletion): nu
 /** Whether the occurrences that have come due behind a waiting run are caught up, rather than skipped as overlapping it. */
 export function catchesUpAfter(state: State, run: Run): boolean {
   if (hasOldRule(state, "noWaitingOccurrences")) return false;
-  return state.isWaitingOccurrence(run) && state.definitionOf(run.timerIndex).misfire.mode === "all";
+  return state.isWaitingOccurrence(run) && state.definitionOf(run.itemIndex).misfire.mode === "all";
 }
 
 /**
@@ -129,41 +129,41 @@ export function catchesUpAfter(state: State, run: Run): boolean {
  * fresh one.
  */
 export function setReopenable(
-  { timers }: State,
-  timerIndex: number,
+  { items }: State,
+  itemIndex: number,
   scheduledAtMs: number,
   keyRun: number,
   ledger?: EncodedValue,
 ): void {
-  timers.reopenScheduledAtMs.set(timerIndex, scheduledAtMs);
-  timers.reopenKeyRun.set(timerIndex, keyRun);
-  timers.setReopenLedger(timerIndex, ledger);
+  items.reopenScheduledAtMs.set(itemIndex, scheduledAtMs);
+  items.reopenKeyRun.set(itemIndex, keyRun);
+  items.setReopenLedger(itemIndex, ledger);
 }
 
 /**
  * A job with no active or pending run left takes its state from the outcome of the last one. That also clears a pause.
  */
-export function finishJobIfDone({ timers }: State, timerIndex: number, outcome: RunOutcome): void {
-  const isDone = timers.nextAtMs.get(timerIndex) === 0 && timers.liveRuns.get(timerIndex) === 0;
-  if (isDone) timers.status.set(timerIndex, statusAfter(outcome));
+export function finishJobIfDone({ items }: State, itemIndex: number, outcome: RunOutcome): void {
+  const isDone = items.nextAtMs.get(itemIndex) === 0 && items.liveRuns.get(itemIndex) === 0;
+  if (isDone) items.status.set(itemIndex, statusAfter(outcome));
 }
 
 /** A fixed delay counts from the end of the run, so this is where such a timer gets its next due time. */
-function advanceTimer(state: State, atMs: number, run: Run, nextAtMs: number): void {
-  const { timers } = state;
-  const { timerIndex, isManual, startedAtMs } = run;
-  if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
+function advanceItem(state: State, atMs: number, run: Run, nextAtMs: number): void {
+  const { items } = state;
+  const { itemIndex, isManual, startedAtMs } = run;
+  if (items.nextAtMs.get(itemIndex) !== 0 || items.status.get(itemIndex) === Status.CANCELLED) return;
 
-  const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
+  const { schedule, startsMs = 0 } = state.definitionOf(itemIndex);
   // If the schedule changed during the run, `nextAtMs` may have been computed from the old interval.
-  const anchorMs = timers.anchorMs.get(timerIndex);
+  const anchorMs = items.anchorMs.get(itemIndex);
   const isUsable = nextAtMs !== 0 && (anchorMs < startedAtMs || anchorMs > atMs);
-  if (schedule.kind === "every" && !isManual && isUsable && state.runsLeftOf(timerIndex) > 0) {
+  if (schedule.kind === "every" && !isManual && isUsable && state.runsLeftOf(itemIndex) > 0) {
     // Even if the clock was set back, the timer must keep going without repeating an occurrence.
-    const dueMs = Math.max(nextAtMs, startsMs, timers.lastScheduledAtMs.get(timerIndex) + 1);
-    timers.nextAtMs.set(timerIndex, unlessEnded(state.definitionOf(timerIndex), dueMs));
+    const dueMs = Math.max(nextAtMs, startsMs, items.lastScheduledAtMs.get(itemIndex) + 1);
+    items.nextAtMs.set(itemIndex, unlessEnded(state.definitionOf(itemIndex), dueMs));
   } else {
-    ensureNextDueTime(state, timerIndex, atMs);
+    ensureNextDueTime(state, itemIndex, atMs);
   }
 }
 
@@ -180,7 +180,7 @@ export function cancelRuns(
 ): readonly Run[] {
   const changed = runs.filter((run) => wouldCancel(run, cancellation.abort, cancellation.reason));
   for (const run of changed) {
-    state.changes.touch(run.timerIndex, run);
+    state.changes.touch(run.itemIndex, run);
     run.cancellation = cancellation;
     if (run.state === "running") applied.runsToStop.push(run);
     else applied.runs.push(finishCancelled(state, atMs, run, applied));
@@ -219,8 +219,8 @@ export function finishCancelled(
   return finishRun(state, atMs, run, { outcome: "CANCELLED", durationUs, nextAtMs, detail, isTraced }, applied);
 }
 
-export function adjustRunningCount(state: State, timerIndex: number, delta: 1 | -1): void {
-  state.timers.runningRuns.add(timerIndex, delta);
+export function adjustRunningCount(state: State, itemIndex: number, delta: 1 | -1): void {
+  state.items.runningRuns.add(itemIndex, delta);
   state.runningCount += delta;
 }
 
@@ -232,7 +232,7 @@ export function endAttempt(state: State, run: Run): void {
       metadata: { ...run.metadata, ledger: closeLedger(run.metadata?.ledger as EncodedValue) },
     });
 
-  adjustRunningCount(state, run.timerIndex, -1);
+  adjustRunningCount(state, run.itemIndex, -1);
   if (run.worker === 0) return;
 
   state.leasedCount -= 1;
@@ -254,37 +254,37 @@ function dropAttemptMetadata(state: State, run: Run, metadata: RunMetadata): voi
  * Schedules an `every` timer one interval from now if it has no due time and no live run that would set one. Normally
  * the record supplies the due time, but an update or failure may have intervened since it was proposed.
  */
-export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
-  const { timers } = state;
-  if (timers.nextAtMs.get(timerIndex) !== 0) return;
+export function ensureNextDueTime(state: State, itemIndex: number, atMs: number): void {
+  const { items } = state;
+  if (items.nextAtMs.get(itemIndex) !== 0) return;
 
-  const definition = state.definitionOf(timerIndex);
+  const definition = state.definitionOf(itemIndex);
   const { schedule, startsMs = 0, endsMs } = definition;
-  if (schedule.kind !== "every" || state.runsLeftOf(timerIndex) === 0) return;
+  if (schedule.kind !== "every" || state.runsLeftOf(itemIndex) === 0) return;
   // A fixed rate can run out long before its end, if a clock that was ahead has already run the rest.
   if (endsMs !== undefined && !isFixedDelay(definition)) return;
-  if (state.runs.ofTimer(timerIndex).some((run) => !run.isManual)) return;
+  if (state.runs.ofItem(itemIndex).some((run) => !run.isManual)) return;
 
-  const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex));
+  const fromMs = Math.max(atMs, items.lastScheduledAtMs.get(itemIndex));
   const dueMs = Math.max(startsMs, fromMs + Math.min(schedule.everyMs, maxDurationMs));
-  timers.nextAtMs.set(timerIndex, unlessEnded(definition, dueMs));
+  items.nextAtMs.set(itemIndex, unlessEnded(definition, dueMs));
 }
 
 /** Counts runs toward the timer's `times`, if it has one. After the last run, the timer has no next due time. */
-export function countRuns(state: State, timerIndex: number, count: number): void {
-  const { times } = state.definitionOf(timerIndex);
+export function countRuns(state: State, itemIndex: number, count: number): void {
+  const { times } = state.definitionOf(itemIndex);
   if (times === undefined || count === 0) return;
-  const { runCounts, nextAtMs } = state.timers;
-  runCounts.set(timerIndex, Math.min(times, (runCounts.get(timerIndex) ?? 0) + count));
-  if (state.runsLeftOf(timerIndex) === 0) nextAtMs.set(timerIndex, 0);
+  const { runCounts, nextAtMs } = state.items;
+  runCounts.set(itemIndex, Math.min(times, (runCounts.get(itemIndex) ?? 0) + count));
+  if (state.runsLeftOf(itemIndex) === 0) nextAtMs.set(itemIndex, 0);
 }
 
-/** Call when a timer or one of its runs finishes. A finished timer with no live runs may be evicted, oldest first. */
-export function markEvictableIfDone(state: State, timerIndex: number, applied: Applied): void {
-  const { timers, evictable } = state;
-  if (!isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0) return;
-  evictable.add(timerIndex, state.recordCount);
-  applied.evictable.push(timerIndex);
+/** Call when an item or one of its runs finishes. A finished item with no live runs may be evicted, oldest first. */
+export function markEvictableIfDone(state: State, itemIndex: number, applied: Applied): void {
+  const { items, evictable } = state;
+  if (!isFinishedStatus(items.status.get(itemIndex)) || items.liveRuns.get(itemIndex) > 0) return;
+  evictable.add(itemIndex, state.recordCount);
+  applied.evictable.push(itemIndex);
 }
 
 /** Occurrences that got an outcome without becoming a run. */
@@ -302,11 +302,11 @@ export interface UnstartedOccurrences {
 export function recordUnstartedOccurrences(
   state: State,
   atMs: number,
-  timerIndex: number,
+  itemIndex: number,
   unstarted: UnstartedOccurrences,
 ): void {
   const { outcome, firstAtMs, lastAtMs, count, reason, signals } = unstarted;
-  const keyRun = state.timers.pendingKeyRun(timerIndex);
+  const keyRun = state.items.pendingKeyRun(itemIndex);
   const cause = reason === undefined ? undefined : { reason };
   const detail = signals === undefined ? cause : { ...cause, ledger: signals };
 
@@ -327,31 +327,31 @@ export function recordUnstartedOccurrences(
     waitedFor: 0,
     detail: keyRun === 0 ? detail : { ...detail, keyRun },
   };
-  tallyRow(state, timerIndex, row);
-  addHistory(state, timerIndex, row);
+  tallyRow(state, itemIndex, row);
+  addHistory(state, itemIndex, row);
 }
 
-function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayload: EncodedValue | null = null): void {
-  const { timers } = state;
+function addHistory(state: State, itemIndex: number, row: HistoryRow, ownPayload: EncodedValue | null = null): void {
+  const { items } = state;
   const failure = row.detail?.failures?.at(-1);
-  if (failure !== undefined) state.setLastError(timerIndex, failure.error);
-  else if (row.outcome === "SUCCEEDED") state.setLastError(timerIndex, undefined);
+  if (failure !== undefined) state.setLastError(itemIndex, failure.error);
+  else if (row.outcome === "SUCCEEDED") state.setLastError(itemIndex, undefined);
 
-  timers.lastOutcome.set(timerIndex, outcomeCode(row.outcome));
-  if (row.outcome !== "SKIPPED_OVERLAP" && row.outcome !== "CANCELLED") timers.dismissedAtMs.set(timerIndex, 0);
+  items.lastOutcome.set(itemIndex, outcomeCode(row.outcome));
+  if (row.outcome !== "SKIPPED_OVERLAP" && row.outcome !== "CANCELLED") items.dismissedAtMs.set(itemIndex, 0);
 
-  timers.historyCount.add(timerIndex, 1);
+  items.historyCount.add(itemIndex, 1);
   state.historyCount += 1;
-  timers.lastRow.set(timerIndex, state.historyCount);
+  items.lastRow.set(itemIndex, state.historyCount);
 
   // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
   const earliestMs = state.untrustedClock?.untilMs ?? 0;
   const dated = row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row;
 
   // An evicted job is restored from its rows.
-  const dependencies = ownPayload === null ? state.dependencies.stored(timerIndex) : undefined;
-  const parentId = timers.children.parentIdOf(timerIndex);
+  const dependencies = ownPayload === null ? state.dependencies.stored(itemIndex) : undefined;
+  const parentId = items.children.parentIdOf(itemIndex);
   const links = (dependencies ?? parentId) && { ...(dependencies && { dependencies }), ...(parentId && { parentId }) };
   const stored = links ? { ...dated, detail: { ...row.detail, ...links } } : dated;
-  state.historySink?.add(timerIndex, stored, ownPayload);
+  state.historySink?.add(itemIndex, stored, ownPayload);
 }

@@ -1,34 +1,34 @@
 /**
- * Progress belongs to the task that made it. When a timer gets another task, each run that's under way remembers its former
+ * Progress belongs to the task that made it. When an item gets another task, each run that's under way remembers its former
  * one. An attempt that's running may still finish, but a run with progress starts no more, and the leader discards it.
  */
 
 import { quote } from "../../../primitives/describe.ts";
+import type { ItemDefinition } from "../../model/items/item-definition.ts";
 import type { LoggedError } from "../../model/runs/logged-error.ts";
 import { hasProgress } from "../../model/runs/restart.ts";
 import type { Run } from "../../model/runs/run.ts";
-import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
 import type { State } from "../../state/state.ts";
-import type { TimerChange } from "../applied.ts";
+import type { ItemChange } from "../applied.ts";
 import { progressOfRun } from "../steps/apply-restart.ts";
 
 export const formerTaskSinceFormat = 8;
 
 /** Returns a definition's task, or "" for any other target. */
-export function taskNameOf({ target }: TimerDefinition): string {
+export function taskNameOf({ target }: ItemDefinition): string {
   return target.kind === "task" ? target.task : "";
 }
 
-/** Call before the timer's definition becomes `next`. `chosen` is the run whose progress the caller has decided about. */
-export function noteFormerTask({ state, timerIndex, applied }: TimerChange, next: TimerDefinition, chosen?: Run): void {
-  const [from, to] = [taskNameOf(state.definitionOf(timerIndex)), taskNameOf(next)];
+/** Call before the item's definition becomes `next`. `chosen` is the run whose progress the caller has decided about. */
+export function noteFormerTask({ state, itemIndex, applied }: ItemChange, next: ItemDefinition, chosen?: Run): void {
+  const [from, to] = [taskNameOf(state.definitionOf(itemIndex)), taskNameOf(next)];
   if (from === to || state.format < formerTaskSinceFormat) return;
 
-  for (const run of state.runs.ofTimer(timerIndex)) {
+  for (const run of state.runs.ofItem(itemIndex)) {
     if (run.state !== "running" && !hasProgress(progressOfRun(run))) continue;
 
     const formerTask = run.metadata?.formerTask ?? from;
-    state.changes.touch(timerIndex, run);
+    state.changes.touch(itemIndex, run);
     if (formerTask === to || run === chosen) forgetFormerTask(state, run);
     else state.runs.update(run, { metadata: { ...run.metadata, formerTask } });
     if (run.state !== "running") applied.runs.push(run);

@@ -1,10 +1,10 @@
 /** The part of `apply` that starts attempts, and leases them to workers. */
 
 import { assert } from "../../../primitives/assert.ts";
+import type { ItemDefinition } from "../../model/items/item-definition.ts";
 import type { RunStarted } from "../../model/record.ts";
 import { runStartedFields } from "../../model/record-readers.ts";
 import type { Run } from "../../model/runs/run.ts";
-import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
 import { jitterOf } from "../../plan/recurrence.ts";
 import type { State } from "../../state/state.ts";
 import { type Rejection, rejected } from "../applied.ts";
@@ -16,7 +16,7 @@ export function startRun(state: State, atMs: number, record: RunStarted): Run | 
   const { run: id, attempt, prefetched, waitedFor } = runStartedFields(record);
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
-  if (state.definitionOf(run.timerIndex).target.kind === "task") return wrongTargetKind();
+  if (state.definitionOf(run.itemIndex).target.kind === "task") return wrongTargetKind();
   return startAttempt(state, atMs, run, { attempt, worker: 0, isPrefetched: prefetched === 1, waitedFor });
 }
 
@@ -36,14 +36,14 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   }
   if (hasForeignProgress(run)) return rejected("KRON_CONFLICT", "its progress belongs to another task");
   // No need to check `maxAttempts`: the previous failure already decided that there's another attempt.
-  const rejection = checkCanStart(state, run.timerIndex, state.definitionOf(run.timerIndex), start, run);
+  const rejection = checkCanStart(state, run.itemIndex, state.definitionOf(run.itemIndex), start, run);
   if (rejection !== undefined) return rejection;
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   forgetFormerTask(state, run);
-  if (run.state === "waiting") state.timers.waitingRuns.add(run.timerIndex, -1);
-  if (catchesUpAfter(state, run)) state.timers.lastDueAtMs.set(run.timerIndex, atMs);
-  adjustRunningCount(state, run.timerIndex, 1);
+  if (run.state === "waiting") state.items.waitingRuns.add(run.itemIndex, -1);
+  if (catchesUpAfter(state, run)) state.items.lastDueAtMs.set(run.itemIndex, atMs);
+  adjustRunningCount(state, run.itemIndex, 1);
 
   run.state = "running";
   run.attempt = attempt;
@@ -63,18 +63,18 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
 }
 
 /**
- * Checks that an attempt may start. Workers can only run tasks, attached apps can also run callbacks, and the timer may
+ * Checks that an attempt may start. Workers can only run tasks, attached apps can also run callbacks, and the item may
  * limit concurrency.
  */
 export function checkCanStart(
   state: State,
-  timerIndex: number,
-  definition: TimerDefinition,
+  itemIndex: number,
+  definition: ItemDefinition,
   { worker, isPrefetched }: Omit<AttemptStart, "attempt">,
   run?: Run,
 ): Rejection | undefined {
-  if (state.pauseOf(timerIndex) !== undefined) return rejected("KRON_CONFLICT", "everything is paused");
-  if (state.isJobHeld(timerIndex, run)) return rejected("KRON_CONFLICT", "the job is paused or blocked");
+  if (state.pauseOf(itemIndex) !== undefined) return rejected("KRON_CONFLICT", "everything is paused");
+  if (state.isJobHeld(itemIndex, run)) return rejected("KRON_CONFLICT", "the job is paused or blocked");
 
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
@@ -86,7 +86,7 @@ export function checkCanStart(
 
   const concurrency = isPrefetched ? 2 * definition.concurrency : definition.concurrency;
   const maxRunning = definition.overlap === "allow" ? concurrency : 1;
-  if (maxRunning === 0 || state.timers.runningRuns.get(timerIndex) < maxRunning) return undefined;
+  if (maxRunning === 0 || state.items.runningRuns.get(itemIndex) < maxRunning) return undefined;
   return rejected("KRON_CONFLICT", "it's at its concurrency limit");
 }
 
@@ -98,7 +98,7 @@ export function recordStart(state: State, run: Run, movedToMs: number): void {
   run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
   if (run.attempt > 1 || run.metadata?.snoozeCount !== undefined) return;
   const dueMs =
-    movedToMs || (run.isManual ? run.dueAtMs : run.scheduledAtMs + jitterOf(state, run.timerIndex, run.scheduledAtMs));
+    movedToMs || (run.isManual ? run.dueAtMs : run.scheduledAtMs + jitterOf(state, run.itemIndex, run.scheduledAtMs));
   if (dueMs !== run.scheduledAtMs) run.metadata = { ...run.metadata, lateMs: run.startedAtMs - dueMs };
 }
 
@@ -110,7 +110,7 @@ export function leaseToWorker(state: State, run: Run, number: number): void {
   run.worker = number;
   worker.runningCount += 1;
   state.leasedCount += 1;
-  state.timers.lastToken.set(run.timerIndex, Math.max(run.token, state.timers.lastToken.get(run.timerIndex)));
+  state.items.lastToken.set(run.itemIndex, Math.max(run.token, state.items.lastToken.get(run.itemIndex)));
 }
 
 /** The rejection for a record that refers to an unknown or lost worker. */

@@ -7,13 +7,13 @@ import type { Run } from "../../model/runs/run.ts";
 import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
 import type { State } from "../../state/state.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
-import { type Applied, type Rejection, rejected, type TimerChange, timerGone } from "../applied.ts";
+import { type Applied, type ItemChange, itemGone, type Rejection, rejected } from "../applied.ts";
+import { checkRetryCycle } from "../items/apply-dependencies.ts";
+import { movePendingRun, reactivate } from "../items/apply-job.ts";
+import { jobNotDead } from "../items/apply-timer-job.ts";
+import { setPayload } from "../items/define-item.ts";
 import { isUnwantedChild, unwantedChild } from "../steps/apply-children.ts";
 import { checkRewind, restartJob, restartLedger } from "../steps/apply-restart.ts";
-import { checkRetryCycle } from "../timers/apply-dependencies.ts";
-import { movePendingRun, reactivate } from "../timers/apply-job.ts";
-import { jobNotDead } from "../timers/apply-timer-job.ts";
-import { setPayload } from "../timers/define-timer.ts";
 import { checkOverlap, createRun, type NewRun, takeBlockedRun, takeOccurrence } from "./create-run.ts";
 
 export function createTriggeredRun(
@@ -23,17 +23,17 @@ export function createTriggeredRun(
   applied: Applied,
 ): Run | Rejection {
   const { timer, start, payload, worker = 0, by: startedBy = "", traceparent } = fieldsOf(record);
-  const timerIndex = state.timers.resolve(timer);
-  if (timerIndex === undefined) return timerGone;
+  const itemIndex = state.items.resolve(timer);
+  if (itemIndex === undefined) return itemGone;
 
-  const isJob = state.isJob(timerIndex);
-  const rejection = checkTriggerable(state, timerIndex) ?? checkOverlap(state, timerIndex, start, worker);
+  const isJob = state.isJob(itemIndex);
+  const rejection = checkTriggerable(state, itemIndex) ?? checkOverlap(state, itemIndex, start, worker);
   if (rejection !== undefined) return rejection;
 
   const newRun = { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload };
   const run = isJob
-    ? triggerJob({ state, atMs, timerIndex, applied }, newRun)
-    : createRun(state, atMs, timerIndex, newRun);
+    ? triggerJob({ state, atMs, itemIndex, applied }, newRun)
+    : createRun(state, atMs, itemIndex, newRun);
   if (run.kind === "rejected") return run;
 
   if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
@@ -42,76 +42,76 @@ export function createTriggeredRun(
 }
 
 /** A cancelled job can run again, but a cancelled recurring timer can't. */
-export function checkTriggerable(state: State, timerIndex: number): Rejection | undefined {
-  const isCancelled = state.timers.status.get(timerIndex) === Status.CANCELLED;
-  return isCancelled && !state.isJob(timerIndex) ? timerCancelled : undefined;
+export function checkTriggerable(state: State, itemIndex: number): Rejection | undefined {
+  const isCancelled = state.items.status.get(itemIndex) === Status.CANCELLED;
+  return isCancelled && !state.isJob(itemIndex) ? timerCancelled : undefined;
 }
 
 /** Promotes a pending job, and gives a finished one a new run. */
-function triggerJob(job: TimerChange, newRun: NewRun): Run | Rejection {
-  const { state, atMs, timerIndex } = job;
+function triggerJob(job: ItemChange, newRun: NewRun): Run | Rejection {
+  const { state, atMs, itemIndex } = job;
   const { payload, start, worker } = newRun;
-  const isFinished = isFinishedStatus(state.timers.status.get(timerIndex));
+  const isFinished = isFinishedStatus(state.items.status.get(itemIndex));
   if (!isFinished && payload !== null) return rejected("KRON_TIMER_STATE", "the job hasn't finished");
-  if (state.dependencies.isRejected(timerIndex)) return jobRejected;
+  if (state.dependencies.isRejected(itemIndex)) return jobRejected;
 
-  state.changes.touch(timerIndex);
+  state.changes.touch(itemIndex);
   if (!isFinished) {
     movePendingRun(job, atMs);
-    return takeOccurrence(state, atMs, timerIndex, { nextAtMs: 0, missedCount: 0, start, worker });
+    return takeOccurrence(state, atMs, itemIndex, { nextAtMs: 0, missedCount: 0, start, worker });
   }
 
-  reactivate(state, timerIndex);
-  if (payload !== null) setPayload(state, timerIndex, payload);
-  return createRun(state, atMs, timerIndex, { ...newRun, payload: null });
+  reactivate(state, itemIndex);
+  if (payload !== null) setPayload(state, itemIndex, payload);
+  return createRun(state, atMs, itemIndex, { ...newRun, payload: null });
 }
 
-/** Whether the timer is a job that has finished without succeeding. */
-export function canReopen(state: State, timerIndex: number): boolean {
-  const status = state.timers.status.get(timerIndex);
-  return state.isJob(timerIndex) && isFinishedStatus(status) && status !== Status.COMPLETED;
+/** Whether the item is a job that has finished without succeeding. */
+export function canReopen(state: State, itemIndex: number): boolean {
+  const status = state.items.status.get(itemIndex);
+  return state.isJob(itemIndex) && isFinishedStatus(status) && status !== Status.COMPLETED;
 }
 
 export function reopenRun(state: State, atMs: number, record: RunReopened, applied: Applied): Run | Rejection {
   const { timer, by: startedBy = "", restart } = fieldsOf(record);
-  const timerIndex = state.timers.resolve(timer);
-  if (timerIndex === undefined) return timerGone;
+  const itemIndex = state.items.resolve(timer);
+  if (itemIndex === undefined) return itemGone;
 
-  const change = { state, atMs, timerIndex, applied };
-  const run = state.isJob(timerIndex) ? reopenJob(change, decodeRestart(restart)) : reopenTimerJob(change, record);
+  const change = { state, atMs, itemIndex, applied };
+  const run = state.isJob(itemIndex) ? reopenJob(change, decodeRestart(restart)) : reopenTimerJob(change, record);
   if (run.kind === "run" && startedBy !== "") run.metadata = { ...run.metadata, startedBy };
   return run;
 }
 
-function reopenJob(job: TimerChange, restart: Restart | undefined): Run | Rejection {
-  const { state, timerIndex } = job;
-  const { timers } = state;
+function reopenJob(job: ItemChange, restart: Restart | undefined): Run | Rejection {
+  const { state, itemIndex } = job;
+  const { items } = state;
   // A bulk retry may have just retried one of its dependencies, which has the same effect.
-  const isBlockedAgain = state.dependencies.isBlocked(timerIndex) && timers.liveRuns.get(timerIndex) === 0;
+  const isBlockedAgain = state.dependencies.isBlocked(itemIndex) && items.liveRuns.get(itemIndex) === 0;
   if (isBlockedAgain) return takeBlockedRun(job);
 
-  if (!canReopen(state, timerIndex)) return rejected("KRON_TIMER_STATE", "the job has no run to retry");
-  if (state.dependencies.isRejected(timerIndex)) return jobRejected;
-  if (restart === undefined && isUnwantedChild(state, timerIndex)) return unwantedChild;
-  const rejection = checkRetryCycle(state, timerIndex) ?? checkRewind(timers.reopenLedgers.get(timerIndex), restart);
+  if (!canReopen(state, itemIndex)) return rejected("KRON_TIMER_STATE", "the job has no run to retry");
+  if (state.dependencies.isRejected(itemIndex)) return jobRejected;
+  if (restart === undefined && isUnwantedChild(state, itemIndex)) return unwantedChild;
+  const rejection = checkRetryCycle(state, itemIndex) ?? checkRewind(items.reopenLedgers.get(itemIndex), restart);
   if (rejection !== undefined) return rejection;
 
-  state.changes.touch(timerIndex);
+  state.changes.touch(itemIndex);
   restartJob(job, restart);
-  const ledger = timers.reopenLedgers.get(timerIndex);
-  reactivate(state, timerIndex);
+  const ledger = items.reopenLedgers.get(itemIndex);
+  reactivate(state, itemIndex);
 
-  const scheduledAtMs = timers.reopenScheduledAtMs.get(timerIndex);
-  return createReopenedRun(job, { scheduledAtMs, keyRun: timers.reopenKeyRun.get(timerIndex), payload: null, ledger });
+  const scheduledAtMs = items.reopenScheduledAtMs.get(itemIndex);
+  return createReopenedRun(job, { scheduledAtMs, keyRun: items.reopenKeyRun.get(itemIndex), payload: null, ledger });
 }
 
-function reopenTimerJob(timer: TimerChange, record: RunReopened): Run | Rejection {
-  const { timers, tombstones } = timer.state;
+function reopenTimerJob(item: ItemChange, record: RunReopened): Run | Rejection {
+  const { items, tombstones } = item.state;
   const { payload, scheduledAtMs = 0, keyRun = 0, ledger, restart: storedRestart } = fieldsOf(record);
   const restart = decodeRestart(storedRestart);
-  if (timers.status.get(timer.timerIndex) === Status.CANCELLED) return timerCancelled;
+  if (items.status.get(item.itemIndex) === Status.CANCELLED) return timerCancelled;
 
-  const id = timerJobIdOf({ timerId: timers.ids.read(timer.timerIndex), keyRun, scheduledAtMs });
+  const id = timerJobIdOf({ timerId: items.ids.read(item.itemIndex), keyRun, scheduledAtMs });
   if (scheduledAtMs === 0 || tombstones.ofTimerJob(id) === undefined) return jobNotDead;
 
   // Copy it, because the record may hold a view of a much larger buffer.
@@ -120,8 +120,8 @@ function reopenTimerJob(timer: TimerChange, record: RunReopened): Run | Rejectio
   if (rejection !== undefined) return rejection;
 
   tombstones.delete(id);
-  const after = restartLedger(timer, before, restart);
-  return createReopenedRun(timer, { scheduledAtMs, keyRun, payload, ledger: after });
+  const after = restartLedger(item, before, restart);
+  return createReopenedRun(item, { scheduledAtMs, keyRun, payload, ledger: after });
 }
 
 interface ReopenedRun extends Pick<NewRun, "payload"> {
@@ -131,9 +131,9 @@ interface ReopenedRun extends Pick<NewRun, "payload"> {
   readonly ledger: EncodedValue | undefined;
 }
 
-function createReopenedRun({ state, atMs, timerIndex }: TimerChange, reopened: ReopenedRun): Run {
+function createReopenedRun({ state, atMs, itemIndex }: ItemChange, reopened: ReopenedRun): Run {
   const { scheduledAtMs, keyRun, payload, ledger } = reopened;
-  const run = createRun(state, atMs, timerIndex, {
+  const run = createRun(state, atMs, itemIndex, {
     isManual: true,
     scheduledAtMs: scheduledAtMs || atMs,
     missedCount: 0,

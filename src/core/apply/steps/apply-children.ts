@@ -26,8 +26,8 @@ import type { Run } from "../../model/runs/run.ts";
 import { maxJobsPerEnqueue } from "../../options/batch-size.ts";
 import type { State } from "../../state/state.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
-import { type Accepted, type Rejection, rejected, type TimerChange } from "../applied.ts";
-import { keepTimerPayload } from "./apply-restart.ts";
+import { type Accepted, type ItemChange, type Rejection, rejected } from "../applied.ts";
+import { keepItemPayload } from "./apply-restart.ts";
 import { invalidLedger, isCancelled, keepIfReplaced } from "./apply-steps.ts";
 import { childIndexOf, endChildren, storeChildren } from "./end-children.ts";
 
@@ -79,9 +79,9 @@ export function applyInvoke(state: State, atMs: number, record: RecordOf<"RUN_IN
   const outcomes = Array.from({ length: count }, (_, index) => outcomeOf(state, prefix + index, earlier?.[index]));
   const unfinishedCount = outcomes.filter(isUnfinished).length;
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   keepIfReplaced(state, run);
-  keepTimerPayload(state, run);
+  keepItemPayload(state, run);
   // After a deploy, an attempt may take another path than the one that was waiting.
   endChildren(state, atMs, run);
 
@@ -92,23 +92,23 @@ export function applyInvoke(state: State, atMs: number, record: RecordOf<"RUN_IN
 }
 
 export function adoptChildren(state: State, run: Run, ids: readonly string[]): void {
-  const { timers } = state;
+  const { items } = state;
   const parentId = splitScopedId(state.jobIdOf(run)).name;
   for (const id of ids) {
-    const timerIndex = timers.indexOf(id);
-    if (timerIndex === undefined || !state.isJob(timerIndex) || timers.children.has(timerIndex)) continue;
+    const itemIndex = items.indexOf(id);
+    if (itemIndex === undefined || !state.isJob(itemIndex) || items.children.has(itemIndex)) continue;
 
-    state.changes.touch(timerIndex);
-    timers.children.add(timerIndex, parentId);
+    state.changes.touch(itemIndex);
+    items.children.add(itemIndex, parentId);
   }
 }
 
 /** Call after a record has changed a child. As with dependencies, only a success is final before the wait is over. */
-export function updateParent({ state, atMs, timerIndex, applied }: TimerChange): void {
-  const { timers, runs } = state;
-  if (isFinishedStatus(timers.status.get(timerIndex))) timers.children.abandoned.delete(timerIndex);
+export function updateParent({ state, atMs, itemIndex, applied }: ItemChange): void {
+  const { items, runs } = state;
+  if (isFinishedStatus(items.status.get(itemIndex))) items.children.abandoned.delete(itemIndex);
 
-  const id = timers.ids.read(timerIndex);
+  const id = items.ids.read(itemIndex);
   const { prefix, index } = splitChildId(id);
   const run = runs.following(prefix);
   const children = run?.metadata?.children;
@@ -118,29 +118,29 @@ export function updateParent({ state, atMs, timerIndex, applied }: TimerChange):
   const after = outcomeOf(state, id, before);
   if (after === before) return;
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   children.outcomes[index] = after;
   children.unfinishedCount += Number(isUnfinished(after)) - Number(isUnfinished(before));
-  if (children.unfinishedCount === 0) wakeParent({ state, atMs, timerIndex, applied }, run);
+  if (children.unfinishedCount === 0) wakeParent({ state, atMs, itemIndex, applied }, run);
 }
 
 /** Call once all of a run's children have finished. */
-export function wakeParent({ state, atMs, applied }: TimerChange, run: Run): void {
+export function wakeParent({ state, atMs, applied }: ItemChange, run: Run): void {
   endChildren(state, atMs, run);
   if (run.metadata?.waitKey?.kind !== EntryKind.CHILDREN || run.retryAtMs <= atMs) return;
 
   run.retryAtMs = Math.max(1, atMs);
   state.untrustedClock?.runs.add(run.id);
   applied.runs.push(run);
-  applied.timerIndexes.push(run.timerIndex);
+  applied.itemIndexes.push(run.itemIndex);
 }
 
-/** Call as a timer's ID is given to other work. To a parent, that's like removing its child. */
-export function disownChild(change: TimerChange): void {
-  const { children } = change.state.timers;
-  if (!children.has(change.timerIndex)) return;
+/** Call as an item's ID is given to other work. To a parent, that's like removing its child. */
+export function disownChild(change: ItemChange): void {
+  const { children } = change.state.items;
+  if (!children.has(change.itemIndex)) return;
 
-  children.delete(change.timerIndex);
+  children.delete(change.itemIndex);
   updateParent(change);
 }
 
@@ -148,12 +148,12 @@ export function disownChild(change: TimerChange): void {
 function outcomeOf(state: State, id: string, known: number | undefined): number {
   if (known !== undefined && isCompleted(known)) return known;
 
-  const { timers, tombstones } = state;
-  const timerIndex = childIndexOf(state, id);
-  if (timerIndex !== undefined) {
-    const status = timers.status.get(timerIndex);
+  const { items, tombstones } = state;
+  const itemIndex = childIndexOf(state, id);
+  if (itemIndex !== undefined) {
+    const status = items.status.get(itemIndex);
     const isFinished = isFinishedStatus(status);
-    return isFinished ? packOutcome(status, timers.lastRow.get(timerIndex)) : packOutcome(Status.ACTIVE, 0);
+    return isFinished ? packOutcome(status, items.lastRow.get(itemIndex)) : packOutcome(Status.ACTIVE, 0);
   }
   if (known === undefined || isUnfinished(known)) return packOutcome(Status.CANCELLED, 0);
 
@@ -163,31 +163,31 @@ function outcomeOf(state: State, id: string, known: number | undefined): number 
 }
 
 /** Returns the run that's waiting for a job, if that's a child. */
-export function parentRunOf({ timers, runs }: State, timerIndex: number): Run | undefined {
-  if (!timers.children.has(timerIndex)) return undefined;
-  return runs.following(splitChildId(timers.ids.read(timerIndex)).prefix);
+export function parentRunOf({ items, runs }: State, itemIndex: number): Run | undefined {
+  if (!items.children.has(itemIndex)) return undefined;
+  return runs.following(splitChildId(items.ids.read(itemIndex)).prefix);
 }
 
 /**
  * Whether a job is a child whose parent may have made up for its failure, as with a refund, or was cancelled. For
  * `stateOf`, see `PlanContext`.
  */
-export function isUnwantedChild(state: State, timerIndex: number, stateOf = (_id: string) => state): boolean {
-  const parentId = state.timers.children.parentIdOf(timerIndex);
+export function isUnwantedChild(state: State, itemIndex: number, stateOf = (_id: string) => state): boolean {
+  const parentId = state.items.children.parentIdOf(itemIndex);
   if (parentId === undefined) return false;
 
-  const parentTimerId = lookupId(state.timers.tenantOf(timerIndex), timerIdOfJob(parentId) ?? parentId) as string;
+  const parentTimerId = lookupId(state.items.tenantOf(itemIndex), timerIdOfJob(parentId) ?? parentId) as string;
   const parentState = stateOf(parentTimerId);
-  const { timers, runs } = parentState;
-  const { prefix } = splitChildId(state.timers.ids.read(timerIndex));
+  const { items, runs } = parentState;
+  const { prefix } = splitChildId(state.items.ids.read(itemIndex));
   if (runs.following(prefix) !== undefined) return false;
 
-  const parent = timers.indexOf(parentTimerId);
-  if (parent === undefined || timers.status.get(parent) === Status.CANCELLED) return true;
+  const parent = items.indexOf(parentTimerId);
+  if (parent === undefined || items.status.get(parent) === Status.CANCELLED) return true;
 
   // A dead parent may itself be a child whose failure has been made up for.
-  if (wouldReadOutcomes(timers.reopenLedgers.get(parent), prefix)) return isUnwantedChild(parentState, parent, stateOf);
-  return !runs.ofTimer(parent).some((run) => wouldReadOutcomes(run.metadata?.ledger, prefix, run.id));
+  if (wouldReadOutcomes(items.reopenLedgers.get(parent), prefix)) return isUnwantedChild(parentState, parent, stateOf);
+  return !runs.ofItem(parent).some((run) => wouldReadOutcomes(run.metadata?.ledger, prefix, run.id));
 }
 
 /** Whether a run with this ledger has yet to settle on a call's outcomes. Without `runId`, it's a future retry. */

@@ -17,7 +17,7 @@ import type { Run } from "../../model/runs/run.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
-import { type Rejection, rejected, type TimerChange } from "../applied.ts";
+import { type ItemChange, type Rejection, rejected } from "../applied.ts";
 import { traceLedger } from "./apply-trace.ts";
 import { abandonForgottenChildren, endChildren } from "./end-children.ts";
 
@@ -27,48 +27,48 @@ export const jobInWait = rejected("KRON_CONFLICT", "it's in a sleep(), waitFor()
 export const tooManyRestarts = rejected("KRON_LIMIT_REACHED", "it has restarted too many different steps");
 
 /** Returns the run that uses the job's own payload, if any. */
-export function ownRunOf({ runs }: State, timerIndex: number): Run | undefined {
-  return runs.ofTimer(timerIndex).find(({ payload }) => payload === null);
+export function ownRunOf({ runs }: State, itemIndex: number): Run | undefined {
+  return runs.ofItem(itemIndex).find(({ payload }) => payload === null);
 }
 
 /** Returns the progress of the job's own run, or else what its next run would start with. */
-export function progressOfJob(state: State, timerIndex: number): Progress {
-  const { reopenLedgers, lastErrors, lastOutcome } = state.timers;
-  const run = ownRunOf(state, timerIndex);
+export function progressOfJob(state: State, itemIndex: number): Progress {
+  const { reopenLedgers, lastErrors, lastOutcome } = state.items;
+  const run = ownRunOf(state, itemIndex);
   if (run !== undefined) return progressOfRun(run);
 
-  const ledger = reopenLedgers.get(timerIndex);
-  if (!state.evictable.has(timerIndex)) return { ledger, error: undefined };
-  return { ledger, error: lastErrors.get(timerIndex), isDead: outcomeOf(lastOutcome.get(timerIndex)) === "DEAD" };
+  const ledger = reopenLedgers.get(itemIndex);
+  if (!state.evictable.has(itemIndex)) return { ledger, error: undefined };
+  return { ledger, error: lastErrors.get(itemIndex), isDead: outcomeOf(lastOutcome.get(itemIndex)) === "DEAD" };
 }
 
 export function progressOfRun({ metadata, failures }: Run): Progress {
   return { ledger: metadata?.ledger, waitKey: metadata?.waitKey, error: failures?.latest().error };
 }
 
-/** Whether any of a timer's runs has progress, or is running and so may be about to make some. */
-export function hasRunUnderWay({ runs }: State, timerIndex: number): boolean {
-  return runs.ofTimer(timerIndex).some((run) => run.state === "running" || hasProgress(progressOfRun(run)));
+/** Whether any of an item's runs has progress, or is running and so may be about to make some. */
+export function hasRunUnderWay({ runs }: State, itemIndex: number): boolean {
+  return runs.ofItem(itemIndex).some((run) => run.state === "running" || hasProgress(progressOfRun(run)));
 }
 
 /** Checks what an update or a retry does to a job's progress. `isMove` says that it sets a new due time. */
 export function checkRestart(
   state: State,
-  timerIndex: number,
+  itemIndex: number,
   restart: Restart | undefined,
   isMove = false,
 ): Rejection | undefined {
   const isKept = restart?.mode === RestartMode.KEEP || restart?.mode === RestartMode.KEEP_ANY_LIST;
   if (isKept || (restart === undefined && !isMove) || hasOldRule(state, "progressIsNotTiedToPayload")) return undefined;
 
-  const run = ownRunOf(state, timerIndex);
+  const run = ownRunOf(state, itemIndex);
   if (isMove && !isRewind(restart) && run?.metadata?.waitKey !== undefined) return jobInWait;
   if (restart === undefined) return undefined;
 
   // A running attempt may be about to store a step, so it can't be sent back, or be said to have no progress.
   if (run?.state === "running") return jobRunning;
 
-  const progress = progressOfJob(state, timerIndex);
+  const progress = progressOfJob(state, itemIndex);
   if (isRewind(restart)) return checkRewind(progress.ledger, restart);
   return hasProgress(progress) ? jobHasProgress : undefined;
 }
@@ -80,14 +80,14 @@ export function checkRewind(ledger: EncodedValue | undefined, restart: Restart |
 }
 
 /** Call once `checkRestart` has passed. */
-export function restartJob(job: TimerChange, restart: Restart | undefined): void {
+export function restartJob(job: ItemChange, restart: Restart | undefined): void {
   if (isRewind(restart)) rewindJob(job, restart);
   else if (restart?.mode === RestartMode.KEEP_ANY_LIST) acceptChangedLists(job);
 }
 
 /** Returns the ledger that a recurring timer's job is retried with. */
 export function restartLedger(
-  { state, atMs }: TimerChange,
+  { state, atMs }: ItemChange,
   ledger: EncodedValue | undefined,
   restart: Restart | undefined,
 ): EncodedValue | undefined {
@@ -101,32 +101,32 @@ function forget(state: State, atMs: number, ledger: EncodedValue | undefined, re
   return rewound;
 }
 
-function acceptChangedLists({ state, timerIndex }: TimerChange): void {
-  const run = ownRunOf(state, timerIndex);
-  const ledger = acceptAnyList(progressOfJob(state, timerIndex).ledger);
+function acceptChangedLists({ state, itemIndex }: ItemChange): void {
+  const run = ownRunOf(state, itemIndex);
+  const ledger = acceptAnyList(progressOfJob(state, itemIndex).ledger);
   if (ledger === undefined) return;
 
-  state.changes.touch(timerIndex, run);
-  if (run === undefined) state.timers.setReopenLedger(timerIndex, ledger);
+  state.changes.touch(itemIndex, run);
+  if (run === undefined) state.items.setReopenLedger(itemIndex, ledger);
   else state.runs.update(run, { metadata: { ...run.metadata, ledger } });
 }
 
-function rewindJob({ state, atMs, timerIndex, applied }: TimerChange, rewind: Rewind): void {
-  const { timers } = state;
-  const run = ownRunOf(state, timerIndex);
+function rewindJob({ state, atMs, itemIndex, applied }: ItemChange, rewind: Rewind): void {
+  const { items } = state;
+  const run = ownRunOf(state, itemIndex);
   if (run !== undefined) {
     restartRun(state, atMs, run, rewind);
     applied.runs.push(run);
     return;
   }
 
-  timers.setReopenLedger(timerIndex, forget(state, atMs, timers.reopenLedgers.get(timerIndex), rewind));
-  if (rewind.mode === RestartMode.START_OVER) timers.reopenKeyRun.set(timerIndex, state.recordCount);
+  items.setReopenLedger(itemIndex, forget(state, atMs, items.reopenLedgers.get(itemIndex), rewind));
+  if (rewind.mode === RestartMode.START_OVER) items.reopenKeyRun.set(itemIndex, state.recordCount);
 }
 
 /** Ends the run's wait or backoff, and gives it a fresh set of attempts. */
 export function restartRun(state: State, atMs: number, run: Run, rewind: Rewind): void {
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   // The call is about to be forgotten, so nothing would ever cancel its children.
   endChildren(state, atMs, run);
 
@@ -148,42 +148,42 @@ export function restartRun(state: State, atMs: number, run: Run, rewind: Rewind)
   if (run.state === "retrying" && hasRun) run.retryAtMs = Math.max(1, Math.min(atMs, run.retryAtMs));
 }
 
-/** Once a recurring timer's job has progress, it keeps the payload that made it, whatever the timer's becomes. */
-export function keepTimerPayload(state: State, run: Run): void {
+/** Once a recurring timer's job has progress, it keeps the payload that made it, whatever the item's becomes. */
+export function keepItemPayload(state: State, run: Run): void {
   if (hasOldRule(state, "progressIsNotTiedToPayload")) return;
 
   keepLentPayload(state, run);
-  if (run.payload === null && !state.isJob(run.timerIndex)) copyTimerPayload(state, run);
+  if (run.payload === null && !state.isJob(run.itemIndex)) copyItemPayload(state, run);
 }
 
-/** Call as a job's timer starts to recur, before its payload is set. */
-export function keepJobPayload(state: State, timerIndex: number): void {
-  const run = ownRunOf(state, timerIndex);
+/** Call as a job's item starts to recur, before its payload is set. */
+export function keepJobPayload(state: State, itemIndex: number): void {
+  const run = ownRunOf(state, itemIndex);
   if (run === undefined || !hasProgress(progressOfRun(run))) return;
 
-  state.changes.touch(timerIndex, run);
-  copyTimerPayload(state, run);
+  state.changes.touch(itemIndex, run);
+  copyItemPayload(state, run);
 }
 
 /**
  * Call before a recurring timer's payload is set to `next`. A running attempt may yet make progress with the old one, so it
  * holds on to that until it ends.
  */
-export function lendTimerPayload(state: State, timerIndex: number, next: EncodedValue | null): void {
-  const { payloads, runningRuns } = state.timers;
-  if (runningRuns.get(timerIndex) === 0) return;
-  if (!payloads.hasLarge(timerIndex) && isEqualValue(payloads.get(timerIndex), next ?? undefined)) return;
+export function lendItemPayload(state: State, itemIndex: number, next: EncodedValue | null): void {
+  const { payloads, runningRuns } = state.items;
+  if (runningRuns.get(itemIndex) === 0) return;
+  if (!payloads.hasLarge(itemIndex) && isEqualValue(payloads.get(itemIndex), next ?? undefined)) return;
 
-  for (const run of state.runs.ofTimer(timerIndex)) {
+  for (const run of state.runs.ofItem(itemIndex)) {
     if (run.state !== "running" || run.payload !== null) continue;
 
-    state.changes.touch(timerIndex, run);
-    copyTimerPayload(state, run);
+    state.changes.touch(itemIndex, run);
+    copyItemPayload(state, run);
     state.runs.update(run, { metadata: { ...run.metadata, isPayloadOnLoan: true } });
   }
 }
 
-/** Lets a run keep what `lendTimerPayload` gave it. */
+/** Lets a run keep what `lendItemPayload` gave it. */
 export function keepLentPayload(state: State, run: Run): void {
   if (run.metadata?.isPayloadOnLoan === undefined) return;
 
@@ -191,7 +191,7 @@ export function keepLentPayload(state: State, run: Run): void {
   state.runs.update(run, { metadata });
 }
 
-function copyTimerPayload(state: State, run: Run): void {
-  const payload = new Uint8Array(state.timers.payloads.peek(run.timerIndex) ?? noPayload) as EncodedValue;
+function copyItemPayload(state: State, run: Run): void {
+  const payload = new Uint8Array(state.items.payloads.peek(run.itemIndex) ?? noPayload) as EncodedValue;
   state.runs.update(run, { payload });
 }

@@ -30,7 +30,7 @@ import type { EncodedValue } from "../../values/encoded-value.ts";
 import { type Accepted, type Rejection, rejected } from "../applied.ts";
 import { staleToken } from "../runs/end-attempt.ts";
 import { bytesToEnd } from "./apply-children.ts";
-import { keepTimerPayload } from "./apply-restart.ts";
+import { keepItemPayload } from "./apply-restart.ts";
 import { invalidLedger, keepIfReplaced } from "./apply-steps.ts";
 import { applyReport, traceLedger } from "./apply-trace.ts";
 import { endChildren } from "./end-children.ts";
@@ -51,7 +51,7 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
   const save = saveIn(state.format, copy);
   const numbered = sequence !== undefined && { lastSave: [token, sequence] as const };
   if (isOnlyReport(save)) {
-    state.changes.touch(run.timerIndex, run);
+    state.changes.touch(run.itemIndex, run);
     run.metadata = { ...run.metadata, ...numbered };
     applyReport(state, atMs, run, save.report);
     return { kind: "accepted" };
@@ -73,7 +73,7 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
     ...(resumedFrom !== undefined && { resumedFrom }),
   };
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   state.runs.update(run, { metadata });
   if (hasSteps(copy)) applyReport(state, atMs, run, save.report);
   if (isProgress) run.progressAtMs = atMs;
@@ -83,7 +83,7 @@ export function saveLedger(state: State, atMs: number, record: RunLedgerSaved): 
   if (isProgress && isBack) undoProgress(state, run, resumedFrom);
 
   keepIfReplaced(state, run);
-  keepTimerPayload(state, run);
+  keepItemPayload(state, run);
   return { kind: "accepted" };
 }
 
@@ -114,7 +114,7 @@ function endRound(state: State, atMs: number, run: Run, { cursor, entries, repor
   // It's a resend.
   if (roundOf(entries) <= roundOf(before)) return { kind: "accepted" };
 
-  state.changes.touch(run.timerIndex, run);
+  state.changes.touch(run.itemIndex, run);
   // After a deploy, the handler may never have come back to its call.
   endChildren(state, atMs, run);
   applyReport(state, atMs, run, report);
@@ -125,7 +125,7 @@ function endRound(state: State, atMs: number, run: Run, { cursor, entries, repor
   run.progressAtMs = atMs;
 
   keepIfReplaced(state, run);
-  keepTimerPayload(state, run);
+  keepItemPayload(state, run);
   return { kind: "accepted" };
 }
 

@@ -32,7 +32,7 @@ import { excusedCountsOf, hasStarted, type Run } from "../../model/runs/run.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
-import { type Rejection, rejected, type TimerChange, type TimerOutcome } from "../applied.ts";
+import { type ItemChange, type ItemOutcome, type Rejection, rejected } from "../applied.ts";
 
 /** Where a signal goes: to a run or, if the job has none yet, to the ledger that its run will take over. */
 export interface SignalTarget {
@@ -44,14 +44,14 @@ export interface SignalTarget {
  * Returns the target for a job's signal: its oldest run that will carry on, or else its pending one. A recurring timer's
  * job is named by `runId`. Returns undefined if nothing is left to receive it.
  */
-export function signalTargetOf(state: State, timerIndex: number, runId: number): SignalTarget | undefined {
-  const { runs, timers } = state;
-  const candidates = runs.ofTimer(timerIndex).filter(({ id }) => runId === 0 || id === runId);
+export function signalTargetOf(state: State, itemIndex: number, runId: number): SignalTarget | undefined {
+  const { runs, items } = state;
+  const candidates = runs.ofItem(itemIndex).filter(({ id }) => runId === 0 || id === runId);
   const run = candidates.find((each) => !isCancelled(state, each));
   if (run !== undefined) return { run, ledger: run.metadata?.ledger };
 
-  const isPending = runId === 0 && state.isJob(timerIndex) && timers.nextAtMs.get(timerIndex) !== 0;
-  return isPending ? { run: undefined, ledger: earlySignalsOf(state, timerIndex) } : undefined;
+  const isPending = runId === 0 && state.isJob(itemIndex) && items.nextAtMs.get(itemIndex) !== 0;
+  return isPending ? { run: undefined, ledger: earlySignalsOf(state, itemIndex) } : undefined;
 }
 
 /** Whether the run is snoozed until it gets this signal. */
@@ -86,27 +86,27 @@ export function checkSignal({ run, ledger }: SignalTarget, signal: LedgerEntry):
  */
 export function wouldRedirectSignals(
   state: State,
-  timerIndex: number,
+  itemIndex: number,
   request: TimerUpdated,
   canFollow: boolean,
 ): boolean {
-  const { timers, runs, dependencies } = state;
-  const run = runs.ofTimer(timerIndex).find(({ payload, cancellation }) => payload === null && !cancellation);
-  const ledger = timers.nextAtMs.get(timerIndex) === 0 ? run?.metadata?.ledger : earlySignalsOf(state, timerIndex);
-  if (!state.isJob(timerIndex) || !decodeLedger(ledger).entries.some(isSignal)) return false;
+  const { items, runs, dependencies } = state;
+  const run = runs.ofItem(itemIndex).find(({ payload, cancellation }) => payload === null && !cancellation);
+  const ledger = items.nextAtMs.get(itemIndex) === 0 ? run?.metadata?.ledger : earlySignalsOf(state, itemIndex);
+  if (!state.isJob(itemIndex) || !decodeLedger(ledger).entries.some(isSignal)) return false;
 
   // Once followed, a blocked run would no longer wait for its dependencies.
-  if (canFollow && run !== undefined && hasStarted(run)) return dependencies.isBlocked(timerIndex);
+  if (canFollow && run !== undefined && hasStarted(run)) return dependencies.isBlocked(itemIndex);
 
   // A large payload may be in a file that not every node can read, so it always counts as different.
   const payload = fieldsOf(request).payload ?? undefined;
-  return timers.payloads.hasLarge(timerIndex) || !isEqualValue(timers.payloads.get(timerIndex), payload);
+  return items.payloads.hasLarge(itemIndex) || !isEqualValue(items.payloads.get(itemIndex), payload);
 }
 
-export function applySignal(change: TimerChange, record: RecordOf<"TIMER_SIGNALED">): TimerOutcome | Rejection {
-  const { state, atMs, timerIndex, applied } = change;
+export function applySignal(change: ItemChange, record: RecordOf<"TIMER_SIGNALED">): ItemOutcome | Rejection {
+  const { state, atMs, itemIndex, applied } = change;
   const { run: runId, name, value } = fieldsOf(record);
-  const target = signalTargetOf(state, timerIndex, runId);
+  const target = signalTargetOf(state, itemIndex, runId);
   if (target === undefined) return rejected("KRON_TIMER_STATE", "it has finished or been cancelled");
 
   const { run, ledger } = target;
@@ -116,18 +116,18 @@ export function applySignal(change: TimerChange, record: RecordOf<"TIMER_SIGNALE
   if (rejection !== undefined) return rejection;
 
   if (run === undefined) {
-    state.timers.setReopenLedger(timerIndex, withEntries(ledger, [entry], atMs));
-    return { kind: "timer", timerIndex };
+    state.items.setReopenLedger(itemIndex, withEntries(ledger, [entry], atMs));
+    return { kind: "item", itemIndex };
   }
 
-  state.changes.touch(timerIndex, run);
+  state.changes.touch(itemIndex, run);
   state.runs.update(run, { metadata: { ...run.metadata, ledger: withEntries(ledger, [entry], atMs) } });
   keepIfReplaced(state, run);
   if (isWaitingForSignal(run, name) && run.retryAtMs > atMs) {
     run.retryAtMs = Math.max(1, atMs);
     applied.runs.push(run);
   }
-  return { kind: "timer", timerIndex };
+  return { kind: "item", itemIndex };
 }
 
 /** Call as a running attempt snoozes with a key. Returns false if the signal arrived, or the children finished, during that attempt. */
@@ -175,18 +175,18 @@ function endOf(ledger: EncodedValue | undefined, { kind, name }: WaitKey): reado
 }
 
 /** Returns the signals that a job without a run is keeping for its next one. */
-export function earlySignalsOf({ timers }: State, timerIndex: number): EncodedValue | undefined {
-  const ledger = timers.reopenLedgers.get(timerIndex);
+export function earlySignalsOf({ items }: State, itemIndex: number): EncodedValue | undefined {
+  const ledger = items.reopenLedgers.get(itemIndex);
   return hasSteps(ledger) ? ledger : undefined;
 }
 
 /** Gives a job's new run the signals that arrived before it existed. */
 export function takeEarlySignals(state: State, run: Run): void {
-  const { timers, runs } = state;
-  const ledger = earlySignalsOf(state, run.timerIndex);
+  const { items, runs } = state;
+  const ledger = earlySignalsOf(state, run.itemIndex);
   if (ledger === undefined) return;
 
-  timers.setReopenLedger(run.timerIndex, undefined);
+  items.setReopenLedger(run.itemIndex, undefined);
   runs.update(run, { metadata: { ...run.metadata, ledger } });
 }
 
@@ -200,8 +200,8 @@ export function isCancelled(state: State, run: Run): boolean {
   return run.cancellation !== undefined && !isOnlyReplaced(state, run);
 }
 
-function isOnlyReplaced(state: State, { cancellation, timerIndex }: Run): boolean {
-  return cancellation?.reason === "replaced" && !cancellation.abort && state.isJob(timerIndex);
+function isOnlyReplaced(state: State, { cancellation, itemIndex }: Run): boolean {
+  return cancellation?.reason === "replaced" && !cancellation.abort && state.isJob(itemIndex);
 }
 
 function withEntries(ledger: EncodedValue | undefined, entries: readonly LedgerEntry[], atMs: number): EncodedValue {

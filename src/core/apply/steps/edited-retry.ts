@@ -4,7 +4,7 @@ import { fieldsOf, Kind, type LogRecord, type RunReopened, type TimerUpdated } f
 import { decodeRestart } from "../../model/runs/restart.ts";
 import type { State } from "../../state/state.ts";
 import { type Rejection, rejected } from "../applied.ts";
-import { checkRetryCycle } from "../timers/apply-dependencies.ts";
+import { checkRetryCycle } from "../items/apply-dependencies.ts";
 import { isUnwantedChild, unwantedChild } from "./apply-children.ts";
 import { checkRestart } from "./apply-restart.ts";
 
@@ -24,8 +24,8 @@ export function checkEditedRetry(state: State, records: readonly LogRecord[]): R
   if (state.format < editedRetrySinceFormat || !isEditedRetry(records)) return undefined;
 
   const [edit, retry] = records;
-  const timerIndex = state.timers.resolve(fieldsOf(edit).timer);
-  if (timerIndex === undefined || !state.evictable.has(timerIndex)) return notFinished;
-  if (fieldsOf(retry).restart === undefined && isUnwantedChild(state, timerIndex)) return unwantedChild;
-  return checkRetryCycle(state, timerIndex) ?? checkRestart(state, timerIndex, decodeRestart(fieldsOf(edit).restart));
+  const itemIndex = state.items.resolve(fieldsOf(edit).timer);
+  if (itemIndex === undefined || !state.evictable.has(itemIndex)) return notFinished;
+  if (fieldsOf(retry).restart === undefined && isUnwantedChild(state, itemIndex)) return unwantedChild;
+  return checkRetryCycle(state, itemIndex) ?? checkRestart(state, itemIndex, decodeRestart(fieldsOf(edit).restart));
 }

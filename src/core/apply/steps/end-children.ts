@@ -38,11 +38,11 @@ export function endChildren(state: State, atMs: number, run: Run): void {
 
   const mode = run.cancellation?.abort ? CancelMode.ABORT : CancelMode.LET_FINISH;
   for (const [index, outcome] of outcomes.entries()) {
-    const timerIndex = isUnfinished(outcome) ? childIndexOf(state, prefix + index) : undefined;
-    if (timerIndex === undefined) continue;
+    const itemIndex = isUnfinished(outcome) ? childIndexOf(state, prefix + index) : undefined;
+    if (itemIndex === undefined) continue;
 
-    state.changes.touch(timerIndex);
-    state.timers.children.abandoned.set(timerIndex, mode);
+    state.changes.touch(itemIndex);
+    state.items.children.abandoned.set(itemIndex, mode);
   }
 }
 
@@ -53,15 +53,15 @@ export function endChildren(state: State, atMs: number, run: Run): void {
 export function abandonForgottenChildren(state: State, before: EncodedValue | undefined, after: EncodedValue): void {
   if (state.format < forgottenChildrenSinceFormat) return;
 
-  const { status, children } = state.timers;
+  const { status, children } = state.items;
   const kept = new Set(callsOf(after).map(({ prefix }) => prefix));
   for (const { prefix, outcomes } of callsOf(before).filter(({ prefix }) => !kept.has(prefix))) {
     for (const [index, outcome] of outcomes.entries()) {
-      const timerIndex = isCompleted(outcome) ? undefined : childIndexOf(state, prefix + index);
-      if (timerIndex === undefined || isFinishedStatus(status.get(timerIndex))) continue;
+      const itemIndex = isCompleted(outcome) ? undefined : childIndexOf(state, prefix + index);
+      if (itemIndex === undefined || isFinishedStatus(status.get(itemIndex))) continue;
 
-      state.changes.touch(timerIndex);
-      if (!children.abandoned.has(timerIndex)) children.abandoned.set(timerIndex, CancelMode.LET_FINISH);
+      state.changes.touch(itemIndex);
+      if (!children.abandoned.has(itemIndex)) children.abandoned.set(itemIndex, CancelMode.LET_FINISH);
     }
   }
 }
@@ -82,7 +82,7 @@ export function storeChildren(state: State, atMs: number, run: Run, name: string
 }
 
 /** Returns the index of a call's child, unless it's no longer in memory or another job has its ID. */
-export function childIndexOf({ timers }: State, id: string): number | undefined {
-  const timerIndex = timers.indexOf(id);
-  return timerIndex !== undefined && timers.children.has(timerIndex) ? timerIndex : undefined;
+export function childIndexOf({ items }: State, id: string): number | undefined {
+  const itemIndex = items.indexOf(id);
+  return itemIndex !== undefined && items.children.has(itemIndex) ? itemIndex : undefined;
 }

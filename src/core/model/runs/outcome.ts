@@ -34,7 +34,7 @@ export function outcomeOf(code: number): RunOutcome | undefined {
   return code === 0 ? undefined : runOutcomes[code - 1];
 }
 
-/** A timer's stored status. Whether it's orphaned, running, or retrying is derived rather than stored. */
+/** An item's stored status. Whether it's orphaned, running, or retrying is derived rather than stored. */
 export const Status = {
   ACTIVE: 1,
   PAUSED: 2,
@@ -47,13 +47,13 @@ export const Status = {
 } as const;
 
 /**
- * Whether a timer with this status has finished, and so won't run again unless it's triggered, retried, or rescheduled.
+ * Whether an item with this status has finished, and so won't run again unless it's triggered, retried, or rescheduled.
  */
 export function isFinishedStatus(status: number): boolean {
   return status >= Status.COMPLETED;
 }
 
-/** The user-facing states of a finished timer. */
+/** The user-facing states of a finished item. */
 export type FinishedState = "completed" | "dead" | "missed" | "dismissed" | "cancelled";
 
 /** Returns the user-facing name of a finished status. */

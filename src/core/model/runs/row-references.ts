@@ -10,7 +10,7 @@ import {
   dependentFields,
   encodeDependency,
   type StoredDependent,
-} from "../timers/dependent.ts";
+} from "../items/dependent.ts";
 import {
   type Children,
   childrenOf,
@@ -23,7 +23,7 @@ import {
 import { decodeLedger, encodeLedger } from "./ledger.ts";
 import type { StoredMetadata } from "./stored-metadata.ts";
 
-/** What can refer to a row: a run's metadata, a row's detail, or a timer's imported state. */
+/** What can refer to a row: a run's metadata, a row's detail, or an item's imported state. */
 export type RowReferrer = Pick<StoredMetadata, "ledger" | "dependencies" | "children">;
 
 export interface RowReference {

@@ -4,8 +4,8 @@ import { keyedHash } from "../../../primitives/hash.ts";
 import { formatInstant } from "../../time/instant.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import { scopedId, tenantOf } from "../ids.ts";
+import type { RetryPolicy } from "../items/retry.ts";
 import { type CancelReason, Kind, type LogRecord } from "../record.ts";
-import type { RetryPolicy } from "../timers/retry.ts";
 import type { Failures } from "./failures.ts";
 import type { RunOutcome } from "./outcome.ts";
 import type { AttemptLimits, RunMetadata } from "./run-details.ts";
@@ -34,9 +34,9 @@ export interface Run {
    * The sequence number of the record that created the run, so IDs are unique and increasing for the life of the log.
    */
   readonly id: number;
-  /** The timer's index and reference. */
-  readonly timerIndex: number;
-  readonly timer: number;
+  /** The item's index and reference. */
+  readonly itemIndex: number;
+  readonly item: number;
   /** Whether the run was triggered or reopened manually. False for a pending job, which a trigger only promotes. */
   readonly isManual: boolean;
   readonly scheduledAtMs: number;
@@ -44,7 +44,7 @@ export interface Run {
   readonly dueAtMs: number;
   readonly missedCount: number;
   /**
-   * The run's own payload, from a manual trigger or pinned when a newer run superseded it. Null means the timer's. See
+   * The run's own payload, from a manual trigger or pinned when a newer run superseded it. Null means the item's. See
    * `payloadOfRun`.
    */
   payload: EncodedValue | null;
@@ -105,7 +105,7 @@ export function isReopened({ isManual, metadata }: Run): boolean {
   return isManual && metadata?.keyRun !== undefined;
 }
 
-/** Returns the timeout and grace period that the running attempt started with, given its timer's current definition. */
+/** Returns the timeout and grace period that the running attempt started with, given its item's current definition. */
 export function limitsOf({ metadata }: Run, definition: AttemptLimits): AttemptLimits {
   return metadata?.limits ?? definition;
 }

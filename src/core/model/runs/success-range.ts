@@ -4,7 +4,7 @@ import type { Tenant } from "../ids.ts";
 export interface SuccessRange {
   readonly above: number;
   through: number;
-  /** Those of one-time timers. Unlike `owners`, it includes the notifications without a task, which lists leave out. */
+  /** Those of one-time items. Unlike `owners`, it includes the notifications without a task, which lists leave out. */
   oneTimeCount: number;
   /** The earliest finish of those that follow the scheduler's `history.age`. */
   oldestMs: number;

@@ -1,8 +1,8 @@
-/** Global and per-tenant pauses. They don't modify any timer, so individually paused timers stay paused afterward. */
+/** Global and per-tenant pauses. They don't modify any item, so individually paused items stay paused afterward. */
 
 import { decodeTenant, type Tenant } from "../../model/ids.ts";
 import { formatInstant } from "../../time/instant.ts";
-import type { TimerTable } from "../timers/timer-table.ts";
+import type { ItemTable } from "../items/item-table.ts";
 
 /** A period in which no attempts start. Times are in epoch milliseconds. */
 export interface Pause {
@@ -34,15 +34,15 @@ export class Pauses {
     return this.#byTenant.get(tenant);
   }
 
-  /** Returns the pause that applies to a tenant's timers. The global pause takes precedence. */
+  /** Returns the pause that applies to a tenant's items. The global pause takes precedence. */
   of(tenant: Tenant): Pause | undefined {
     return this.#byTenant.get(null) ?? this.#byTenant.get(tenant);
   }
 
-  /** Returns the pause that applies to a timer. */
-  ofTimer(timers: TimerTable, timerIndex: number): Pause | undefined {
+  /** Returns the pause that applies to an item. */
+  ofItem(items: ItemTable, itemIndex: number): Pause | undefined {
     // Fast path: this runs for every run, and usually nothing is paused.
-    return this.#byTenant.size === 0 ? undefined : this.of(timers.tenantOf(timerIndex));
+    return this.#byTenant.size === 0 ? undefined : this.of(items.tenantOf(itemIndex));
   }
 
   set(pause: Pause): void {

@@ -1,10 +1,10 @@
 /**
- * The task names that each tenant's timers and jobs use, for `TaskQuota`. It's derived from the timers, so snapshots and
+ * The task names that each tenant's timers and jobs use, for `TaskQuota`. It's derived from the items, so snapshots and
  * the digest leave it out.
  */
 
+import type { ItemDefinition } from "../../model/items/item-definition.ts";
 import { Status } from "../../model/runs/outcome.ts";
-import type { TimerDefinition } from "../../model/timers/timer-definition.ts";
 
 /** A tenant's use of one name. */
 interface Use {
@@ -13,30 +13,30 @@ interface Use {
   count: number;
 }
 
-/** Counts the timers that use each name. */
+/** Counts the items that use each name. */
 export class TenantTasks {
   readonly #byTenant = new Map<string, Map<string, Use>>();
-  /** Two for each timer index: its task, and its `onDead` task. */
+  /** Two for each item index: its task, and its `onDead` task. */
   readonly #uses: (Use | undefined)[] = [];
 
   namesOf(tenant: string): Iterable<string> {
     return this.#byTenant.get(tenant)?.keys() ?? [];
   }
 
-  /** Call after a timer has changed. A dead or missed job keeps its names, because it's still a health issue. */
-  recount(timerIndex: number, tenant: string, { target, onDead }: TimerDefinition, status: number): void {
+  /** Call after an item has changed. A dead or missed job keeps its names, because it's still a health issue. */
+  recount(itemIndex: number, tenant: string, { target, onDead }: ItemDefinition, status: number): void {
     if (status === Status.COMPLETED || status === Status.CANCELLED || status === Status.DISMISSED) {
-      this.delete(timerIndex);
+      this.delete(itemIndex);
       return;
     }
 
-    this.#hold(2 * timerIndex, tenant, target.kind === "task" ? target.task : undefined);
-    this.#hold(2 * timerIndex + 1, tenant, onDead);
+    this.#hold(2 * itemIndex, tenant, target.kind === "task" ? target.task : undefined);
+    this.#hold(2 * itemIndex + 1, tenant, onDead);
   }
 
-  delete(timerIndex: number): void {
-    this.#release(2 * timerIndex);
-    this.#release(2 * timerIndex + 1);
+  delete(itemIndex: number): void {
+    this.#release(2 * itemIndex);
+    this.#release(2 * itemIndex + 1);
   }
 
   #hold(at: number, tenant: string, name: string | undefined): void {

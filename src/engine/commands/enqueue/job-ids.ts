@@ -3,11 +3,11 @@
  * tombstone, which usually says enough. If it doesn't, the job has to be restored from the history first.
  */
 
-import { tombstoneOf } from "../../../core/apply/timers/apply-eviction.ts";
+import { tombstoneOf } from "../../../core/apply/items/apply-eviction.ts";
 import { tenantOf } from "../../../core/model/ids.ts";
+import type { ItemDefinition } from "../../../core/model/items/item-definition.ts";
 import { Status } from "../../../core/model/runs/outcome.ts";
-import type { TimerDefinition } from "../../../core/model/timers/timer-definition.ts";
-import type { Reservation } from "../../../core/state/timers/reservations.ts";
+import type { Reservation } from "../../../core/state/items/reservations.ts";
 import { taskHashOf } from "../../../primitives/hash.ts";
 import type { Engine } from "../../engine.ts";
 import {
@@ -43,7 +43,7 @@ export class JobIds {
 
   /** Whether a rejected job's ID is in use. A mere duplicate keeps it, and so is still ignored. */
   needsAlias(job: Registration): boolean {
-    const { timers, tombstones } = this.#engine.state;
+    const { items, tombstones } = this.#engine.state;
     if (this.#wouldChangeDeclaration(job)) return true;
 
     const isMerging = job.intent === "coalesce";
@@ -51,8 +51,8 @@ export class JobIds {
     if (owner !== undefined) return isMerging || checkIdConflict(owner, job, "enqueue") !== undefined;
 
     // A cancelled job's last attempt may still be running.
-    const timerIndex = timers.indexOf(job.id);
-    if (timerIndex !== undefined) return timers.liveRuns.get(timerIndex) > 0;
+    const itemIndex = items.indexOf(job.id);
+    if (itemIndex !== undefined) return items.liveRuns.get(itemIndex) > 0;
 
     const tombstone = tombstones.get(job.id) ?? this.#reservationOf(job);
     if (tombstone === undefined) return false;
@@ -67,21 +67,21 @@ export class JobIds {
   /** Restores the evicted jobs that these requests need. */
   restore(jobs: readonly Registration[]): Promise<unknown> {
     const ids = new Set(jobs.map(({ id }) => id));
-    return this.#engine.finishedTimers.withPinned(ids, () => Promise.all(jobs.map((job) => this.#restoreJob(job))));
+    return this.#engine.finishedItems.withPinned(ids, () => Promise.all(jobs.map((job) => this.#restoreJob(job))));
   }
 
   /** Returns the definition that a job has to agree with to use its ID, or undefined if any task may. */
-  #ownerOf(job: Registration): TimerDefinition | undefined {
+  #ownerOf(job: Registration): ItemDefinition | undefined {
     const { state, mergesInFlight } = this.#engine;
     const merging = mergesInFlight.settingsOf(job.id);
     if (merging !== undefined) return merging.definition;
 
-    const timerIndex = state.timers.indexOf(job.id);
-    if (timerIndex === undefined) return undefined;
+    const itemIndex = state.items.indexOf(job.id);
+    if (itemIndex === undefined) return undefined;
 
-    const definition = state.definitionOf(timerIndex);
-    const isReusable = state.isIdFree(timerIndex) || isRerun(job, state.timers.status.get(timerIndex));
-    return isReusable && !state.isDeclaredJob(timerIndex) && !isOffLimits(definition, job) ? undefined : definition;
+    const definition = state.definitionOf(itemIndex);
+    const isReusable = state.isIdFree(itemIndex) || isRerun(job, state.items.status.get(itemIndex));
+    return isReusable && !state.isDeclaredJob(itemIndex) && !isOffLimits(definition, job) ? undefined : definition;
   }
 
   /** Whether a task's handle would merge into a declared timer, or take its ID while it's cancelled or removed. */
@@ -90,11 +90,11 @@ export class JobIds {
     return job.intent === "coalesce" || this.#definitionOf(job.id) === undefined;
   }
 
-  /** Returns the definition of the timer with this ID, or undefined if the ID is free. */
-  #definitionOf(id: string): TimerDefinition | undefined {
+  /** Returns the definition of the item with this ID, or undefined if the ID is free. */
+  #definitionOf(id: string): ItemDefinition | undefined {
     const { state } = this.#engine;
-    const timerIndex = state.timers.indexOf(id);
-    return timerIndex === undefined || state.isIdFree(timerIndex) ? undefined : state.definitionOf(timerIndex);
+    const itemIndex = state.items.indexOf(id);
+    return itemIndex === undefined || state.isIdFree(itemIndex) ? undefined : state.definitionOf(itemIndex);
   }
 
   /**
@@ -102,10 +102,10 @@ export class JobIds {
    * task.
    */
   #hasTombstone(job: Registration): boolean {
-    const { tombstones, timers } = this.#engine.state;
+    const { tombstones, items } = this.#engine.state;
     const evicted = this.#replacingExpired.has(job) ? undefined : tombstones.get(job.id);
     const tombstone = evicted ?? this.#reservationOf(job);
-    if (tombstone === undefined || timers.indexOf(job.id) !== undefined) return false;
+    if (tombstone === undefined || items.indexOf(job.id) !== undefined) return false;
 
     const takenError = checkTombstoneConflict(tombstone, job);
     if (takenError !== undefined) throw takenError;
@@ -113,24 +113,24 @@ export class JobIds {
   }
 
   #reservationOf(job: Registration): Reservation | undefined {
-    const { finishedTimers, taskDefaults, clock, state } = this.#engine;
+    const { finishedItems, taskDefaults, clock, state } = this.#engine;
     if (state.tombstones.reservationCounts.total === 0 && !this.#replacingExpired.has(job)) return undefined;
 
     const ageMsOf = (): number | undefined => taskDefaults.fill(job, tenantOf(job.id)).definition.history?.ageMs;
-    return finishedTimers.pruned.reservationOf(job.id, ageMsOf, clock.nowMs());
+    return finishedItems.pruned.reservationOf(job.id, ageMsOf, clock.nowMs());
   }
 
   async #restoreJob(job: Registration): Promise<void> {
-    const { finishedTimers, clockMonitor } = this.#engine;
+    const { finishedItems, clockMonitor } = this.#engine;
     const need = this.#restoreNeedOf(job);
     if (need === undefined) return;
 
     this.#restoreTried.add(job);
-    if (need === "if-rejected") return finishedTimers.restoreIfRejected(job.id);
+    if (need === "if-rejected") return finishedItems.restoreIfRejected(job.id);
 
     // Until the log has a clock step, the job's history may look expired.
     await clockMonitor.shiftProvisional();
-    const isRestored = await finishedTimers.restore(job.id);
+    const isRestored = await finishedItems.restore(job.id);
     if (isRestored === false && this.#canExpireEarly(job)) this.#replacingExpired.add(job);
   }
 
@@ -140,12 +140,12 @@ export class JobIds {
    * looks like any dead job's.
    */
   #restoreNeedOf(job: Registration): "always" | "if-rejected" | undefined {
-    const { state, finishedTimers } = this.#engine;
-    const timerIndex = state.timers.indexOf(job.id);
+    const { state, finishedItems } = this.#engine;
+    const itemIndex = state.items.indexOf(job.id);
     // An eviction that's in flight will commit before this job's record does.
-    if (timerIndex !== undefined && !finishedTimers.isEvicting(timerIndex)) return undefined;
+    if (itemIndex !== undefined && !finishedItems.isEvicting(itemIndex)) return undefined;
 
-    const previous = timerIndex === undefined ? state.tombstones.get(job.id) : tombstoneOf(state, timerIndex);
+    const previous = itemIndex === undefined ? state.tombstones.get(job.id) : tombstoneOf(state, itemIndex);
     if (previous === undefined || this.#restoreTried.has(job)) return undefined;
 
     const { status } = previous;
@@ -163,7 +163,7 @@ export class JobIds {
 
   /** Such a job's tombstone can outlive it by weeks, so only the history knows whether the ID is still taken. */
   #canExpireEarly(job: Registration): boolean {
-    const { taskDefaults, finishedTimers } = this.#engine;
-    return finishedTimers.earlyExpiryAgeMsOf(taskDefaults.fill(job, tenantOf(job.id)).definition) !== undefined;
+    const { taskDefaults, finishedItems } = this.#engine;
+    return finishedItems.earlyExpiryAgeMsOf(taskDefaults.fill(job, tenantOf(job.id)).definition) !== undefined;
   }
 }
