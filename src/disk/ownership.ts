@@ -73,7 +73,8 @@ export function restrictAccess(directory: string, names: readonly string[]): voi
 
 /**
  * Whether the file system containing `directory` supports owners and modes. NTFS, exFAT, and some container mounts
- * don't. Also returns true if the directory isn't writable.
+ * don't. Also returns true if the directory isn't writable. To find out, it creates an empty file and deletes it, even for
+ * a command that only reads.
  */
 export function supportsModes(directory: string): boolean {
   const path = join(directory, `${probeName}-${process.pid}`);

@@ -7,5 +7,8 @@ interface CurrentAttempt {
   readonly isMiddleware: boolean;
 }
 
-/** The attempt that started the current async context, if any. There's one storage, because each slows every promise. */
+/**
+ * The attempt that started the current async context, if any, so that `finished()` knows whose slot to give back. There's
+ * one storage, because before Node.js 24, each slows every promise in the process.
+ */
 export const currentAttempt = new AsyncLocalStorage<CurrentAttempt>();

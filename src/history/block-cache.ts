@@ -1,6 +1,8 @@
 /**
  * Serves reads of single rows. Each needs a whole block, and `Promise.all` asks for thousands at once, usually of jobs
  * that finished together. So loads take turns, and the latest blocks stay decoded for the reads behind them.
+ *
+ * Searches bypass it, so they can't evict those blocks.
  */
 
 import { BurstLimiter } from "../system/time-slice.ts";

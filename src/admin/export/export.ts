@@ -1,6 +1,8 @@
 /**
  * Writes an export: a header, the settings, the items, the history, and a closing line. It has the state as the next
  * start would find it, and `Omissions` accounts for everything else. See docs/reference/file-formats.md.
+ *
+ * `test/admin/exported-state.test.ts` fails if a part of the state is neither exported nor listed as left out.
  */
 
 import type { QueryContext } from "../../api/shared/query-context.ts";

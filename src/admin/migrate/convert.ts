@@ -1,6 +1,8 @@
 /**
  * Converts an old snapshot and its history to a backup in format 3, which every kind of storage can be restored from. It
  * replays nothing, so it needs none of the rules that `apply` had then.
+ *
+ * The backup is restored beside the original, checked, and swapped in.
  */
 
 import { isOneTimeSchedule } from "../../core/model/items/definition.ts";

@@ -3,6 +3,8 @@
  * handler's input type, and the OpenAPI entry.
  *
  * They follow JSON Schema 2020-12, as OpenAPI 3.1 does. A builder may only use keywords that `findViolation` knows.
+ *
+ * TypeBox won't do, because its types aren't `readonly`, and don't allow `undefined` for optional properties.
  */
 
 export type JsonSchema = Readonly<Record<string, unknown>>;

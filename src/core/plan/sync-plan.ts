@@ -3,6 +3,8 @@
  *
  * A timer is only pruned if this config declared it earlier (it has a mark) and it hasn't changed since (its
  * fingerprint matches the mark).
+ *
+ * Every view redacts secrets, so `kron sync` can't compare them against a running Kron. `schedule()` does that instead.
  */
 
 import { isPlainObject } from "../../primitives/guards.ts";

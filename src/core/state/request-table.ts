@@ -1,6 +1,8 @@
 /**
  * Deduplicates workers' claims and reports, whose responses depend on which leases are still valid. Only recent requests
  * are retained.
+ *
+ * They don't use client sessions, where a busy worker would push callers' own request IDs out within seconds.
  */
 
 import { ChurnMap } from "../../primitives/churn-map.ts";

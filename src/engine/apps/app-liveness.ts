@@ -4,6 +4,8 @@
  * shorten the wait, by saying that the process is gone.
  *
  * Leases are counted in once-a-second checks, so time that the engine spends suspended or blocked doesn't count.
+ *
+ * Idle apps are only pinged when someone asks about them, including a health check, so an idle machine stays asleep.
  */
 
 import { appLeaseMs } from "../../core/state/worker-table.ts";

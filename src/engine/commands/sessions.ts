@@ -11,6 +11,8 @@
  *
  * A call that ends without having recorded a response, such as a no-op, gets an entry for that before it's answered. A
  * deposed leader can't commit one, so it never answers from its stale state.
+ *
+ * A directory's first lock holder never resends, so its calls skip all of this.
  */
 
 import type { Tenant } from "../../core/model/ids.ts";

@@ -1,6 +1,10 @@
 /**
  * Values that only the database has. Those that are asked for together arrive in one statement, and the most recently
  * used stay in memory. Nothing is written to disk.
+ *
+ * Starts, replays, expiries, bulk changes, and checkpoints each say what they'll need. Any other read blocks for a
+ * round trip, so a missing hint is slow rather than wrong, and only `test/postgres/payload-traffic.integration.test.ts`
+ * notices.
  */
 
 import { maxScans } from "../../core/state/items/large-payloads.ts";
