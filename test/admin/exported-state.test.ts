@@ -22,7 +22,7 @@ function assertAccountedFor(table: object, { exported, leftOut }: Parts): void {
 
 test("the state", () => {
   assertAccountedFor(state, {
-    exported: `definitions timers runs dependencies pauses queues tokens retention syncMarks evictable tombstones
+    exported: `definitions items runs dependencies pauses queues tokens retention syncMarks evictable tombstones
       tenantTasks recordCount historyCount`,
     leftOut: {
       "It isn't replicated": "limits payloadFiles changes historySink successCounts isLeftOver",
@@ -36,7 +36,7 @@ test("the state", () => {
   });
 });
 
-test("the timers", () => {
+test("the items", () => {
   const columns = exportedColumnsOf(state.items).map(([name]) => name);
   assertAccountedFor(state.items, {
     exported: `${columns.join(" ")} definition revision status anchorMs nextAtMs liveRuns runningRuns waitingRuns

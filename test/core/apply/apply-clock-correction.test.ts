@@ -15,7 +15,7 @@ test("a clock correction moves the due time back and records which occurrences r
   lab.atMs = 20_000;
   lab.rejected([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 5_001_000, 5_000_000], "KRON_CONFLICT");
   lab.rejected([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 0, 0], "KRON_CONFLICT");
-  assert.is(lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 21_000, 5_000_000]).kind, "timer");
+  assert.is(lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 21_000, 5_000_000]).kind, "item");
   const { items } = lab.state;
   assert.equal([lab.nextAtMs("a"), items.lastScheduledAtMs.get(itemIndex)], [21_000, 20_000]);
   assert.equal([items.lastDueAtMs.get(itemIndex), items.busyUntilMs.get(itemIndex)], [20_000, 20_000]);

@@ -39,7 +39,7 @@ function importItem(lab: StateLab, id: string, state: Partial<ImportedState>, de
     [Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, dueMs, null],
     stateRecord(previousItem, state),
   );
-  assert.equal(outcomes[1]?.kind, "timer");
+  assert.equal(outcomes[1]?.kind, "item");
   return lab.state.items.indexOf(id) as number;
 }
 
@@ -184,7 +184,7 @@ test("a timer's pauses are the exported ones, and not the import's own", () => {
     stateRecord(previousItem, { pauses }),
   );
 
-  assert.equal(outcomes.at(-1)?.kind, "timer");
+  assert.equal(outcomes.at(-1)?.kind, "item");
   assert.deepEqual(pauseHistoryOf(lab.state.items, lab.itemIndex("a")), pauses);
   assert.equal(findInvalidState({ numbers: {}, pauses }), undefined);
   assert.equal(findInvalidState({ numbers: {}, pauses: [{ action: "napped", atMs: 5 }] }), "pauses");

@@ -69,8 +69,8 @@ test("rejects a schedule change or cancellation until the due occurrence has an 
     "the due time is unchanged",
   );
   lab.do([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "updated"]);
-  assert.is(lab.do(updateRecord(timer, every2s, 13_000)).kind, "timer");
-  assert.is(lab.do([Kind.TIMER_CANCELLED, timer]).kind, "timer");
+  assert.is(lab.do(updateRecord(timer, every2s, 13_000)).kind, "item");
+  assert.is(lab.do([Kind.TIMER_CANCELLED, timer]).kind, "item");
 });
 
 test("TIMER_CREATED is rejected for an existing ID unless that timer is cancelled", () => {
@@ -432,7 +432,7 @@ test("a task timer can't become a command while a run has a payload", () => {
   lab.rejected(update, "KRON_CONFLICT");
 
   lab.succeed(lab.run([Kind.RUN_CLAIMED, run.id, 1, 0]));
-  assert.is(lab.do(update).kind, "timer");
+  assert.is(lab.do(update).kind, "item");
 });
 
 test("a whole batch is rejected if it merges with a job that has since been removed", () => {

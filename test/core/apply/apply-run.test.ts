@@ -15,7 +15,7 @@ const test = suite("applying run records");
 const fixedDelay = definitionOf({ overlap: "delay" });
 
 function update(lab: StateLab, timer: number, definition: ItemDefinition, nextAtMs = -1): void {
-  assert.is(lab.do([Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 0, nextAtMs, null]).kind, "timer");
+  assert.is(lab.do([Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 0, nextAtMs, null]).kind, "item");
 }
 
 test("RUN_DUE creates a running or waiting run and advances the timer", () => {

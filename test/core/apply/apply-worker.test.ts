@@ -244,7 +244,7 @@ test("a duplicate request is rejected with its original result and changes nothi
   assert.ok(rejection?.kind === "rejected");
   // One run ID and token pair, even though two records referred to that run.
   assert.equal(rejection.originalRuns, [4, 5]);
-  assert.is(after?.kind, "timer");
+  assert.is(after?.kind, "item");
   assert.is(lab.state.runs.size, 1);
 });
 

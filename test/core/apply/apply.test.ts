@@ -23,7 +23,7 @@ test("counts entries and records, including rejected ones, and reports which tim
   );
   assert.equal(
     applied.outcomes.map((outcome) => outcome.kind),
-    ["timer", "rejected", "run", "accepted"],
+    ["item", "rejected", "run", "accepted"],
   );
   assert.equal(applied.itemIndexes, [0, 0]);
   assert.is(applied.runs[0]?.id, 3);

@@ -75,7 +75,7 @@ test("detects counters that are invalid or don't match the runs", () => {
 
 test("detects runs with an invalid ID, timer, or fencing token", () => {
   assertDetects(/run 99 is stored under another ID/, ({ running }) => overwrite(running, { id: 99 }));
-  assertDetects(/has no timer/, ({ running }) => overwrite(running, { timer: 2 ** 24 * 7 }));
+  assertDetects(/has no timer/, ({ running }) => overwrite(running, { item: 2 ** 24 * 7 }));
   assertDetects(/has no timer/, ({ running, lab }) => overwrite(running, { itemIndex: lab.itemIndex("done") }));
   assertDetects(/wasn't created by any record/, ({ running }) => overwrite(running, { id: 1_000 }));
   assertDetects(/wasn't created by any record/, ({ running }) => overwrite(running, { id: 0 }));
