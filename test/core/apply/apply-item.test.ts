@@ -65,7 +65,7 @@ test("rejects a schedule change or cancellation until the due occurrence has an 
   lab.rejected([Kind.TIMER_CANCELLED, timer], "KRON_CONFLICT");
   assert.is(
     lab.do(updateRecord(timer, definitionOf({ retry: noRetry }), -1)).kind,
-    "timer",
+    "item",
     "the due time is unchanged",
   );
   lab.do([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "updated"]);
@@ -328,9 +328,9 @@ test("previousItem refers to the previous record's timer, unless that record was
   const pause: LogRecord = [Kind.TIMER_PAUSED, previousItem];
   const kinds = (...records: LogRecord[]) => lab.entry(...records).outcomes.map(({ kind }) => kind);
   assert.equal(kinds(createRecord("a", onceOf(), 1_000), createRecord("b", onceOf(), 1_000), pause), [
-    "timer",
-    "timer",
-    "timer",
+    "item",
+    "item",
+    "item",
   ]);
   assert.equal(kinds(pause, createRecord("a", onceOf(), 1_000), pause), ["rejected", "rejected", "rejected"]);
   assert.equal([lab.status("a"), lab.status("b")], [Status.ACTIVE, Status.PAUSED]);

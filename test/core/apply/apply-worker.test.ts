@@ -233,7 +233,7 @@ test("a duplicate request is rejected with its original result and changes nothi
   );
   assert.equal(
     claimed.outcomes.map(({ kind }) => kind),
-    ["accepted", "run", "run", "timer"],
+    ["accepted", "run", "run", "item"],
   );
   const again = lab.entry(
     [Kind.REQUEST_RECORDED, "r", 1],
@@ -290,7 +290,7 @@ test("apply() reports each record to its observer in order, including request ma
   apply(state, state.appliedIndex + 1, state.appliedTerm, entry, ([kind], outcome) => {
     observed.push(`${kind} ${outcome.kind} ${state.items.status.get(lab.itemIndex("a"))}`);
   });
-  assert.equal(observed, ["50 accepted 1", "12 timer 2", "12 rejected 2"]);
+  assert.equal(observed, ["50 accepted 1", "12 item 2", "12 rejected 2"]);
 });
 
 test.run();

@@ -92,7 +92,7 @@ const aheadMergeMs = 3_600_000;
 
 export type TimerRecord = Exclude<RecordsOf<"TIMER_">, TimerRemoved> | RunMissed | RunSkippedOverlap;
 
-/** Applies one item record. A rejected record leaves the state unchanged. */
+/** Applies a record about one item. A rejected record leaves the state unchanged. */
 export function applyItem(state: State, atMs: number, record: TimerRecord, applied: Applied): ItemOutcome | Rejection {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record, applied);
   if (record[0] === Kind.TIMER_BLOCKED) return applyBlock(state, atMs, record, applied);

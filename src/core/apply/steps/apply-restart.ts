@@ -148,7 +148,7 @@ export function restartRun(state: State, atMs: number, run: Run, rewind: Rewind)
   if (run.state === "retrying" && hasRun) run.retryAtMs = Math.max(1, Math.min(atMs, run.retryAtMs));
 }
 
-/** Once a recurring timer's job has progress, it keeps the payload that made it, whatever the item's becomes. */
+/** Once a recurring timer's job has progress, it keeps the payload that made it, even if the timer's payload changes. */
 export function keepItemPayload(state: State, run: Run): void {
   if (hasOldRule(state, "progressIsNotTiedToPayload")) return;
 
@@ -156,7 +156,7 @@ export function keepItemPayload(state: State, run: Run): void {
   if (run.payload === null && !state.isJob(run.itemIndex)) copyItemPayload(state, run);
 }
 
-/** Call as a job's item starts to recur, before its payload is set. */
+/** Call as a job becomes a recurring timer, before its payload is set. */
 export function keepJobPayload(state: State, itemIndex: number): void {
   const run = ownRunOf(state, itemIndex);
   if (run === undefined || !hasProgress(progressOfRun(run))) return;

@@ -66,7 +66,7 @@ export function isZoned(schedule: ScheduleSpec): schedule is ZonedSpec {
   return schedule.kind === "cron" || schedule.kind === "calendar";
 }
 
-/** What to do when an occurrence comes due while the item's previous run is still unfinished. */
+/** What to do when an occurrence comes due while the timer's previous run is still unfinished. */
 export type OverlapPolicy = "delay" | "skip" | "allow" | "queue" | "replace";
 
 /** What to do with occurrences that passed while nothing could run them. */
