@@ -1,7 +1,7 @@
 /**
  * A small state that has seen some use, as each format's release writes it: jobs in every state, some in the middle of
- * their steps, along with timers, limits, and pauses. It only uses what format 3's release could do, apart from steps
- * and a timer in the outbox.
+ * their steps, along with timers, limits, and pauses. It only uses what format 3's release could do, apart from what the
+ * `firstFormatWith…` constants guard.
  *
  * There are two generations with the same contents. The first is in a snapshot, and the second only in the log. Nothing
  * in them is due for decades, so they read the same whenever they're opened.
@@ -18,6 +18,8 @@ import type { Kron, KronOptions, RunContext } from "../../src/index.ts";
 export const usedStatesPath = repositoryPath("test/golden/used");
 const firstFormatWithTimerRows = 4;
 const firstFormatWithSteps = 6;
+/** It also has holds, traces, and paused tasks. */
+const firstFormatWithRounds = 8;
 
 export const usedOptions = { logger: false, history: { age: "36500d" }, segmentSize: "64KiB" } as const;
 
@@ -131,9 +133,23 @@ export function defineUsedTasks(kron: Kron, { format, isOld, effects }: Handlers
   });
   kron.task("pager", async (context) => {
     const opened = isLenient ? await noted(context, "open") : era;
-    await context.saveCursor({ page: 1 });
+    if (format < firstFormatWithRounds) await context.saveCursor({ page: 1 });
+    else if (context.cursor === undefined) {
+      await noted(context, "first-page");
+      return context.nextRound({ page: 1 });
+    }
     await context.sleep("rest", "30000d");
     return [opened, context.cursor];
+  });
+  if (format < firstFormatWithRounds) return;
+
+  for (const generation of generations) kron.task(`${generation}:digest`, { queue: "mail" }, ({ payload }) => payload);
+  kron.task("amended", async (context) => {
+    // Stands for a deploy that adds a step to the job's past, and which the later handler takes back.
+    if (isOld && keysOf(effects, context.jobId, "charge").length > 0) await noted(context, "audit");
+    const charged = await noted(context, "charge");
+    await context.sleep("settle", 1);
+    return [charged, await noted(context, "pay")];
   });
 }
 
@@ -143,6 +159,7 @@ export async function writeUsedState(kron: Kron, format: number, effects: readon
     await writeTimersAndLimits(kron, generation);
     await writeJobs(kron, generation);
     if (format >= firstFormatWithSteps) await writeSteps(kron, generation, effects);
+    if (format >= firstFormatWithRounds) await writeHoldAndTaskPause(kron, generation);
     if (generation === "snapshot") await kron.checkpoint();
   }
 }
@@ -213,9 +230,20 @@ async function writeSteps(kron: Kron, generation: string, effects: readonly Effe
   await until(() => keysOf(effects, id("uploading"), "send").length > 0, "the last step starts");
 }
 
-/** The jobs that were running when the release was killed, and so resume by themselves. */
+async function writeHoldAndTaskPause(kron: Kron, generation: string): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+
+  await kron.enqueue("amended", null, { id: id("amended") });
+  await until(async () => (await kron.jobs.get(id("amended")))?.hold !== undefined, "the job is held");
+
+  await kron.queue("mail").pause({ task: id("digest"), reason: "Bad template" });
+  await kron.enqueue(id("digest"), 10, { id: id("digest") });
+}
+
+/** The jobs that were running or held when the release was killed, and so resume by themselves. */
 export function interruptedJobsOf(format: number): string[] {
   const names = format >= firstFormatWithSteps ? ["running", "uploading"] : ["running"];
+  if (format >= firstFormatWithRounds) names.push("amended");
   return generations.flatMap((generation) => names.map((name) => `${generation}:${name}`));
 }
 
@@ -246,6 +274,12 @@ export async function viewUsedState(kron: Kron, format: number): Promise<Shown["
       const job = await kron.jobs.get(id);
       view[`job ${id}`] = job ?? null;
       if (job !== undefined) view[`history ${id}`] = await jobHistory(id);
+    }
+    for (const name of format >= firstFormatWithRounds ? jobsWithSteps : []) {
+      const id = `${generation}:${name}`;
+      const { steps = [], totalMs, ...rest } = (await kron.jobs.steps(id)) ?? {};
+      // An open wait keeps getting longer.
+      view[`steps ${id}`] = { ...rest, steps: steps.map(({ durationMs, ...step }) => step) };
     }
     for (const id of [`${generation}:cron`, `${generation}:every`]) {
       view[`timer ${id}`] = await kron.timers.get(id);
@@ -282,6 +316,12 @@ export async function finishUsedState(kron: Kron, format: number, { before, effe
       turnKeys.map((key) => key.split(":").at(-1)),
       suffixes,
     );
+    if (format < firstFormatWithRounds) continue;
+
+    assert.match((await kron.jobs.get(id("digest")))?.delayedBy ?? "", /Bad template/);
+    await kron.queue("mail").resume({ task: id("digest") });
+    await assertResults(kron, generation, { amended: ["old", "new"], digest: 10 });
+    assert.deepEqual(keysOf(effects, id("pager"), "first-page"), [], "a finished round");
   }
 }
 
