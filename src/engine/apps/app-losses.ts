@@ -60,11 +60,13 @@ export class AppLosses {
   /** Call before an app's attempts are revoked. A producer, such as a script, may exit whenever it likes. */
   onGone(app: App): void {
     const { logWriter, clock, isStopping } = this.#deps;
-    const process = logWriter.state.workers.withId(app.id)?.process;
+    const { process, registeredAtMs = 0 } = logWriter.state.workers.withId(app.id) ?? {};
     const hasStopped = app.hasLeft || (app.hasDrained && app.runCount === 0);
     if (!app.isWorker || hasStopped || process === undefined) return;
 
-    const missing = { id: app.id, process, sinceMs: clock.nowMs() - app.unresponsiveMs };
+    // `unresponsiveMs` is rough. A loss from before the app's own start would look as if that start had replaced it.
+    const sinceMs = Math.max(clock.nowMs() - app.unresponsiveMs, registeredAtMs + 1);
+    const missing = { id: app.id, process, sinceMs };
     if (app.runCount > 0 || app.unresponsiveMs > 0) this.#record(missing);
     // All that we know of an idle app is that its connection has closed.
     else if (!isStopping()) this.#await(missing);
