@@ -64,7 +64,8 @@ export function Icon({ name }: { readonly name: IconName }): VNode {
 
 /** Returns the CSS class for an icon's color. */
 export function iconTone(name: IconName): string {
-  return icons[name][0];
+  const [tone] = icons[name];
+  return tone;
 }
 
 /** A queue's or task's name. A long one wraps at its separators, since truncated names tend to look alike. */

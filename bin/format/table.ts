@@ -176,8 +176,9 @@ interface MeasuredCell {
 }
 
 function measureCell(cell: Cell = ""): MeasuredCell {
-  const text = printable(typeof cell === "string" ? cell : cell[0]);
-  return { text, tone: typeof cell === "string" ? "plain" : cell[1], width: displayWidth(text) };
+  const [raw, tone] = typeof cell === "string" ? ([cell, "plain"] as const) : cell;
+  const text = printable(raw);
+  return { text, tone, width: displayWidth(text) };
 }
 
 function plain(_tone: Tone, text: string): string {

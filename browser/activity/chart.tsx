@@ -21,10 +21,10 @@ import type { TimeFormatter } from "../text.ts";
 import { describeEvent } from "./event-text.ts";
 import { countsOf, formatRate, roundUpScale, stepPaths } from "./shapes.ts";
 
-const rangeLabels: Readonly<Record<ActivityRange, readonly [choice: string, period: string]>> = {
-  "1h": ["1 hour", "the last hour"],
-  "24h": ["24 hours", "the last 24 hours"],
-  "7d": ["7 days", "the last 7 days"],
+const rangeLabels: Readonly<Record<ActivityRange, { readonly choice: string; readonly period: string }>> = {
+  "1h": { choice: "1 hour", period: "the last hour" },
+  "24h": { choice: "24 hours", period: "the last 24 hours" },
+  "7d": { choice: "7 days", period: "the last 7 days" },
 };
 
 /** Below this width, each lane's stats go above it instead of beside it. */
@@ -56,7 +56,7 @@ export function ActivityChart({ queue }: { readonly queue?: string | undefined }
     range,
   }));
   const [element, width] = useWidth();
-  const choices = ranges.map((name) => [name, rangeLabels[name][0]] as const);
+  const choices = ranges.map((name) => [name, rangeLabels[name].choice] as const);
   const hasFailed = live.error?.key === key && live.key !== key;
 
   return (
@@ -150,7 +150,7 @@ function Lanes({
   const shownBuckets = activeIndex === undefined ? known : [buckets[activeIndex] ?? []].flat();
   const total = (name: keyof ActivityBucket): number => shownBuckets.reduce((sum, bucket) => sum + bucket[name], 0);
   const activeStartMs = activeIndex === undefined ? undefined : fromMs + activeIndex * stepMs;
-  const wholePeriod = isComplete ? `in ${rangeLabels[activity.range][1]}` : "counted so far";
+  const wholePeriod = isComplete ? `in ${rangeLabels[activity.range].period}` : "counted so far";
   const period = activeStartMs === undefined ? wholePeriod : formatBucket(activeStartMs, stepMs, times);
 
   const describeTotal = (name: keyof ActivityBucket): string =>

@@ -23,8 +23,8 @@ export function RelatedEvents({ details }: { readonly details: RunExplanation })
             <Icon name={icon} />
             <span class="rest">{text}</span>
             {link && (
-              <a class="link nowrap" href={link[1]}>
-                {link[0]}
+              <a class="link nowrap" href={link.url}>
+                {link.name}
               </a>
             )}
           </li>
@@ -37,7 +37,7 @@ export function RelatedEvents({ details }: { readonly details: RunExplanation })
 interface RelatedEvent {
   readonly icon: IconName;
   readonly text: string | undefined;
-  readonly link?: readonly [name: string, url: string];
+  readonly link?: { readonly name: string; readonly url: string };
 }
 
 function findRelatedEvents(
@@ -52,7 +52,7 @@ function findRelatedEvents(
     });
 
   if (group !== undefined) {
-    const link = [`View all ${formatCount(group.count)}`, groupHref(group)] as const;
+    const link = { name: `View all ${formatCount(group.count)}`, url: groupHref(group) };
     const current = group.timerGroups.find(({ kind, id }) => kind === timerGroup.kind && id === timerGroup.id);
     const between = ({ firstAtMs, last }: (typeof group.timerGroups)[number]): string =>
       times.when(firstAtMs) === times.when(last.atMs)
@@ -89,7 +89,7 @@ function findRelatedEvents(
     all.push({
       icon: "succeeded",
       text: `The previous ${runs} succeeded`,
-      link: ["History", timerHref(timerId)],
+      link: { name: "History", url: timerHref(timerId) },
     });
   }
 
@@ -99,7 +99,7 @@ function findRelatedEvents(
     all.push({
       icon: label,
       text: `The timer's latest job ${verb} ${times.at(latest.finishedAtMs)}`,
-      link: ["View job", jobHref(latest.jobId)],
+      link: { name: "View job", url: jobHref(latest.jobId) },
     });
   }
 

@@ -135,24 +135,24 @@ function Timers({
   );
 }
 
-const stateIcons: Partial<Record<TableTimer["state"], readonly [IconName, string]>> = {
-  running: ["running", "running"],
-  retrying: ["waiting", "retrying"],
-  waiting: ["waiting", "waiting"],
-  orphaned: ["waiting", "waiting for a process"],
-  paused: ["paused", "paused"],
-  completed: ["passed", "ended"],
-  missed: ["missed", "ended"],
-  cancelled: ["cancelled", "cancelled"],
+const stateIcons: Partial<Record<TableTimer["state"], { readonly icon: IconName; readonly label: string }>> = {
+  running: { icon: "running", label: "running" },
+  retrying: { icon: "waiting", label: "retrying" },
+  waiting: { icon: "waiting", label: "waiting" },
+  orphaned: { icon: "waiting", label: "waiting for a process" },
+  paused: { icon: "paused", label: "paused" },
+  completed: { icon: "passed", label: "ended" },
+  missed: { icon: "missed", label: "ended" },
+  cancelled: { icon: "cancelled", label: "cancelled" },
 };
 
 function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
   const { schedule, isDead, lastRuns, lastFinishedAtMs, typicalMs } = timer;
   const { times } = usePageState();
-  const [icon, state] =
+  const { icon, label: state } =
     isDead && timer.state !== "running"
-      ? (["failed", "dead"] as const)
-      : (stateIcons[timer.state] ?? (["none", ""] as const));
+      ? ({ icon: "failed", label: "dead" } as const)
+      : (stateIcons[timer.state] ?? ({ icon: "none", label: "" } as const));
   const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
 
   return (
@@ -172,7 +172,7 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       </td>
       <NextCells
         atMs={nextAtMsOf(timer)}
-        fallback={timer.state === "dead" ? "never" : (stateIcons[timer.state]?.[1] ?? "")}
+        fallback={timer.state === "dead" ? "never" : (stateIcons[timer.state]?.label ?? "")}
       />
       <td class="wide soft truncate">
         {lastFinishedAtMs !== undefined && <Time atMs={lastFinishedAtMs}>{times.brief(lastFinishedAtMs)}</Time>}

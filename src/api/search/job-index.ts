@@ -190,7 +190,7 @@ export class JobIndex {
       if (isPastEnd(first)) return;
       if (opened.has(zone)) continue;
 
-      const end: Position = [first[0], first[1], first[2], first[3] - sign];
+      const end: Position = { ...first, itemIndex: first.itemIndex - sign };
       if (opened.size > 0 && !isFinishedState(range.state) && !isBehind(end) && page.shouldEndAt?.(end)) return;
       opened.add(zone);
       if (!this.#mayHaveTags(zone, selection)) {
@@ -284,7 +284,7 @@ export class JobIndex {
 
     const next = passed.pop()?.first;
     if (next === undefined) return undefined;
-    const after: Position = [next[0], next[1], next[2], next[3] - 1];
+    const after: Position = { ...next, itemIndex: next.itemIndex - 1 };
     const otherCount = others.filter((position) => comparePositions(position, after) <= 0).length;
     return { count: passed.reduce((sum, bounds) => sum + countOf(bounds, after), otherCount), after };
   }
@@ -446,7 +446,7 @@ export class JobIndex {
       if (states.length > 1) return mixedPosition(this.#rankOf(itemIndex), itemIndex);
 
       const priority = state === "waiting" ? priorityOf(itemIndex) : 0;
-      return [priority, this.#placeMsOf(itemIndex), this.#rankOf(itemIndex), itemIndex];
+      return { tier: priority, placeMs: this.#placeMsOf(itemIndex), rank: this.#rankOf(itemIndex), itemIndex };
     };
   }
 }

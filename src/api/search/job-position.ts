@@ -5,8 +5,16 @@ import { currentRunOf, type ItemStatus, isFinishedState } from "../../core/views
 import type { Engine } from "../../engine/engine.ts";
 import type { LiveTimerJob } from "../shared/timer-jobs.ts";
 
-/** A job's place in its list. Lower sorts first. */
-export type Position = readonly [first: number, second: number, rank: number, itemIndex: number];
+/** A job's place in its list. The fields are compared in this order, and lower sorts first. */
+export interface Position {
+  /** A waiting job's priority, or a finished one's last row, negated. */
+  readonly tier: number;
+  /** See `placeMsOf`. */
+  readonly placeMs: number;
+  /** See `rankOf`. */
+  readonly rank: number;
+  readonly itemIndex: number;
+}
 
 /** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
 export function positionOf(
@@ -18,7 +26,7 @@ export function positionOf(
   if (isFinishedState(state)) return finishedPosition(engineState.items.lastRow.get(itemIndex));
   const rank = rankOf(engineState, itemIndex, timerJob);
   const priority = state === "waiting" ? scheduler.router.priorityOf(itemIndex) : 0;
-  return [priority, placeMsOf(engineState, itemIndex, { state, atMs }, timerJob), rank, itemIndex];
+  return { tier: priority, placeMs: placeMsOf(engineState, itemIndex, { state, atMs }, timerJob), rank, itemIndex };
 }
 
 /** Returns the time that an unfinished job is sorted by. A reopened run gets its original place in line. */
@@ -37,7 +45,7 @@ export function placeMsOf(
 
 /** Returns an unfinished job's position in a list of several states, which it keeps for as long as it's unfinished. */
 export function mixedPosition(rank: number, itemIndex: number): Position {
-  return [Number.MIN_SAFE_INTEGER, 0, -rank, itemIndex];
+  return { tier: Number.MIN_SAFE_INTEGER, placeMs: 0, rank: -rank, itemIndex };
 }
 
 /** Returns the number of the record that requested a job. An occurrence that hasn't started has none yet. */
@@ -49,10 +57,10 @@ export function rankOf({ items }: State, itemIndex: number, timerJob: LiveTimerJ
  * Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted.
  */
 export function finishedPosition(seq: number): Position {
-  return [-seq, 0, 0, 0];
+  return { tier: -seq, placeMs: 0, rank: 0, itemIndex: 0 };
 }
 
 /** Orders positions, as for `Array.sort`. */
 export function comparePositions(a: Position, b: Position): number {
-  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3];
+  return a.tier - b.tier || a.placeMs - b.placeMs || a.rank - b.rank || a.itemIndex - b.itemIndex;
 }

@@ -142,8 +142,8 @@ export class Zone {
     if (isFinishedState(state)) return between(finishedPosition(maxRank), finishedPosition(minRank));
     if (isMixed) return between(mixedPosition(maxRank, this.from), mixedPosition(minRank, to));
     return between(
-      [range.minPriority, range.minPlaceMs, minRank, this.from],
-      [range.maxPriority, range.maxPlaceMs, maxRank, to],
+      { tier: range.minPriority, placeMs: range.minPlaceMs, rank: minRank, itemIndex: this.from },
+      { tier: range.maxPriority, placeMs: range.maxPlaceMs, rank: maxRank, itemIndex: to },
     );
   }
 

@@ -149,7 +149,11 @@ export async function search(
 /**
  * The sort key for unfinished work: creation time, item index, and run ID (0 for a scheduled occurrence or a job).
  */
-type Position = readonly [atMs: number, itemIndex: number, run: number];
+interface Position {
+  readonly atMs: number;
+  readonly itemIndex: number;
+  readonly run: number;
+}
 
 /** The unfinished work that a page covers: what's after `after`, through `end`. */
 interface PositionRange {
@@ -186,18 +190,18 @@ async function findPageEnd(
 }
 
 function itemPositionOf({ items }: State, itemIndex: number): Position {
-  return [items.createdAtMs.get(itemIndex), itemIndex, 0];
+  return { atMs: items.createdAtMs.get(itemIndex), itemIndex, run: 0 };
 }
 
-function cursorAfter(position: Position): string {
-  return `w${position.join("_")}`;
+function cursorAfter({ atMs, itemIndex, run }: Position): string {
+  return `w${atMs}_${itemIndex}_${run}`;
 }
 
 function parseCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
   if (cursor === undefined) return {};
   if (/^f\d{1,15}$/.test(cursor)) return { below: Number(cursor.slice(1)) };
   const [, atMs, itemIndex, run] = /^w(\d{1,16})_(\d{1,8})_(\d{1,16})$/.exec(cursor) ?? [];
-  if (run !== undefined) return { after: [Number(atMs), Number(itemIndex), Number(run)] };
+  if (run !== undefined) return { after: { atMs: Number(atMs), itemIndex: Number(itemIndex), run: Number(run) } };
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
@@ -427,7 +431,9 @@ class UnfinishedSearch {
         run.cancellation === undefined &&
         run.payload === null &&
         isOneShot(state.definitionOf(itemIndex)));
-    const position: Position = usesItemPosition ? itemPositionOf(state, itemIndex) : [run.dueAtMs, itemIndex, run.id];
+    const position: Position = usesItemPosition
+      ? itemPositionOf(state, itemIndex)
+      : { atMs: run.dueAtMs, itemIndex, run: run.id };
     const { after, end } = this.#range;
     if (after !== undefined && compare(position, after) <= 0) return;
     if (compare(position, this.matches.cutoff?.position ?? end ?? position) > 0) return;
@@ -512,7 +518,7 @@ class UnfinishedSearch {
 
 /** Sorts newest first. */
 function compare(a: Position, b: Position): number {
-  return b[0] - a[0] || b[1] - a[1] || b[2] - a[2];
+  return b.atMs - a.atMs || b.itemIndex - a.itemIndex || b.run - a.run;
 }
 
 function finishedItem(row: FinishedRun): SearchItem {

@@ -96,20 +96,20 @@ function sanitizeLine(line: string): string {
 }
 
 /** Headline endings for a single timer, for several jobs of one task, and for a mixed list. */
-const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: string, many: string]>> = {
-  critical: ["", "", "critical issues"],
-  warning: ["", "", "warnings"],
-  dead: ["has failed", "have failed", "runs have failed"],
-  missed: ["did not run", "did not run", "runs were missed"],
-  late: ["is late", "are late", "runs are late"],
-  slow: [
-    "is taking much longer than usual",
-    "are taking much longer than usual",
-    "runs are taking much longer than usual",
-  ],
-  "node-lost": ["is unreachable", "", "cluster nodes are unreachable"],
-  "quorum-lost": ["has no quorum, so it's running no jobs", "", ""],
-  recovered: ["has recovered", "have recovered", "problems have cleared"],
+const headlines: Readonly<Record<NotifyEvent, Readonly<Record<"single" | "jobs" | "many", string>>>> = {
+  critical: { single: "", jobs: "", many: "critical issues" },
+  warning: { single: "", jobs: "", many: "warnings" },
+  dead: { single: "has failed", jobs: "have failed", many: "runs have failed" },
+  missed: { single: "did not run", jobs: "did not run", many: "runs were missed" },
+  late: { single: "is late", jobs: "are late", many: "runs are late" },
+  slow: {
+    single: "is taking much longer than usual",
+    jobs: "are taking much longer than usual",
+    many: "runs are taking much longer than usual",
+  },
+  "node-lost": { single: "is unreachable", jobs: "", many: "cluster nodes are unreachable" },
+  "quorum-lost": { single: "has no quorum, so it's running no jobs", jobs: "", many: "" },
+  recovered: { single: "has recovered", jobs: "have recovered", many: "problems have cleared" },
 };
 
 const maxErrorChars = 500;
@@ -141,7 +141,7 @@ function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string[] 
 
 /** The headline names the timer or task, because a phone may show nothing else. */
 function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer, zoneOf: ZoneOf): string[] {
-  const [single, jobs] = headlines[event];
+  const { single, jobs } = headlines[event];
   const detail = detailOf(event, timer, zoneOf);
   if (timer.issue !== undefined) return [issueLine(event, timer.issue), timer.issue.nextStep ?? [], detail].flat();
   if (count === 1) return [`${labelOf(event, timer)} ${single}`, detail];
@@ -151,7 +151,7 @@ function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer, zo
 
 function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[], zoneOf: ZoneOf): string[] {
   const isNodeRecovery = event === "recovered" && timers.every(({ isNode }) => isNode);
-  const many = isNodeRecovery ? "cluster nodes have recovered" : headlines[event][2];
+  const many = isNodeRecovery ? "cluster nodes have recovered" : headlines[event].many;
   const lineOf = (timer: NotifiedTimer): string => {
     if (timer.issue !== undefined) return issueLine(event, timer.issue);
 

@@ -11,7 +11,7 @@ import { createInterface } from "node:readline";
 import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
 import { createPositionCounter, type EventPosition, isAfter } from "../../contract/events/event-position.ts";
 import type { EventType } from "../../contract/events/event-types.ts";
-import type { LogRecord } from "../../core/model/record.ts";
+import { type LogRecord, timestampOf } from "../../core/model/record.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
 import { storedIdOf, typeOfEvent } from "../../engine/events/event-hub.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
@@ -100,7 +100,8 @@ export async function replayEvents<ReadResult extends ClosableResult>(
     return (state, entry, applied) => {
       index = state.appliedIndex;
       firstIndex ??= index;
-      if (index >= after.index && index <= untilIndex && entry[0] >= sinceMs) emitEntry(sink, state, entry, applied);
+      if (index >= after.index && index <= untilIndex && timestampOf(entry) >= sinceMs)
+        emitEntry(sink, state, entry, applied);
     };
   };
 

@@ -107,7 +107,7 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
 function viewTabs(model: Model, columns: number): Row {
   const current = currentTab(model);
   const tabs = visibleTabs(model).map(
-    ([view, title], at): TabLabel => ({
+    ({ view, title }, at): TabLabel => ({
       text: `${at + 1} ${title}`,
       tone: "dim",
       isActive: view === current,

@@ -335,12 +335,12 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
       title: time.toUpperCase(),
       align: "right",
       minWidth: 6,
-      value: (job) => [describeJobRow(job, times)[1], "plain"],
+      value: (job) => [describeJobRow(job, times).time, "plain"],
     },
     {
       title: detail.toUpperCase(),
       shrinksTo: Math.max(18, Math.floor(columns / 4)),
-      value: (job) => [describeJobRow(job, times)[0], isFailing ? toneOf(state) : "dim"],
+      value: (job) => [describeJobRow(job, times).detail, isFailing ? toneOf(state) : "dim"],
     },
     {
       title: "PAYLOAD",

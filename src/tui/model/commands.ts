@@ -199,7 +199,7 @@ function editText(text: string, key: string): string {
 
 function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
   const tab = /^[1-8]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
-  if (tab !== undefined) return withoutEffects(openTab(model, tab[0]));
+  if (tab !== undefined) return withoutEffects(openTab(model, tab.view));
 
   switch (key) {
     case "q":

@@ -295,19 +295,22 @@ export type ResponseEvent = {
   [Name in QueryName]: { readonly kind: Name; readonly query: Query<Name>; readonly response: QueryResult<Name> };
 }[QueryName];
 
-type Tab = readonly [view: TabName, title: string];
+interface Tab {
+  readonly view: TabName;
+  readonly title: string;
+}
 
 /** A tab that the web dashboard also has gets the same name and number. */
 const baseTabs: readonly Tab[] = [
-  ["overview", "Overview"],
-  ["queues", "Queues"],
-  ["jobs", "Jobs"],
-  ["timers", "Timers"],
-  ["timeline", "Timeline"],
-  ["events", "Events"],
-  ["processes", "Processes"],
+  { view: "overview", title: "Overview" },
+  { view: "queues", title: "Queues" },
+  { view: "jobs", title: "Jobs" },
+  { view: "timers", title: "Timers" },
+  { view: "timeline", title: "Timeline" },
+  { view: "events", title: "Events" },
+  { view: "processes", title: "Processes" },
 ];
-const clusterTabs: readonly Tab[] = [...baseTabs, ["cluster", "Cluster"]];
+const clusterTabs: readonly Tab[] = [...baseTabs, { view: "cluster", title: "Cluster" }];
 
 /** Returns the tab to highlight. */
 export function currentTab({ view, queue }: Model): TabName {
@@ -343,9 +346,9 @@ export function tabAfter(model: Model, by: number): TabName {
   const tabs = visibleTabs(model);
   const at = Math.max(
     0,
-    tabs.findIndex(([name]) => name === current),
+    tabs.findIndex(({ view }) => view === current),
   );
-  return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
+  return tabs[(at + by + tabs.length) % tabs.length]?.view ?? "overview";
 }
 
 /**

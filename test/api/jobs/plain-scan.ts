@@ -39,7 +39,7 @@ export async function scanEveryJob({ engine, history }: QueryContext): Promise<P
     const jobState = row.isOneShot ? isLast && stateOfTombstone(tombstone) : jobOfRow(state, row)?.state;
     if (!jobState || (row.task === undefined && row.definition?.notification !== undefined)) continue;
 
-    const position: Position = [-row.seq, 0, 0, 0];
+    const position: Position = { tier: -row.seq, placeMs: 0, rank: 0, itemIndex: 0 };
     jobs.push({
       ...splitScopedId(jobIdOfRow(row)),
       ...{ task: row.task, group: row.group, tags: row.tags, state: jobState, isRecurring: !row.isOneShot },
@@ -61,7 +61,9 @@ export async function scanEveryJob({ engine, history }: QueryContext): Promise<P
       error: timerJob ? timerJob.run?.failures?.latest().error : lastErrorOf(state, itemIndex),
       payload: items.payload(itemIndex),
       position,
-      mixedPosition: isFinishedState(status.state) ? position : [Number.MIN_SAFE_INTEGER, 0, -rank, itemIndex],
+      mixedPosition: isFinishedState(status.state)
+        ? position
+        : { tier: Number.MIN_SAFE_INTEGER, placeMs: 0, rank: -rank, itemIndex },
     });
   };
   for (let itemIndex = 0; itemIndex < items.indexCount; itemIndex++) {

@@ -73,7 +73,7 @@ test("lists, explanations, and confirmations name a wait, until its signal arriv
   const details = await call("job.explain", { id });
   const { rows } = await call("job.table", { state: "scheduled" });
   match(explainJob(details, times), new RegExp(`approval.*${times.nowMs + hourMs}`));
-  match(rows.map((row) => describeJobRow(row, times)).join(), "approval");
+  match(rows.map((row) => describeJobRow(row, times).detail).join(), "approval");
   for (const jobs of [id, 2])
     for (const named of [rows, []]) match(confirmJobAction("runNow", "scheduled", jobs, named).description, "time out");
 

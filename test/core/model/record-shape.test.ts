@@ -126,7 +126,7 @@ test("has a schema for every record kind, and accepts valid records", () => {
 test("rejects a record with too few or too many fields", () => {
   for (const record of validRecords) {
     const fields = recordFields(record[0] as number) ?? [];
-    const requiredCount = fields.filter(([, , isOptional]) => isOptional !== true).length;
+    const requiredCount = fields.filter(({ isOptional }) => !isOptional).length;
     assertRejects(
       [5, [...record, ...new Array<number>(fields.length + 2 - record.length).fill(1)]],
       /with \d+ fields/,
@@ -241,7 +241,7 @@ test("docs/internals/journal-format.md lists every record kind and its fields", 
   const page = readFileSync("docs/internals/journal-format.md", "utf8").replaceAll(/ \([^)\n]*\)/g, "");
   const fieldsOf = (kind: number): string | undefined =>
     recordFields(kind)
-      ?.map(([name, , isOptional]) => `${name}${isOptional ? "?" : ""}`)
+      ?.map(({ name, isOptional }) => `${name}${isOptional ? "?" : ""}`)
       .join(", ");
   for (const [name, kind] of Object.entries(Kind)) {
     const row = new RegExp(`^\\| +${kind} \\| \`${name}\` +\\|(.*)\\|$`, "m").exec(page)?.[1]?.trim();
