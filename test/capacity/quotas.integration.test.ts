@@ -20,6 +20,9 @@ const test = suite("quotas", timeLimitMs + 30_000);
 
 /** These rows count what the engine or a server holds, whoever runs the handlers, so they're tested beside that code. */
 const testedElsewhere: Readonly<Record<string, string>> = {
+  "Results that `keepStepResults` keeps": "handler/steps/record",
+  "Older rounds in `jobs.steps`": "handler/steps/rounds",
+  "Manual retries in `jobs.steps`": "handler/steps/record",
   "Waiting jobs": "capacity/small-heap.integration",
   "A tenant's pairs of task and queue": "engine/commands/task-quota",
   "Open health issues": "engine/commands/task-quota",

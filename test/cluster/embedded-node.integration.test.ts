@@ -150,7 +150,8 @@ test("any node shows the attached apps and a command's output, whichever node ra
   const client = await IpcClient.connect(directories[other], { clock: systemClock() });
   const explanation = await (client as RuntimeClient).call("run.explain", { id: "echo" }).finally(() => client.close());
   assert.deepEqual(explanation.output, ["soil is dry"]);
-  const apps = async () => (await run(other, "status")).match(/^app /gm)?.length;
+  // The leader's own app shares its row.
+  const apps = async () => (await run(other, "status")).match(/^(runtime|app) /gm)?.length;
   await until(async () => (await apps()) === 3, "kron status lists every app");
 });
 

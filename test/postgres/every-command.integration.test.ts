@@ -80,7 +80,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["timer cancel probe"],
   ["timer remove probe"],
   ["enqueue water --id fern"],
-  ...["list", "status fern", "history fern", "logs fern", "update fern --priority 1", "signal fern rain"].map(
+  ...["list", "count", "status fern", "history fern", "logs fern", "update fern --priority 1", "signal fern rain"].map(
     (line) => [`job ${line}`] as const,
   ),
   ["job retry --task water", OK, UNREACHABLE],

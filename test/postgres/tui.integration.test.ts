@@ -53,7 +53,9 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await terminal.shows(/running 2/);
   terminal.press("Right", "Right");
   await terminal.shows(/acme.job[\s\S]*globex.job|globex.job[\s\S]*acme.job/);
-  terminal.press("End", "x", "y");
+  terminal.press("End", "x");
+  await terminal.shows(/Cancel \w+.job\?/);
+  terminal.press("y");
   await until(
     async () => (await activeJobs(acme)).length + (await activeJobs(globex)).length === 1,
     "one run is cancelled",

@@ -209,6 +209,16 @@ test("retries and restarts keep what came before them, once", async () => {
   ]);
 });
 
+test("only the latest 20 manual retries are shown", async () => {
+  await using job = await start(({ step }) => step("a", () => Promise.reject(new NonRetriableError("No"))));
+  await job.runDue();
+  for (let count = 0; count < 25; count++) {
+    await job.kron.jobs.retry("job");
+    await job.runDue();
+  }
+  deepEqual(await summarize(job.kron), ["step a failed x21"], "along with the try that the oldest one repeated");
+});
+
 test("tries before and after a restart stay apart", async () => {
   await using job = await start(({ step }) => step("a", () => Promise.reject(new NonRetriableError("No"))));
   await job.runDue();
