@@ -26,7 +26,7 @@ test("keeps the steps and waits of format 1's jobs", async () => {
 test("imports format 1's timers and queues, and runs its jobs", async () => {
   const dataDir = freshDirectory();
   const summary = JSON.parse(await runCli("import", `${source}/export.jsonl`, "--json", "--data-dir", dataDir));
-  assert.deepEqual([summary.created, summary.finishedItems, summary.historyLines], [6, 7, 9]);
+  assert.deepEqual([summary.created, summary.finishedTimers, summary.historyLines], [6, 7, 9]);
 
   await using kron = new Kron({ ...frozenOptions, dataDir });
   const mail = kron.queue("mail", { concurrency: 4 });
