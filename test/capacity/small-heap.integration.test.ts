@@ -25,7 +25,8 @@ test("a health scan doesn't hold a copy of every definition", async () => {
   taskDefaults.set("remind", { retry: { maxAttempts: 4 } });
 
   const jobCount = 8_000;
-  const jobs = Array.from({ length: jobCount }, (_, n) => ({ task: "remind", after: "1d", expireAfter: 60_000 + n }));
+  // They have to be due, or the scan doesn't read their options.
+  const jobs = Array.from({ length: jobCount }, (_, n) => ({ task: "remind", expireAfter: 3_600_000 + n }));
   while (jobs.length > 0) await service.call("job.enqueue", { jobs: jobs.splice(0, 1_000) });
 
   // By the halfway point, every cache is full.
