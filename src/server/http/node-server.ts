@@ -45,7 +45,7 @@ export function createHttpServer(handle: Handle, credentials: Credentials | unde
   server.on("clientError", (error: ParseError, socket) => {
     const repaired = credentials === undefined ? repairUrl(error, socket) : undefined;
     if (repaired === undefined) rejectMalformed(error, socket);
-    else server.emit("connection", repaired);
+    else if (repaired !== "incomplete") server.emit("connection", repaired);
   });
   return server;
 }
