@@ -131,7 +131,11 @@ test("gives back the jobs that were claimed ahead", async () => {
 
 test.slow("the CLI pauses and resumes it, also while Kron is stopped", async () => {
   const flags = ["media", "--task", "transcode", "--data-dir", freshDirectory()];
-  await (await createApp(flags.at(-1)).deploy()).kron.shutdown();
+  const { clock, deploy } = createApp(flags.at(-1));
+  const { kron } = await deploy();
+  // `start()` doesn't wait for the queues to be logged.
+  await clock.advance("1s");
+  await kron.shutdown();
 
   const pause = await kronAsync(["queue", "pause", ...flags, "--reason", "bad codec"]);
   is(pause.stdout, 'task "transcode" in queue "media" is paused until resumed: bad codec\n', pause.stderr);
