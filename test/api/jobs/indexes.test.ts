@@ -360,10 +360,12 @@ test("they agree as timers' occurrences come due behind their waiting runs", asy
 });
 
 test.slow("they agree through a long sequence that prunes the history", async () => {
-  const results: boolean[] = [];
-  for (let round = 0; round < Number(process.env.KRON_ROUNDS ?? 1); round++)
-    results.push(await runSequence(seedFromEnvironment() + 100 * round, 60));
-  assert.ok(results.includes(true));
+  const roundCount = Number(process.env.KRON_ROUNDS ?? 1);
+  let hasPruned = false;
+  // Some seeds write too little history, so those get more rounds.
+  for (let round = 0; round < roundCount || (!hasPruned && round < 4); round++)
+    if (await runSequence(seedFromEnvironment() + 100 * round, 60)) hasPruned = true;
+  assert.ok(hasPruned);
 });
 
 test.slow("they agree on a backlog that fills several levels of zones", async () => {
