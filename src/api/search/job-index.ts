@@ -32,6 +32,7 @@ import { getOrCreate } from "../../primitives/maps.ts";
 import type { Steps } from "../../system/time-slice.ts";
 import { comparePositions, finishedPosition, mixedPosition, type Position, placeMsOf } from "./job-position.ts";
 import { type Bounds, type JobRange, Zone, zoneSize } from "./job-zone.ts";
+import { type Skipped, type SortedJobs, skipJobs } from "./skip-jobs.ts";
 import { type CreateLeaf, descend, walkInOrder, ZoneTree } from "./zone-tree.ts";
 
 /** What counts are kept by, besides the state. */
@@ -115,6 +116,10 @@ export class JobIndex {
   readonly #ownersByKey = new Map<string, Owner>();
   readonly #freeNumbers: number[] = [];
   readonly #zones: ZoneTree;
+  /** The jobs of the ranges that an offset has ended in, by their distance from the start of the zone, in list order. */
+  readonly #orders = new WeakMap<JobRange, Uint16Array>();
+  /** The same, for lists of several states. */
+  readonly #mixedOrders = new WeakMap<JobRange, Uint16Array>();
   /** What the zones' priorities came from. */
   #priorities: { readonly defaults: Engine["taskDefaults"]; readonly changeCount: number } | undefined;
 
@@ -241,52 +246,40 @@ export class JobIndex {
     return [...this.#rootAt(engine, engine.clock.nowMs()).unindexed];
   }
 
-  /**
-   * Skips up to `offset` unfinished jobs at the front of a list that isn't reversed, a zone at a time. `others` are the
-   * positions of its unindexed jobs. Returns how many it skipped, and the cursor for the rest.
-   */
-  skip(
-    engine: Engine,
-    selection: JobSelection,
-    offset: number,
-    others: readonly Position[],
-  ): { readonly count: number; readonly after: Position } | undefined {
+  /** See `skipJobs`. `others` are the positions of the list's unfinished jobs that aren't indexed. */
+  skip(engine: Engine, selection: JobSelection, offset: number, others: readonly Position[]): Skipped | undefined {
     const order = { states: selection.states, isReversed: false };
     const root = this.#rootAt(engine, engine.clock.nowMs());
     const sieve = this.#sieveOf(selection, selection.states);
     const positionOf = this.#createPositions(engine, order);
+    const priorityOf = createPriorities(engine);
 
-    const countOf = ({ zone, range, last }: Bounds, after?: Position): number => {
-      const isWhole = after === undefined || comparePositions(last, after) <= 0;
-      if (isWhole && (range.ownerBits & sieve.otherBits) === 0) return range.count;
-
-      let count = 0;
+    const isWhole = ({ range }: Bounds): boolean => (range.ownerBits & sieve.otherBits) === 0;
+    const jobsOf = ({ zone, range }: Bounds): number[] => {
+      const code = stateCodes[range.state];
+      const hasSeveral = zone.ranges.some((other) => other !== range && other.state === range.state);
+      const itemIndexes: number[] = [];
       for (let itemIndex = zone.from; itemIndex < zone.to; itemIndex++) {
-        if (this.#stateCodes.get(itemIndex) !== stateCodes[range.state] || !sieve.has(itemIndex)) continue;
-        if (
-          range.state === "waiting" &&
-          zone.rangeOf("waiting", engine.scheduler.router.priorityOf(itemIndex)) !== range
-        )
-          continue;
-        if (isWhole || comparePositions(positionOf(itemIndex), after) <= 0) count += 1;
+        if (this.#stateCodes.get(itemIndex) !== code || !sieve.has(itemIndex)) continue;
+        if (!hasSeveral || zone.rangeOf(range.state, priorityOf(itemIndex)) === range) itemIndexes.push(itemIndex);
       }
-      return count;
+      return itemIndexes;
     };
 
-    // Whatever comes before a range's first position is in an earlier range.
-    const passed: Bounds[] = [];
-    let atMost = others.length;
-    for (const bounds of walkInOrder(root, (zone) => selectBounds(zone, sieve, order), false)) {
-      if (atMost > offset || isFinishedState(bounds.range.state) || passed.length === maxSkippedRanges) break;
-      passed.push(bounds);
-      atMost += countOf(bounds);
-    }
+    const known = order.states.length > 1 ? this.#mixedOrders : this.#orders;
+    const sort = (bounds: Bounds): SortedJobs => {
+      const { zone, range } = bounds;
+      const createOrder = (): Uint16Array => {
+        const positions = jobsOf(bounds).map(positionOf).sort(comparePositions);
+        return new Uint16Array(positions.map(({ itemIndex }) => itemIndex - zone.from));
+      };
+      const steps = isWhole(bounds) ? getOrCreate(known, range, createOrder) : createOrder();
+      return { length: steps.length, positionAt: (index) => positionOf(zone.from + (steps[index] as number)) };
+    };
 
-    const next = passed.pop()?.first;
-    if (next === undefined) return undefined;
-    const after: Position = { ...next, itemIndex: next.itemIndex - 1 };
-    const otherCount = others.filter((position) => comparePositions(position, after) <= 0).length;
-    return { count: passed.reduce((sum, bounds) => sum + countOf(bounds, after), otherCount), after };
+    const select = (zone: Zone): Bounds[] => selectBounds(zone, sieve, order);
+    const countOf = (bounds: Bounds): number => (isWhole(bounds) ? bounds.range.count : jobsOf(bounds).length);
+    return skipJobs({ root, others, select, countOf, sort }, offset);
   }
 
   #delete(itemIndex: number): void {
@@ -450,9 +443,6 @@ export class JobIndex {
     };
   }
 }
-
-/** Skipping is synchronous, and may have to read each range's columns. */
-const maxSkippedRanges = 2_048;
 
 function selectBounds(zone: Zone, sieve: Sieve, { states, isReversed }: ListOrder): Bounds[] {
   return zone.ranges.filter(sieve.wants).map((range) => zone.boundsOf(range, states.length > 1, isReversed));

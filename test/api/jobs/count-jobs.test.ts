@@ -118,6 +118,40 @@ test("a page or a repeated count looks at few jobs, and reads no history, howeve
   }
 });
 
+test("an offset looks at few jobs even when the list isn't in the order of their indexes", async () => {
+  const kron = await createTestKron();
+  const jobCount = 8_000;
+  const places = Array.from({ length: jobCount }, (_, at) => (at * 3_001) % jobCount);
+  await kron.enqueueMany(
+    places.map((place) => ({ task: `task-${place % 2}`, id: `job-${place}`, after: `${place + 1}s` })),
+  );
+
+  const match = mock.method(JobMatcher.prototype, "match");
+  try {
+    for (const task of [undefined, "task-0"]) {
+      const stride = task === undefined ? 1 : 2;
+      const length = jobCount / stride;
+      for (const offset of [1, 511, 512, 3_000, length - 1, length, length + 1]) {
+        match.mock.resetCalls();
+        const { items } = await kron.jobs.list({ state: "scheduled", task, offset, limit: 2 });
+        const expected = [offset, offset + 1].filter((at) => at < length).map((at) => `job-${at * stride}`);
+        assert.deepEqual(
+          items.map(({ id }) => id),
+          expected,
+        );
+        assert.ok(match.mock.callCount() < 500, `${match.mock.callCount()} jobs at offset ${offset}`);
+      }
+    }
+
+    // A list of several states is newest first, so it can't share the order that those used.
+    const { items } = await kron.jobs.list({ offset: 3_000, limit: 1 });
+    assert.equal(items[0]?.id, `job-${places.at(-3_001)}`);
+  } finally {
+    match.mock.restore();
+    await kron.shutdown();
+  }
+});
+
 test("a text search that's out of time ends its page among the waiting jobs, and the next one carries on", async () => {
   const kron = await createTestKron();
   const payloadOf = (at: number) => (at % 1_300 === 700 ? "needle" : "hay");
