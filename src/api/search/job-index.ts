@@ -3,7 +3,8 @@
  *
  * A job's state, and its owner (its task and tenant), are kept in columns beside the item table. A *zone* summarizes
  * adjacent items: for each state, the range of positions that its jobs have in a list. The zones form a tree. Jobs that are
- * enqueued together sit together, so a page at any depth opens a leaf or two. At worst, it reads the columns from end to end.
+ * enqueued together sit together, so a page at any depth opens a leaf or two. Where they don't, it opens many, but each is
+ * only sorted once, and then takes a binary search.
  *
  * A change only erases an item's entry and its zones. The next query makes them again, so it pays for what has changed
  * since the last one, and the scheduler pays for neither. Whatever the log alone can't place stays *unindexed*, and is a
@@ -29,10 +30,11 @@ import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { stableHash } from "../../primitives/hash.ts";
 import { getOrCreate } from "../../primitives/maps.ts";
+import { partitionPoint } from "../../primitives/partition-point.ts";
 import type { Steps } from "../../system/time-slice.ts";
 import { comparePositions, finishedPosition, mixedPosition, type Position, placeMsOf } from "./job-position.ts";
 import { type Bounds, type JobRange, Zone, zoneSize } from "./job-zone.ts";
-import { type Skipped, type SortedJobs, skipJobs } from "./skip-jobs.ts";
+import { type Skipped, type SkippedList, skipJobs } from "./skip-jobs.ts";
 import { type CreateLeaf, descend, walkInOrder, ZoneTree } from "./zone-tree.ts";
 
 /** What counts are kept by, besides the state. */
@@ -116,7 +118,7 @@ export class JobIndex {
   readonly #ownersByKey = new Map<string, Owner>();
   readonly #freeNumbers: number[] = [];
   readonly #zones: ZoneTree;
-  /** The jobs of the ranges that an offset has ended in, by their distance from the start of the zone, in list order. */
+  /** The steps of the ranges that pages have had to sort, at two more bytes a job. */
   readonly #orders = new WeakMap<JobRange, Uint16Array>();
   /** The same, for lists of several states. */
   readonly #mixedOrders = new WeakMap<JobRange, Uint16Array>();
@@ -203,15 +205,29 @@ export class JobIndex {
         continue;
       }
 
+      const positionOf = this.#createPositions(engine, page);
+      const stepsOnPage = (bounds: Bounds): number[] => {
+        const ascending = this.#orderOf(engine, page, bounds);
+        const steps = page.isReversed ? ascending.toReversed() : ascending;
+        const countWhile = (test: (position: Position) => boolean): number =>
+          partitionPoint(steps.length, (at) => test(positionOf(zone.from + (steps[at] as number))));
+        const end = countWhile((position) => !isPastEnd(position));
+        return [...steps.subarray(countWhile(isBehind), end)];
+      };
+
       // Newer jobs tend to have higher indexes, and meeting the page's jobs first rules out the rest.
       const isNewestFirst = page.states.length > 1 || isFinishedState(range.state);
       // But the operating system only reads ahead in a payload file, not backward.
       const readsFiles = selection.readsPayloads && !this.#state.items.payloads.large.needsFetch(zone.from);
-      const isDescending = isNewestFirst !== page.isReversed && !readsFiles;
-      const positionOf = this.#createPositions(engine, page);
+      const everyStep = isNewestFirst !== page.isReversed && !readsFiles ? descendingSteps : ascendingSteps;
 
-      for (let step = 0; step < zoneSize; step++) {
-        const itemIndex = zone.from + (isDescending ? zoneSize - 1 - step : step);
+      // Sorting pays when a zone has jobs off the page, because other pages will open it too.
+      const ahead = selectAhead(zone);
+      const isSorted =
+        !readsFiles && this.#zones.has(zone) && ahead.some((each) => isBehind(each.first) || isPastEnd(each.last));
+
+      for (const step of isSorted ? ahead.flatMap(stepsOnPage) : everyStep) {
+        const itemIndex = zone.from + step;
         const isIndexed = this.#stateCodes.get(itemIndex) !== unindexed;
         if (isIndexed ? !sieve.has(itemIndex) : this.#hasJobFromMs(itemIndex) > nowMs) continue;
         if (zone.unindexed.has(itemIndex)) continue;
@@ -252,34 +268,45 @@ export class JobIndex {
     const root = this.#rootAt(engine, engine.clock.nowMs());
     const sieve = this.#sieveOf(selection, selection.states);
     const positionOf = this.#createPositions(engine, order);
-    const priorityOf = createPriorities(engine);
 
     const isWhole = ({ range }: Bounds): boolean => (range.ownerBits & sieve.otherBits) === 0;
-    const jobsOf = ({ zone, range }: Bounds): number[] => {
-      const code = stateCodes[range.state];
-      const hasSeveral = zone.ranges.some((other) => other !== range && other.state === range.state);
-      const itemIndexes: number[] = [];
-      for (let itemIndex = zone.from; itemIndex < zone.to; itemIndex++) {
-        if (this.#stateCodes.get(itemIndex) !== code || !sieve.has(itemIndex)) continue;
-        if (!hasSeveral || zone.rangeOf(range.state, priorityOf(itemIndex)) === range) itemIndexes.push(itemIndex);
-      }
-      return itemIndexes;
-    };
-
-    const known = order.states.length > 1 ? this.#mixedOrders : this.#orders;
-    const sort = (bounds: Bounds): SortedJobs => {
+    const selectedOf = (bounds: Bounds): number[] => this.#jobsOf(engine, bounds).filter(sieve.has);
+    const sort: SkippedList["sort"] = (bounds) => {
       const { zone, range } = bounds;
-      const createOrder = (): Uint16Array => {
-        const positions = jobsOf(bounds).map(positionOf).sort(comparePositions);
-        return new Uint16Array(positions.map(({ itemIndex }) => itemIndex - zone.from));
-      };
-      const steps = isWhole(bounds) ? getOrCreate(known, range, createOrder) : createOrder();
-      return { length: steps.length, positionAt: (index) => positionOf(zone.from + (steps[index] as number)) };
+      const wasKnown = isWhole(bounds) && this.#ordersOf(order).has(range);
+      const steps = isWhole(bounds) ? this.#orderOf(engine, order, bounds) : sortSteps(selectedOf(bounds), positionOf);
+      const positionAt = (index: number): Position => positionOf(zone.from + (steps[index] as number));
+      return { length: steps.length, positionAt, wasKnown };
     };
 
     const select = (zone: Zone): Bounds[] => selectBounds(zone, sieve, order);
-    const countOf = (bounds: Bounds): number => (isWhole(bounds) ? bounds.range.count : jobsOf(bounds).length);
+    const countOf = (bounds: Bounds): number => (isWhole(bounds) ? bounds.range.count : selectedOf(bounds).length);
     return skipJobs({ root, others, select, countOf, sort }, offset);
+  }
+
+  /** Returns a range's item indexes. Its zone must still be in the tree. */
+  #jobsOf(engine: Engine, { zone, range }: Bounds): number[] {
+    const code = stateCodes[range.state];
+    const hasSeveral = zone.ranges.some((other) => other !== range && other.state === range.state);
+    const priorityOf = createPriorities(engine);
+
+    const itemIndexes: number[] = [];
+    for (let itemIndex = zone.from; itemIndex < zone.to; itemIndex++) {
+      if (this.#stateCodes.get(itemIndex) !== code) continue;
+      if (!hasSeveral || zone.rangeOf(range.state, priorityOf(itemIndex)) === range) itemIndexes.push(itemIndex);
+    }
+    return itemIndexes;
+  }
+
+  /** Like `#jobsOf`, but returns steps, in the order of a list that isn't reversed. */
+  #orderOf(engine: Engine, order: ListOrder, bounds: Bounds): Uint16Array {
+    return getOrCreate(this.#ordersOf(order), bounds.range, () =>
+      sortSteps(this.#jobsOf(engine, bounds), this.#createPositions(engine, order)),
+    );
+  }
+
+  #ordersOf({ states }: ListOrder): WeakMap<JobRange, Uint16Array> {
+    return states.length > 1 ? this.#mixedOrders : this.#orders;
   }
 
   #delete(itemIndex: number): void {
@@ -442,6 +469,15 @@ export class JobIndex {
       return { tier: priority, placeMs: this.#placeMsOf(itemIndex), rank: this.#rankOf(itemIndex), itemIndex };
     };
   }
+}
+
+/** A *step* is an item's distance from the start of its leaf. */
+const ascendingSteps = Array.from({ length: zoneSize }, (_, step) => step);
+const descendingSteps = ascendingSteps.toReversed();
+
+function sortSteps(itemIndexes: readonly number[], positionOf: (itemIndex: number) => Position): Uint16Array {
+  const jobs = itemIndexes.map((itemIndex) => ({ step: itemIndex % zoneSize, position: positionOf(itemIndex) }));
+  return new Uint16Array(jobs.sort((a, b) => comparePositions(a.position, b.position)).map(({ step }) => step));
 }
 
 function selectBounds(zone: Zone, sieve: Sieve, { states, isReversed }: ListOrder): Bounds[] {

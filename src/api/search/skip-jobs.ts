@@ -20,7 +20,8 @@ export interface SkippedList {
   select(zone: Zone): Bounds[];
   /** How many of a range's jobs are in the list. */
   countOf(bounds: Bounds): number;
-  sort(bounds: Bounds): SortedJobs;
+  /** `wasKnown` is whether an earlier call had done the sorting. */
+  sort(bounds: Bounds): SortedJobs & { readonly wasKnown: boolean };
 }
 
 export interface SortedJobs {
@@ -81,7 +82,7 @@ export function skipJobs(list: SkippedList, offset: number): Skipped | undefined
     if (count === offset || rangeCount++ === maxRanges || sortedCount > offset + maxSpareJobs) return { count, after };
 
     const jobs = list.sort(bounds);
-    sortedCount += jobs.length;
+    if (!jobs.wasKnown) sortedCount += jobs.length;
     add(jobs);
   }
   skipUntil();

@@ -38,6 +38,11 @@ export class ZoneTree {
     }
   }
 
+  /** Whether none of a leaf's items have changed since it was made. */
+  has(leaf: Zone): boolean {
+    return this.#levels[0]?.[leaf.from / zoneSize] === leaf;
+  }
+
   clear(): void {
     for (const zones of this.#levels) zones.length = 0;
   }

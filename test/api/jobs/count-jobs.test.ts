@@ -6,12 +6,14 @@ import { mock } from "node:test";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers.ts";
 import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import { Deadline } from "../../../src/api/shared/aggregates.ts";
+import type { QueryContext } from "../../../src/api/shared/query-context.ts";
 import { internalsOf } from "../../../src/app/kron-internals.ts";
 import type { InputOf, ResponseOf } from "../../../src/contract/operations.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { SegmentFiles } from "../../../src/history/segment-files.ts";
 import type { Summary } from "../../../src/history/summary.ts";
+import type { Kron } from "../../../src/kron.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { search } from "../../support/inspect.ts";
@@ -118,13 +120,18 @@ test("a page or a repeated count looks at few jobs, and reads no history, howeve
   }
 });
 
+/** Returns each job's place in the list of scheduled jobs, in the order that they were enqueued. */
+async function enqueueShuffled(kron: Kron, jobCount: number): Promise<number[]> {
+  const places = Array.from({ length: jobCount }, (_, at) => (at * 3_001) % jobCount);
+  const jobs = places.map((place) => ({ task: `task-${place % 2}`, id: `job-${place}`, after: `${place + 1}s` }));
+  for (let from = 0; from < jobCount; from += 10_000) await kron.enqueueMany(jobs.slice(from, from + 10_000));
+  return places;
+}
+
 test("an offset looks at few jobs even when the list isn't in the order of their indexes", async () => {
   const kron = await createTestKron();
   const jobCount = 8_000;
-  const places = Array.from({ length: jobCount }, (_, at) => (at * 3_001) % jobCount);
-  await kron.enqueueMany(
-    places.map((place) => ({ task: `task-${place % 2}`, id: `job-${place}`, after: `${place + 1}s` })),
-  );
+  const places = await enqueueShuffled(kron, jobCount);
 
   const match = mock.method(JobMatcher.prototype, "match");
   try {
@@ -146,6 +153,46 @@ test("an offset looks at few jobs even when the list isn't in the order of their
     // A list of several states is newest first, so it can't share the order that those used.
     const { items } = await kron.jobs.list({ offset: 3_000, limit: 1 });
     assert.equal(items[0]?.id, `job-${places.at(-3_001)}`);
+  } finally {
+    match.mock.restore();
+    await kron.shutdown();
+  }
+});
+
+test("paging through such a list doesn't find every job's position for each page", async () => {
+  const kron = await createTestKron();
+  await enqueueShuffled(kron, 8_000);
+  const create = mock.method(JobMatcher, "create");
+  let { cursor } = await kron.jobs.list({ state: "scheduled", offset: 3_000 });
+  const [context] = create.mock.calls[0]?.arguments ?? [];
+  create.mock.restore();
+
+  const getRank = mock.method((context as QueryContext).engine.state.items.rank, "get");
+  for (const place of [3_050, 3_100]) {
+    getRank.mock.resetCalls();
+    const page = await kron.jobs.list({ state: "scheduled", cursor });
+    assert.deepEqual(
+      page.items.map(({ id }) => id),
+      Array.from({ length: 50 }, (_, at) => `job-${place + at}`),
+    );
+    assert.ok(getRank.mock.callCount() < 3_000, `${getRank.mock.callCount()} positions`);
+    cursor = page.cursor;
+  }
+  await kron.shutdown();
+});
+
+test.slow("an offset is right when there's too much to sort at once, and a later call sorts the rest", async () => {
+  const kron = await createTestKron();
+  await enqueueShuffled(kron, 80_000);
+
+  const match = mock.method(JobMatcher.prototype, "match");
+  try {
+    for (const isFirst of [true, false]) {
+      match.mock.resetCalls();
+      const { items } = await kron.jobs.list({ state: "scheduled", offset: 3_000, limit: 1 });
+      assert.equal(items[0]?.id, "job-3000");
+      assert.equal(match.mock.callCount() > 500, isFirst);
+    }
   } finally {
     match.mock.restore();
     await kron.shutdown();
