@@ -9,6 +9,7 @@ import { isKronError, type KronErrorCode } from "../../src/primitives/errors.ts"
 import { historyEvents } from "../../src/server/http/kron-python.ts";
 import { EventStream } from "../../src/server/http/server-handlers.ts";
 import type { EngineRig } from "../support/engine-rig.ts";
+import { readBuffered } from "../support/read-buffered.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
@@ -288,7 +289,7 @@ test("the event stream reports how a timed-out attempt was terminated", async ()
   await rig.clock.advance("10s");
   await rig.settle(api.heartbeat("w", null));
   await rig.clock.advance("5s");
-  assert.match(String(stream.read()), /RUN_TIMED_OUT.*"termination":"abandoned"/);
+  assert.match(readBuffered(stream), /RUN_TIMED_OUT.*"termination":"abandoned"/);
   stream.destroy();
   api.close();
 });

@@ -5,6 +5,7 @@ import { VirtualClock } from "../../src/testing.ts";
 import type { ColorDepth, TerminalEnvironment } from "../../src/text/palette.ts";
 import { BlessedScreen, type Input } from "../../src/tui/blessed-screen.ts";
 import { type Row, row } from "../../src/tui/layout/row.ts";
+import { readBuffered } from "../support/read-buffered.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("blessed screen");
@@ -39,7 +40,7 @@ class FakeTerminal {
   async written(): Promise<string> {
     // blessed flushes its output at the end of the event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
-    return String(this.stdout.read() ?? "");
+    return readBuffered(this.stdout);
   }
 
   /** Draws `rows` and returns the resulting output. */
