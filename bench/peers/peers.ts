@@ -42,27 +42,27 @@ export const peers: Readonly<Record<string, PeerSpec>> = {
   bullmq: {
     title: "BullMQ",
     settings: "`appendonly yes`, `appendfsync always`",
-    packages: ["bullmq@6.9.0", "ioredis@6.2.0"],
+    packages: ["bullmq@6.9.14", "ioredis@6.2.0"],
     load: async () => (await import("./bullmq.ts")).openBullMq,
   },
   "graphile-worker": {
     title: "Graphile Worker",
     settings: "A local queue of 500 and batched completions, as its performance guide recommends",
-    packages: ["graphile-worker@0.18.0"],
+    packages: ["graphile-worker@0.18.1"],
     load: async () => (await import("./graphile-worker.ts")).openGraphileWorker,
   },
   "pg-boss": {
     title: "pg-boss",
     settings:
       "Four workers with batches of 500, `burstWhenBatchFull`, and the shortest polling interval. `notify` is on when measuring latency",
-    packages: ["pg-boss@12.40.0"],
+    packages: ["pg-boss@12.45.0"],
     load: async () => (await import("./pg-boss.ts")).openPgBoss,
   },
   plainjob: {
     title: "plainjob",
     settings:
       "`synchronous = FULL`, on better-sqlite3's prebuilt binary. Its default skips the sync, so a power failure can lose jobs",
-    packages: ["plainjob@0.0.14", "better-sqlite3@13.2.0"],
+    packages: ["plainjob@0.0.14", "better-sqlite3@13.3.0"],
     load: async () => (await import("./plainjob.ts")).openPlainjob,
   },
   bunqueue: {

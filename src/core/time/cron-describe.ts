@@ -24,7 +24,7 @@ export function describeFields(fields: CronFields, dayMatch: "or" | "and"): stri
   const weekday = isEveryDay ? "*" : formatWeekDays(weekDays);
   const time = formatTime(fields);
   const options = { use24HourTimeFormat: true, logicalAndDayFields: needsBoth };
-  const toWords = (...parts: string[]): string => loadCronstrue().toString(parts.join(" "), options);
+  const toWords = (...parts: string[]): string => widenHour(loadCronstrue().toString(parts.join(" "), options), fields);
 
   const sentences = dayFields.map((day) => {
     const text = toWords(time, day, month, weekday, formatYears(fields.years));
@@ -38,12 +38,12 @@ export function describeFields(fields: CronFields, dayMatch: "or" | "and"): stri
 }
 
 function formatTime({ seconds, minutes, hours }: CronFields): string {
-  // Given several minutes, cronstrue says "at 09:00" for hour 9, but "between 09:00 and 09:59" for 9-9.
-  const isWithinOneHour = hours.size === 1 && minutes.size > 1;
-  const hour = formatTimeField(hours, 24);
-  return [formatTimeField(seconds, 60), formatTimeField(minutes, 60), isWithinOneHour ? `${hour}-${hour}` : hour].join(
-    " ",
-  );
+  return [formatTimeField(seconds, 60), formatTimeField(minutes, 60), formatTimeField(hours, 24)].join(" ");
+}
+
+/** Given a list of minutes, cronstrue says "at 09:00" for the whole of hour 9. */
+function widenHour(text: string, { minutes, hours }: CronFields): string {
+  return hours.size === 1 && minutes.size > 1 ? text.replace(/, at (\d\d):00/, ", between $1:00 and $1:59") : text;
 }
 
 /** Uses a step only if it divides the field evenly: minutes 0 and 45 aren't "every 45 minutes". */
@@ -88,7 +88,7 @@ function formatYears(years: readonly YearRange[]): string {
 /** Returns items like `["1", "2", "15-20"]`. */
 function toRanges(set: BitSet): string[] {
   const items: string[] = [];
-  for (let first = set.next(0); first >= 0; ) {
+  for (let first = set.next(0); first >= 0;) {
     let last = first;
     while (set.has(last + 1)) last += 1;
 
