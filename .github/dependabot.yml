@@ -20,6 +20,12 @@ updates:
       # The next major versions drop Node.js 20.
       - dependency-name: commander
         update-types: ["version-update:semver-major"]
+      - dependency-name: fast-check
+        update-types: ["version-update:semver-major"]
+      - dependency-name: rollup
+        update-types: ["version-update:semver-major"]
+      - dependency-name: string-width
+        update-types: ["version-update:semver-major"]
       - dependency-name: "@types/node"
         update-types: ["version-update:semver-major"]
   - package-ecosystem: github-actions

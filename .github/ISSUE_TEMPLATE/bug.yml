@@ -36,7 +36,7 @@ body:
     attributes:
       label: Versions
       description: Kron, Node.js, and your operating system.
-      placeholder: Kron 1.0.0, Node.js 24.1.0, Debian 12 on arm64
+      placeholder: Kron 1.0.0, Node.js 26.1.0, Debian 12 on arm64
     validations:
       required: true
   - type: textarea

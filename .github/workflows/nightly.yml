@@ -30,18 +30,21 @@ jobs:
       fail-fast: false
       matrix:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
-        node: [20]
+        node: [26]
         include:
+          - { job: integration-1, node: 20 }
+          - { job: integration-2, node: 20 }
+          - { job: integration-3, node: 20 }
           - { job: integration-1, node: 22 }
           - { job: integration-2, node: 22 }
           - { job: integration-3, node: 22 }
           - { job: integration-1, node: 24 }
           - { job: integration-2, node: 24 }
           - { job: integration-3, node: 24 }
-          - { job: integration-1, node: 24, postgres: 18 }
-          - { job: integration-2, node: 24, postgres: 18 }
-          - { job: integration-3, node: 24, postgres: 18 }
-          - { job: power, node: 24 }
+          - { job: integration-1, node: 26, postgres: 18 }
+          - { job: integration-2, node: 26, postgres: 18 }
+          - { job: integration-3, node: 26, postgres: 18 }
+          - { job: power, node: 20 }
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:

@@ -68,7 +68,7 @@ export function writeReport(root: string, workloads: readonly Workload[], result
     "## Setup",
     renderSetup(workloads, results),
     "## Reproducing",
-    `In a clone, install Node.js 24, Redis, PostgreSQL, and a C compiler, and run \`npm run bench\` on an idle Linux machine. It installs the other
+    `In a clone, install Node.js 26, Redis, PostgreSQL, and a C compiler, and run \`npm run bench\` on an idle Linux machine. It installs the other
 queues, and Bun, in a temporary directory. To rerun only some workloads, name them: ${workloads.map(({ name }) => `\`${name}\``).join(", ")}.
 The raw samples are in \`bench/results.json\`.`,
     "Two slower benchmarks run separately: `node dist/bench/ui.js` for the dashboard, and `node dist/bench/board.js` for SD card wear.",

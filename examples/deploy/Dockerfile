@@ -1,4 +1,4 @@
-FROM node:24-slim
+FROM node:26-slim
 WORKDIR /app
 ENV NODE_ENV=production PORT=3000 KRON_HOME=/app/data/kron PATH=/app/node_modules/.bin:$PATH
 
