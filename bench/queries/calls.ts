@@ -59,7 +59,7 @@ export class Samples {
   }
 
   async warmUpAndRepeat(name: CallName, call: Call): Promise<void> {
-    for (let spentMs = 0; spentMs < warmUpMs; ) spentMs += await timeMs(() => call(0));
+    for (let spentMs = 0; spentMs < warmUpMs;) spentMs += await timeMs(() => call(0));
     await this.repeat(name, call);
   }
 }

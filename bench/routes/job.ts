@@ -10,6 +10,6 @@ export interface Order extends Payload {
 /** Kron passes a `payload`, and BullMQ a job with `data`. Returns the order's number. */
 export default async function runJob(job: { readonly payload: Order } | { readonly data: Order }): Promise<number> {
   const { number, computeMs = 0 } = "payload" in job ? job.payload : job.data;
-  if (computeMs > 0) for (const endMs = performance.now() + computeMs; performance.now() < endMs; );
+  if (computeMs > 0) for (const endMs = performance.now() + computeMs; performance.now() < endMs;);
   return number;
 }

@@ -92,7 +92,7 @@ async function measureTimers({ directory, scale }: Context): Promise<Sample> {
   const after = readMemory();
 
   await work.queue.update({ rate: "20000/1s" });
-  for (let lastCount = -1; ran.size < count && ran.size > lastCount; ) {
+  for (let lastCount = -1; ran.size < count && ran.size > lastCount;) {
     lastCount = ran.size;
     await sleep(3_000);
   }

@@ -33,7 +33,7 @@ export function listReaderOf<Name extends ListName>(runtime: ServedRuntime, sign
 
   return async function* (context, name, wholeInput, onGaps) {
     const listId = randomId(systemRandom());
-    for (let input = wholeInput; ; ) {
+    for (let input = wholeInput; ;) {
       const response = await queryLeader<ListPart>(runtime, "list.part", { name, input, listId }, signal);
       if (response === undefined) return yield* readList(context, name, input, onGaps);
 
@@ -85,7 +85,7 @@ function openList(runtime: ServedRuntime, { name, input }: ListRequest): ListSou
     const timeSlice = new TimeSlice(runtime.realClock);
     const chunk: Chunk<unknown>[number][] = [];
     // Never stop right at the limit, because a limit of 0 can't be requested.
-    for (let bytes = 0; bytes < maxPartBytes || chunk.length === remaining; ) {
+    for (let bytes = 0; bytes < maxPartBytes || chunk.length === remaining;) {
       const { done, value } = await chunks.next();
       if (done === true) return { chunk, gaps };
       for (const entry of value) {

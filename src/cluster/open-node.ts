@@ -84,7 +84,7 @@ async function joinUnlessBootstrapping(
   // A directory with data can't be a replacement for a lost disk.
   if (hasData && settings.peers === undefined) return;
 
-  for (let lastLoggedReason = ""; ; ) {
+  for (let lastLoggedReason = ""; ;) {
     const lock = acquireLock(directory, { isWaitingForPeers: true });
     const addresses = await discoverCluster(settings, context, hasData).finally(() => lock.release());
 
@@ -116,7 +116,7 @@ async function waitForState(
   context: ReplaceContext,
   identity: NodeIdentity,
 ): Promise<void> {
-  for (let lastLoggedReason = ""; ; ) {
+  for (let lastLoggedReason = ""; ;) {
     markBehind(directory, context.disk);
     const cause = await tryReplaceState(directory, settings, context, identity);
     if (cause === undefined) return;

@@ -17,7 +17,7 @@ export async function fillPage(
 
   const items: SearchItem[] = [];
   let reached: Pick<SearchPage, "searchedToMs"> = {};
-  for (let { cursor } = input; ; ) {
+  for (let { cursor } = input; ;) {
     const page = await fetchPage({ ...input, limit: Math.min(maxSearchItems, limit - items.length), cursor });
     items.push(...page.items);
     if (page.searchedToMs !== undefined) reached = { searchedToMs: page.searchedToMs };

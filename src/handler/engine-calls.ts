@@ -61,7 +61,7 @@ export async function readOutcomes(
   const outcomes: DependencyResult[] = [];
   let bytes = 0;
 
-  for (let offset: number | undefined = 0; offset !== undefined; ) {
+  for (let offset: number | undefined = 0; offset !== undefined;) {
     const call: EngineCall = { operation: "run.dependencies", offset, ...(name !== undefined && { name }) };
     const page = (await callEngine(call)) as DependencyPage | undefined;
     for (const { index, ...outcome } of page?.items ?? []) {

@@ -89,7 +89,7 @@ export class SegmentReader {
     const blocks: StoredBlock[] = [];
     let contents: Buffer | undefined;
 
-    for (let at = 0; at >= 0 && at < size; ) {
+    for (let at = 0; at >= 0 && at < size;) {
       const bytes = contents?.subarray(at, at + headerBytes) ?? this.read(at, headerBytes);
       const header = readHeader(bytes);
       const padding = bytes.subarray(0, roundToSectors(at) - at);

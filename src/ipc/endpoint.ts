@@ -164,7 +164,7 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
 
   const file = openSync(next, "wx", 0o600);
   try {
-    for (let written = 0; written < content.length; ) written += writeSync(file, content, written);
+    for (let written = 0; written < content.length;) written += writeSync(file, content, written);
     fsyncSync(file);
   } finally {
     closeSync(file);

@@ -143,7 +143,7 @@ export class SegmentScan {
 
   /** Resumes reading at `offset`. Throws `KRON_DATA_VERSION` on a frame written by a newer version. */
   *run(onEntry: OnEntry): Steps<ScanEnd> {
-    for (let stepStart = this.offset; ; ) {
+    for (let stepStart = this.offset; ;) {
       if (this.offset - stepStart >= stepBytes) {
         stepStart = this.offset;
         yield;

@@ -107,7 +107,7 @@ export class RotatingLog {
       file = this.#open();
     }
 
-    for (let written = 0; written < bytes.length; ) {
+    for (let written = 0; written < bytes.length;) {
       const count = writeSync(file, bytes, written);
       written += count;
       this.#bytes += count;

@@ -121,7 +121,7 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
 
   try {
     const cursor = { position: file === undefined || lines === undefined ? 0 : findTailOffset(file, lines) };
-    for (let isLast = false; ; ) {
+    for (let isLast = false; ;) {
       file ??= openLog(path);
       // Check before reading, so that we finish the old file first.
       const wasReplaced = file !== undefined && isReplaced(file, path);
@@ -161,7 +161,7 @@ function findTailOffset(file: number, lines: number): number {
 
   // The trailing newline doesn't start another line.
   let remaining = lines + 1;
-  for (let end = size; end > 0; ) {
+  for (let end = size; end > 0;) {
     const start = Math.max(0, end - chunkBytes);
     const length = readSync(file, chunk, 0, end - start, start);
     for (let at = length - 1; at >= 0; at--) {

@@ -150,7 +150,7 @@ export class RunLogWriter {
   #writeMarker(handle: number, mark: RunLogMarker): void {
     const line = encodeMarker(mark);
     const bytes = this.#isAtLineStart ? line : Buffer.concat([Uint8Array.of(lineFeed), line]);
-    for (let written = 0; written < bytes.length; ) written += this.#files.append(handle, bytes.subarray(written));
+    for (let written = 0; written < bytes.length;) written += this.#files.append(handle, bytes.subarray(written));
     this.#isAtLineStart = true;
   }
 

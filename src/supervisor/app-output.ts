@@ -115,7 +115,7 @@ export class AppOutput {
 
   #formatLines(prefix: string, bytes: Buffer): string {
     let text = "";
-    for (let start = 0; start < bytes.length; ) {
+    for (let start = 0; start < bytes.length;) {
       const feed = bytes.indexOf(lineFeed, start);
       const end = feed === -1 ? bytes.length : feed;
       const line = bytes.toString("utf8", start, end);

@@ -299,7 +299,7 @@ export class VirtualClock implements Clock {
 
   async #untilQuiet(startedMs: number): Promise<void> {
     let busyTurns = 0;
-    for (let quiet = 0; quiet < this.#idleTurns; ) {
+    for (let quiet = 0; quiet < this.#idleTurns;) {
       const before = this.#changes;
       if (busyTurns < maxBusyTurns) await yieldToEventLoop();
       else await new Promise<void>((resolve) => void this.#real.wakeAfter(1, resolve));

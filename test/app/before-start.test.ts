@@ -68,7 +68,7 @@ test("lets the event loop turn while storing many timers, even if one has been r
     async schedule({ id }: Registration) {
       if (count++ > 0) return { id, action: "created" } as const;
 
-      for (const endMs = performance.now() + 5; performance.now() < endMs; );
+      for (const endMs = performance.now() + 5; performance.now() < endMs;);
       throw new KronError("KRON_DISK_FULL", "no");
     },
   };

@@ -24,7 +24,7 @@ test("start() queues the jobs over several turns of the event loop, and the most
   Timeline.prototype.arm = function (itemIndex) {
     if (count++ === 0) {
       // Use up the slice, however fast the machine is.
-      for (const endMs = performance.now() + 3; performance.now() < endMs; );
+      for (const endMs = performance.now() + 3; performance.now() < endMs;);
       setImmediate(() => {
         countsByTurn.push(count);
         count = 0;

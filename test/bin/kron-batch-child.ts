@@ -36,7 +36,7 @@ process.on("exit", (exitCode) => {
 
 function nextRequest(): BatchRequest | undefined {
   const chunks: Buffer[] = [];
-  for (const chunk = Buffer.alloc(65_536); ; ) {
+  for (const chunk = Buffer.alloc(65_536); ;) {
     const length = readSync(requestFd, chunk);
     if (length === 0) return undefined;
     chunks.push(Buffer.from(chunk.subarray(0, length)));

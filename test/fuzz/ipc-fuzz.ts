@@ -92,7 +92,7 @@ export async function fuzzRound(random: Seeded): Promise<string> {
 
 async function play(session: Session, time: ManualClock, bytes: Uint8Array, random: Seeded): Promise<void> {
   const maxSize = random.pick([1, 7, 60, 400, 5_000, 1_000_000]);
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const size = random.int(1, maxSize);
     const startMs = performance.now();
     session.feed(bytes.subarray(offset, offset + size));

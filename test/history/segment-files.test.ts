@@ -127,7 +127,7 @@ function matches(
 /** Reads all matching rows, starting a new query after each non-empty page. */
 async function readInPages(history: History, filter: HistoryFilter): Promise<ExpectedRow[]> {
   const all: ExpectedRow[] = [];
-  for (let below = Number.POSITIVE_INFINITY, before = 0; below !== before; ) {
+  for (let below = Number.POSITIVE_INFINITY, before = 0; below !== before;) {
     before = below;
     for await (const part of history.read({ ...filter, below })) {
       all.push(...part.rows);

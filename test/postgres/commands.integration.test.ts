@@ -175,7 +175,7 @@ test("search cursors page across tenants, and retry --dry-run works without a ru
   }
   await source.shutdown();
   const pages: string[] = [];
-  for (let extraArgs: string[] | undefined = []; extraArgs !== undefined; ) {
+  for (let extraArgs: string[] | undefined = []; extraArgs !== undefined;) {
     const { items, next } = kronJson(["search", "dead", "--limit", "2", "--store", store, ...extraArgs]);
     pages.push((items as { payload: number }[]).map(({ payload }) => payload).join());
     extraArgs = typeof next === "string" ? ["--cursor", next] : undefined;

@@ -61,7 +61,7 @@ export class Sequencer {
 
   async #enqueueSteps(group: string): Promise<void> {
     const { ledger, random } = this.#deps;
-    for (let next = 0; next < stepCount; ) {
+    for (let next = 0; next < stepCount;) {
       const route = random.pick(routes);
       const steps = Array.from({ length: random.pick([1, 1, 1, 2]) }, () => next++);
       const jobs = steps.map((step) => ({

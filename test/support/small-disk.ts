@@ -25,7 +25,7 @@ export function mountDisk(megabytes: number): string | undefined {
 
 /** Uses up all free space. */
 export function fillDisk(path: string): void {
-  for (let bytes = 1024 * 1024; bytes >= 4096; ) {
+  for (let bytes = 1024 * 1024; bytes >= 4096;) {
     try {
       appendFileSync(join(path, fillerName), Buffer.alloc(bytes));
     } catch {

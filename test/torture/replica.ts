@@ -153,7 +153,7 @@ else {
 
 /** Retries while the database is down or no process can become leader. */
 async function start(): Promise<void> {
-  for (let attach = false; ; ) {
+  for (let attach = false; ;) {
     try {
       return await kron.start({ signals: true, attach });
     } catch (error) {
@@ -369,7 +369,7 @@ async function resumeHeldJobs(tenant: Tenant): Promise<void> {
 /** How often a search finds each finished run, keyed by timer ID and run ID. */
 async function countSearchResults(tenant: Tenant): Promise<ReadonlyMap<string, number>> {
   const counts = new Map<string, number>();
-  for (let cursor: string | undefined; ; ) {
+  for (let cursor: string | undefined; ;) {
     const { items, next, isDamaged } = await search(kron, {
       tenant: tenant ?? "",
       state: ["finished"],

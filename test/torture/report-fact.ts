@@ -8,7 +8,7 @@ export const factsFd = 3;
 /** Writes a fact to the parent synchronously, so it survives a kill as soon as this returns. */
 export function reportFact<Kind extends { readonly kind: string }>(fact: Kind): void {
   const line = Buffer.from(`${JSON.stringify(fact)}\n`);
-  for (let sent = 0; sent < line.length; ) {
+  for (let sent = 0; sent < line.length;) {
     try {
       sent += writeSync(factsFd, line, sent);
     } catch (error) {

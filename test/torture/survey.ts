@@ -39,7 +39,7 @@ export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Prom
 
 async function searchAll(kron: Kron): Promise<Fact> {
   const runs: FoundRun[] = [];
-  for (let cursor: string | undefined; ; ) {
+  for (let cursor: string | undefined; ;) {
     const { items, next, searchedToMs: _, ...gaps } = await search(kron, { state: ["finished"], limit: 500, cursor });
     for (const { runId, outcome, atMs } of items) if (runId && outcome) runs.push({ runId, outcome, atMs });
     if (next === undefined) return { kind: "searched", runs, ...gaps };

@@ -34,7 +34,7 @@ export class Selection {
     selection.#addResident();
 
     // A job that's found late may have rows that the scan has passed.
-    for (let size = -1; selection.#hasEvictedFailures && size < selection.#ids.size; ) {
+    for (let size = -1; selection.#hasEvictedFailures && size < selection.#ids.size;) {
       size = selection.#ids.size;
       for await (const { rows } of history.read({ outcomes: ["DEAD", "MISSED", "CANCELLED"] }))
         for (const row of rows) selection.#addEvicted(row);

@@ -27,7 +27,7 @@ export class Deadlocks {
     this.#engine = engine;
     this.#findWaiters();
 
-    for (let count = 0; count !== this.#awaited.size; ) {
+    for (let count = 0; count !== this.#awaited.size;) {
       count = this.#awaited.size;
       this.#countHeldSlots();
       for (const [run, jobs] of this.#awaited) if (!jobs.some((job) => this.#isStuck(job))) this.#awaited.delete(run);

@@ -195,7 +195,7 @@ export class CountedSpans {
   /** Returns the index of the first span that ends at or after `row`. */
   #indexOf(row: number): number {
     let low = 0;
-    for (let high = this.#spans.length; low < high; ) {
+    for (let high = this.#spans.length; low < high;) {
       const middle = (low + high) >>> 1;
       if ((this.#spans[middle] as CountedSpan).through < row) low = middle + 1;
       else high = middle;

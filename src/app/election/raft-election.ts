@@ -117,7 +117,7 @@ class RaftElection implements Election {
   readonly dial = async (): Promise<DialedLeader> => {
     const { clock, random, logger } = this.#deps.settings;
     const { address, listen } = this.#cluster;
-    for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined; ) {
+    for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined;) {
       const leader = this.#leader;
       const { signal } = this.#tenure;
       if (leader !== undefined) {

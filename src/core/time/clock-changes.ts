@@ -27,7 +27,7 @@ export interface ClockChange extends ZoneChange {
 /** Returns the offset changes of `zone` in (fromMs, untilMs]. */
 export function zoneChanges(zone: Zone, fromMs: number, untilMs: number): ZoneChange[] {
   const changes: ZoneChange[] = [];
-  for (let span = zone.spanAt(Math.floor(fromMs / 1_000)); span.end * 1_000 <= untilMs; ) {
+  for (let span = zone.spanAt(Math.floor(fromMs / 1_000)); span.end * 1_000 <= untilMs;) {
     const offsetBeforeMs = span.offset * 1_000;
     span = zone.spanAt(span.end);
     const offsetAfterMs = span.offset * 1_000;

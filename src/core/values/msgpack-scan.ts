@@ -215,7 +215,7 @@ export function extractStrings(bytes: NodeBuffer, from: number, to: number): str
   let asciiStart = 0;
   let asciiEnd = 0;
 
-  for (let at = from; at < limit; ) {
+  for (let at = from; at < limit;) {
     const first = bytes[at] as number;
     const action = actions[first] as number;
     if (action >= timestamp4 || (action >= binary8 && action <= binary32)) break;

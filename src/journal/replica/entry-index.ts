@@ -192,7 +192,7 @@ export class EntryReader {
   read(from: number, to: number, maxBytes: number): ReplicaEntry[] {
     const entries: ReplicaEntry[] = [];
     let bytes = 0;
-    for (let index = from; index < to; ) {
+    for (let index = from; index < to;) {
       const span = this.#index.spanOf(index);
       const cursor = this.#seek(span, index);
       for (const end = Math.min(span.end, to); index < end; index += 1) {

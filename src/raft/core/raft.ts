@@ -209,7 +209,7 @@ const scanBatchBytes = 1024 * 1024;
 
 /** Returns the first membership change between `from` and `last`, inclusive, if any. */
 export function nextConfChange(log: RaftLog, from: number, last: number): Entry | undefined {
-  for (let next = from; next <= last; ) {
+  for (let next = from; next <= last;) {
     const entries = log.slice(next, last + 1, scanBatchBytes);
     const found = entries.find(({ type }) => type === "EntryConfChange");
     if (found !== undefined) return found;
@@ -226,7 +226,7 @@ export function nextConfChange(log: RaftLog, from: number, last: number): Entry 
 export function pendingMemberships({ log, applying, membersIndex, group }: Raft): readonly ConfState[] {
   const all = [group.members];
   let members = group.members;
-  for (let from = Math.max(applying.applied, membersIndex) + 1; ; ) {
+  for (let from = Math.max(applying.applied, membersIndex) + 1; ;) {
     const entry = nextConfChange(log, from, log.lastIndex);
     if (entry === undefined) return all;
 

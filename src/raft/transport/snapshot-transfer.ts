@@ -23,7 +23,7 @@ const chunkBytes = 256 * 1024;
 export async function hashFile(disk: Disk, file: FileHandle, bytes: number): Promise<Uint8Array | undefined> {
   const hash = createHash("sha256");
   const chunk = new Uint8Array(chunkBytes);
-  for (let position = 0; position < bytes; ) {
+  for (let position = 0; position < bytes;) {
     const count = disk.read(file, chunk.subarray(0, bytes - position), position);
     if (count === 0) return undefined;
     hash.update(chunk.subarray(0, count));

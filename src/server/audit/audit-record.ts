@@ -293,7 +293,7 @@ export function findLastLines(disk: Disk, path: string, count: number): { offset
     const size = disk.size(file);
     // A trailing newline doesn't start another line.
     let lines = 0;
-    for (let end = size; end > 0; ) {
+    for (let end = size; end > 0;) {
       const start = Math.max(0, end - chunkBytes);
       const bytes = chunk.subarray(0, readFully(disk, file, chunk.subarray(0, end - start), start));
       for (let at = bytes.length - 1; at >= 0; at -= 1) {

@@ -139,7 +139,7 @@ function* readLocations(disk: Disk, directory: string, last: number | undefined)
 function tailLocations(disk: Disk, directory: string, last: number): RecordLocation[] {
   const paths = auditPaths(disk, directory);
   const locations: RecordLocation[] = [];
-  for (let remaining = last; remaining > 0; ) {
+  for (let remaining = last; remaining > 0;) {
     const path = paths.pop();
     if (path === undefined) break;
     const { offset, lines } = findLastLines(disk, path, remaining);

@@ -83,7 +83,7 @@ export function appendRemoval(chunks: BatchChunk[], key: Uint8Array): void {
 /** Iterates over a chunk's changes, in order. */
 export function* changesOf({ bytes, used }: BatchChunk): Generator<Change> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = 0; at < used; ) {
+  for (let at = 0; at < used;) {
     const keyAt = at + headerBytes;
     const valueAt = keyAt + (bytes[at] as number);
     const size = view.getUint32(at + 1, true);

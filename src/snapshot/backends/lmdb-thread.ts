@@ -58,7 +58,7 @@ function writeAll(lmdb: Lmdb): LmdbResult {
 /** Applies `changes` in transactions of about `maxBytes`. */
 function commit(db: Database, changes: Generator<Change, void>, maxBytes: number): void {
   try {
-    for (let next = changes.next(); !next.done; ) {
+    for (let next = changes.next(); !next.done;) {
       if (Atomics.load(gate, 0) !== gateBusy) throw new Error("The process is exiting");
 
       db.transactionSync(() => {

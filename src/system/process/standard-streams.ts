@@ -49,7 +49,7 @@ function writeAndWait(file: StdioFd, bytes: Uint8Array): void {
     return;
   }
 
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     const count = writeSome(file, bytes.subarray(done));
     if (count === 0) waitForReader();
     done += count;

@@ -59,7 +59,7 @@ function listOccurrences(recurrence: Recurrence, firstMs: number, untilMs: numbe
   const { definition, anchorMs } = recurrence;
   const times = [firstMs];
   if (recurrence.cron !== undefined) {
-    for (let at = firstMs; at <= untilMs; ) {
+    for (let at = firstMs; at <= untilMs;) {
       const next = recurrence.cron.next(at);
       if (next === undefined) break;
       times.push(next);

@@ -111,7 +111,7 @@ export class Cluster {
 
   /** Processes every node's `Ready` until all are idle, without delivering messages. */
   settle(): void {
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       isBusy = false;
       for (const { id, node } of this.members.values()) {
         while (node.hasReady()) {

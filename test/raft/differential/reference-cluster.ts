@@ -70,7 +70,7 @@ export class ReferenceCluster {
   }
 
   #settle(): void {
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       isBusy = false;
       for (const { node, storage } of this.#members.values()) {
         while (node.hasReady()) {

@@ -79,7 +79,7 @@ export class IdSlab {
   visit(block: number, visit: (position: number) => void): void {
     if (this.#live[block] === 0) return;
     const bytes = this.#blockOf(block);
-    for (let offset = firstOffset; offset < bytes.byteLength; ) {
+    for (let offset = firstOffset; offset < bytes.byteLength;) {
       const length = bytes.getUint16(offset, true);
       if (length === 0) return;
       visit(block * positionsPerBlock + offset / 2);
