@@ -108,7 +108,7 @@ terminalTest("retries a job from a step, and with a new payload", async () => {
   courier.isUp = true;
   terminal.type("/order:1");
   terminal.press("Enter");
-  await terminal.shows(/› order:1/);
+  await terminal.shows(/› order:1[\s\S]*1 of 1\. \/order:1/);
   terminal.press("Enter");
   await terminal.shows(/e edit payload/);
   terminal.press("e");
