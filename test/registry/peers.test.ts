@@ -78,7 +78,7 @@ for (const [page, times, data] of [
 ] as const) {
   test(`the ${page} example behaves the same before and after migrating`, async () => {
     for (const heading of ["Before", "After"]) {
-      const code = readExample(page, heading);
+      const code = readExample("node-cron", heading, `\n## ${page}\n`);
       const shortened = times.reduce((text, [long, short]) => text.replace(long, short), code);
       assert.is.not(shortened, code, "the example must contain the times being replaced");
       const example = runExample(page, heading, shortened);
@@ -171,8 +171,9 @@ async function runInKron(): Promise<Required<ExampleResults>> {
 }
 
 /** Returns the code block that follows `Before:` or `After:` in a migration guide. */
-function readExample(page: string, heading: string): string {
-  const text = readFileSync(repositoryPath(`docs/migrate/${page}.md`), "utf8");
+function readExample(page: string, heading: string, section = "# "): string {
+  const guide = readFileSync(repositoryPath(`docs/migrate/${page}.md`), "utf8");
+  const text = guide.slice(guide.indexOf(section));
   const [, code = ""] = new RegExp(`^${heading}\\b.*:\n\n\`\`\`\\w+\n([\\s\\S]*?)^\`\`\`$`, "m").exec(text) ?? [];
   assert.ok(code !== "", `${page} has no example under ${heading}`);
   return code;

@@ -159,7 +159,7 @@ test.scenario("runs can overlap, and a failure doesn't stop the timer", {
 });
 
 test.scenario("a worker's failed event fires for each attempt, and onDead only for the last", {
-  quotes: ["Middleware for each attempt, or `onDead` for the last"],
+  quotes: ['`@OnKronEvent("job:failed", { queue })`'],
   async peer(context) {
     const failures = new Calls();
     const { queue } = await bootBull(context, new Calls().fail, failures.note);
