@@ -80,7 +80,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
     [["timer", "history", "a", "--limit"], /argument missing/],
     [["job"], /Usage: kron job /],
     [["log"], /Usage: kron journal /],
-    [["token", "list", "--store", "postgres://db/app"], /kron token list doesn't support --store/],
+    [["cluster", "status", "--store", "postgres://127.0.0.1:1/app"], /kron cluster status doesn't support --store/],
     [[], /Usage: kron/],
     [["timer", "list", "--now", "soon"], /Expected --now to be an instant/],
   ];

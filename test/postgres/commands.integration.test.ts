@@ -258,7 +258,7 @@ test("when the app is unreachable, reads use the database and writes fail with t
 });
 
 test("rejects a command that doesn't support --store", () => {
-  is(kron(["supervise", "app.js", "--store", server.url]).exitCode, 2);
+  is(kron(["cluster", "status", "--store", server.url]).exitCode, 2);
 });
 
 test.run();

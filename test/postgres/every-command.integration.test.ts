@@ -119,6 +119,9 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["store status"],
   ["store check"],
   ["store migrate"],
+  ["token create ci"],
+  ["token list"],
+  ["token revoke ci"],
   ["completion bash"],
   ["completion zsh"],
   ["completion fish"],
@@ -128,15 +131,16 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
 ];
 
 const unsupported = [
-  ...["supervise app.js", "dev app.js", "reload", "restart", "logs", "worker start tasks.js", "install-service"],
-  ...["server start", "server status", "server shutdown"],
   ...["cluster status", "cluster join localhost:1", "cluster transfer 2", "cluster leave"],
-  ...["token create ci", "token list", "token revoke ci", "audit verify", "audit tail", "audit query"],
-  "journal repair",
+  ...["worker start tasks.js", "journal repair"],
 ];
 
-/** These keep running or need an empty store, and have tests of their own. `help` opens nothing. */
-const testedElsewhere = ["kron runtime start", "kron tui", "kron ui", "kron mcp", "kron restore", "kron help"];
+/** These keep running, or need an empty store or a service, and have tests of their own. `help` opens nothing. */
+const testedElsewhere = [
+  ...["runtime start", "tui", "ui", "mcp", "restore", "help"],
+  ...["supervise", "dev", "reload", "restart", "logs", "install-service"],
+  ...["server start", "server status", "server shutdown", "audit verify", "audit tail", "audit query"],
+].map((command) => `kron ${command}`);
 
 test.skipRest(postgresMissing);
 

@@ -49,12 +49,12 @@ test("its threads and forks use the supervisor's directory, but a script elsewhe
   await supervised.stop();
 });
 
-test("the app attaches in spite of KRON_STORE, which its commands still inherit", async () => {
-  const store = "postgres://127.0.0.1:1/unused";
-  const source = `${importKron} await kron.start(); console.log("store", process.env.KRON_STORE);`;
-  const { supervised } = supervise(source, { KRON_STORE: store });
-  is((await supervised.line(/\| store (\S+)/))[1], store);
-  await supervised.stop();
+test("a supervisor refuses --data-dir beside KRON_STORE, rather than ignore the store", async () => {
+  const { supervised } = supervise(`${importKron} await kron.start();`, {
+    KRON_STORE: "postgres://127.0.0.1:1/unused",
+  });
+  is((await supervised.exited).code, 2);
+  await supervised.line(/KRON_STORE is set/);
 });
 
 test.after(killAllSupervisors);

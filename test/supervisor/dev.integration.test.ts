@@ -60,10 +60,4 @@ for (const { name, app, cwd, manifest, helper } of [
   });
 }
 
-test("with KRON_STORE, names the commands to use instead", async () => {
-  const dev = new KronProcess(["dev", "app.mjs"], { env: { KRON_STORE: "postgres://localhost/app" } });
-  assert.is((await dev.exited()).exitCode, 2);
-  assert.match(dev.stderr, /node --watch.*kron ui/s);
-});
-
 test.run();
