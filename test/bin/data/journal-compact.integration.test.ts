@@ -33,18 +33,18 @@ const entriesOf = (directory: string): number[] =>
     .filter((line) => line !== "")
     .map((line) => (JSON.parse(line) as { index: number }).index);
 
-test("deletes unneeded segments, preserves the history, and appends no entries", () => {
+test("deletes unneeded segments, preserves the history, and only appends its own entry", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     const last = (kronJson(["journal", "verify", "--data-dir", copy]) as { lastIndex: number }).lastIndex;
     const report = kronJson(["journal", "compact", "--data-dir", copy]);
     const { before, after, asOfEntry } = report as unknown as { before: Sizes; after: Sizes; asOfEntry: number };
-    assert.is(asOfEntry, last);
+    assert.is(asOfEntry, last + 1);
     assert.ok(after.journalBytes <= before.journalBytes && after.segments <= before.segments);
     assert.equal([after.segments, sealedSegments(copy)], [1, []]);
     assert.is(snapshotName(copy), snapshotName(directory), "the snapshot backend is unchanged");
     const verified = kronJson(["journal", "verify", "--data-dir", copy]);
-    assert.equal([verified.lastIndex, (verified.snapshots as unknown[]).length], [last, 2]);
+    assert.equal([verified.lastIndex, (verified.snapshots as unknown[]).length], [last + 1, 2]);
     const rows = kronJson(["timer", "history", "busy", "--limit", "100000", "--data-dir", copy]).entries as unknown[];
     assert.is(rows.length, busyRuns);
     kronJson(["doctor", "--data-dir", copy]);

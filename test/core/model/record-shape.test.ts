@@ -31,6 +31,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.IDS_DROPPED, 5, 0],
   [Kind.IDS_DROPPED, 5, 0, 5, 0, [1, 5, 8, 9], 7, [], 0, 3, 2],
   [Kind.JOB_PRUNED, "a", 5, 7],
+  [Kind.ERASURE_STARTED],
   [Kind.IDS_IMPORTED, 1, 2, new Uint8Array()],
   [Kind.TIMER_CREATED, "a", definition, 0, maxInstantMs, Uint8Array.of(1)],
   [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
