@@ -1,5 +1,5 @@
 /**
- * Tells a task that's being reloaded from a second task with the same name, by the files that define them. Where those
+ * Tells a task or timer that's being reloaded from a second one with the same name, by the files that define them. Where those
  * say nothing, it's taken for a reload, since refusing one would keep a working app from starting.
  */
 
@@ -37,6 +37,12 @@ export function rejectNameClash(task: string, previous: TaskOrigin, next: TaskOr
 
   const message = `Task ${quote(task)} is already defined in ${first}, so ${second} can't define it too`;
   throw optionError("task", message, "Rename one of them. To replace a task on purpose, call its stop() first");
+}
+
+/** Call while the application is calling Kron. Whether the calling file may be another copy or version of one that has run. */
+export function mayBeReloading(): boolean {
+  const [script = ""] = callerScripts();
+  return script.includes("?") || chunkPath.test(script);
 }
 
 /** Reloaders add a query to a file's URL, to get past the module cache. */

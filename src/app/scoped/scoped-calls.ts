@@ -22,6 +22,7 @@ import type { RawOptions } from "../../primitives/guards.ts";
 import { withCallerStacks } from "../../system/caller-stack.ts";
 import { requireTargetSupport } from "../../system/process/bun.ts";
 import { checkCallback } from "../call-arguments.ts";
+import type { ScheduleCall } from "../calls.ts";
 import type { Parts } from "../configuration.ts";
 import type { Caller, JobResult, WithinTransaction } from "../outbox/outbox.ts";
 import type { Transaction } from "../outbox/transaction.ts";
@@ -68,7 +69,10 @@ export class ScopedCalls {
       const registration = withActiveTrace(scopeToTenant(tenant, isFromTask ? { ...parsed, isFromTask } : parsed));
 
       const checked = checkCallback(registration, extracted.callback);
-      return this.#register(registration, checked, schema, withZone as RawOptions);
+      return this.#register(registration, checked, schema, {
+        options: withZone as RawOptions,
+        fn: callback ?? (options as RawOptions).fn,
+      });
     } catch (error) {
       return Promise.reject(error);
     }
@@ -78,14 +82,14 @@ export class ScopedCalls {
     registration: Registration,
     callback: Callback | undefined,
     schema: StandardSchema | undefined,
-    options: RawOptions,
+    given: ScheduleCall,
   ): Promise<ScheduleResult> {
     if (this.parts.lifecycle.state === "stopped") throw stoppedError();
     requireTargetSupport(registration.definition.target);
 
     if (callback === undefined) this.parts.warnings.checkTarget(registration);
     else if (this.parts.lifecycle.publicState === "running") this.parts.warnings.checkCallback(registration);
-    return this.parts.calls.schedule(registration, callback, this.#tasks.check(registration, schema), options);
+    return this.parts.calls.schedule(registration, callback, this.#tasks.check(registration, schema), given);
   }
 
   enqueue(caller: Caller & { readonly tenant: null }, call: EnqueueCall): Promise<EnqueuedJob> {

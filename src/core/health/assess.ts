@@ -223,8 +223,8 @@ function encodeKeyPart(part: string | number): string {
 }
 
 /**
- * Keeps a fault that hits thousands of timers from burying everything else. The oldest keep their rows, so the list
- * stays stable.
+ * Keeps a fault that hits thousands of timers from burying everything else. Critical issues come first, and then the
+ * oldest keep their rows, so the list stays stable.
  */
 function collapseTimerIssues(findings: readonly KeyedFinding[], facts: HealthFacts): KeyedFinding[] {
   const listed: KeyedFinding[] = [];
@@ -237,7 +237,8 @@ function collapseTimerIssues(findings: readonly KeyedFinding[], facts: HealthFac
     folded.set(key, { ...row, count: row.count + count, ...(severity === "critical" && { severity }) });
   };
 
-  for (const finding of findings.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
+  const rankOf = ({ severity }: KeyedFinding): number => (severity === "critical" ? 0 : 1);
+  for (const finding of findings.toSorted((a, b) => rankOf(a) - rankOf(b) || a.sinceMs - b.sinceMs)) {
     const key = summaryKeyOf(finding.tenant, finding.check);
     const count = (listedCounts.get(key) ?? 0) + 1;
     if (finding.timerId !== undefined) listedCounts.set(key, count);

@@ -40,9 +40,9 @@ test.slow("a callback that no process has is downtime too, although Kron keeps r
     const declare = (kron: Kron) => kron.schedule("bill", { cron: "0 2 * * *", misfire }, app.send);
     await app.deploy(declare);
 
-    const kron = await app.deploy(undefined, "60h");
+    await app.deploy(undefined, "60h");
+    const kron = await app.deploy(declare);
     equal((await kron.timers.get("bill"))?.missedCount, 3 - expected.length, misfire);
-    await app.deploy(declare);
     equal(app.sent, expected);
   }
 });

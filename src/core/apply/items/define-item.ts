@@ -8,6 +8,21 @@ import type { EncodedValue } from "../../values/encoded-value.ts";
 /** The `declaredTime` of a recurring timer that a worker declared. No job has this one. */
 export const inCode = Number.MAX_SAFE_INTEGER;
 
+/** Added to the `declaredTime` of a one-time timer that a worker declared. It's far above any instant or delay. */
+export const inCodeOffset = 2 ** 52;
+export const jobsInCodeSinceFormat = 9;
+
+/** Whether a worker's code declared the timer, which ties it to that code. */
+export function isInCode({ items }: State, itemIndex: number): boolean {
+  return items.declaredTime.get(itemIndex) >= inCodeOffset;
+}
+
+/** Returns the `declaredTimeOf` a job's latest declaration, whoever made it, or 0. */
+export function storedDeclaredTimeOf({ items }: State, itemIndex: number): number {
+  const time = items.declaredTime.get(itemIndex);
+  return time === inCode ? 0 : time % inCodeOffset;
+}
+
 /** A job can't be `inCode`, or it would count as declared, and never expire. */
 export function setDeclaredTime(state: State, itemIndex: number, time: number): void {
   const isStale = time === inCode && state.isJob(itemIndex) && !hasOldRule(state, "noTimersInCode");
