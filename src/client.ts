@@ -9,6 +9,8 @@
  *     await worker.run();
  */
 
+import { checkNodeVersion } from "./system/version.ts";
+
 export type { EventsFilter, ServerStatus, TenantsFilter } from "./client/client.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
@@ -17,3 +19,5 @@ export type { ServerEvent } from "./contract/results/results.ts";
 export type { WorkerInfo } from "./contract/work-api.ts";
 export * from "./shared-exports.ts";
 export type { TlsOptions } from "./system/net/http-connections.ts";
+
+checkNodeVersion();

@@ -12,8 +12,11 @@ import { KronError, messageOf } from "./primitives/errors.ts";
 import { isPlainObject } from "./primitives/guards.ts";
 import { withCallerStack } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
+import { checkNodeVersion } from "./system/version.ts";
 import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
+
+checkNodeVersion();
 
 /**
  * A `reader` has read-only access. An `operator` can also act on timers, jobs, and queues, such as pausing or retrying
