@@ -14,13 +14,9 @@ concurrency:
 
 jobs:
   linux:
-    name: Node.js ${{ matrix.node }}
+    name: Linux
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [20, 22, 24, 26]
     env:
       # Ubuntu only packages Chromium as a snap.
       CHROMIUM: /usr/bin/google-chrome
@@ -30,7 +26,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
       # Needs root to install the test tools and to mount the small file systems for the full-disk tests.
       - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" bash .ci/run
 

@@ -22,7 +22,7 @@ jobs:
 
   run:
     needs: list
-    name: ${{ matrix.job }} on Node.js ${{ matrix.node }}${{ matrix.postgres && format(' and PostgreSQL {0}', matrix.postgres) || '' }}
+    name: ${{ matrix.job }}${{ matrix.postgres && format(' on PostgreSQL {0}', matrix.postgres) || '' }}
     runs-on: ubuntu-latest
     # Coverage needs both of its tiers in one run.
     timeout-minutes: ${{ matrix.job == 'coverage' && 180 || 60 }}
@@ -30,21 +30,11 @@ jobs:
       fail-fast: false
       matrix:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
-        node: [26]
+        postgres: [""]
         include:
-          - { job: integration-1, node: 20 }
-          - { job: integration-2, node: 20 }
-          - { job: integration-3, node: 20 }
-          - { job: integration-1, node: 22 }
-          - { job: integration-2, node: 22 }
-          - { job: integration-3, node: 22 }
-          - { job: integration-1, node: 24 }
-          - { job: integration-2, node: 24 }
-          - { job: integration-3, node: 24 }
-          - { job: integration-1, node: 26, postgres: 18 }
-          - { job: integration-2, node: 26, postgres: 18 }
-          - { job: integration-3, node: 26, postgres: 18 }
-          - { job: power, node: 20 }
+          - { job: integration-1, postgres: 18 }
+          - { job: integration-2, postgres: 18 }
+          - { job: integration-3, postgres: 18 }
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:
@@ -53,7 +43,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - run: npm ci
       - run: sudo --preserve-env=CHROMIUM bash .ci/install-tools

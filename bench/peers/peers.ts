@@ -23,7 +23,6 @@ export interface PeerSpec {
   readonly load: () => Promise<OpenPeer>;
 }
 
-const minNodeVersion = 24;
 const bunPackage = `@oven/bun-${process.platform}-${process.arch.replace("arm64", "aarch64")}`;
 
 export const peers: Readonly<Record<string, PeerSpec>> = {
@@ -95,9 +94,6 @@ export const embeddedRows = {
 /** Installs a peer's packages unless they're cached. Returns the error if it can't. */
 export function preparePeer(id: string): Error | undefined {
   const packages = packagesOf(id);
-  if (packages.length > 0 && Number.parseInt(process.versions.node, 10) < minNodeVersion)
-    return new Error(`Comparing with other queues requires Node.js ${minNodeVersion} or later`);
-
   try {
     if (packages.length > 0) installPackages(packages);
   } catch (cause) {

@@ -8,7 +8,6 @@ interface CurrentAttempt {
 }
 
 /**
- * The attempt that started the current async context, if any, so that `finished()` knows whose slot to give back. There's
- * one storage, because before Node.js 24, each slows every promise in the process.
+ * The attempt that started the current async context, if any, so that `finished()` knows whose slot to give back.
  */
 export const currentAttempt = new AsyncLocalStorage<CurrentAttempt>();

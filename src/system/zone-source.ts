@@ -49,7 +49,7 @@ export function intlOffsetSource(): OffsetSource {
 }
 
 function createFormatter(zone: string, label: string): Intl.DateTimeFormat {
-  // Only some Node versions accept "+02:00", and a schedule must mean the same thing on all of them.
+  // `Intl` accepts "+02:00", but an offset is no time zone: it would ignore daylight saving time.
   const plausible = zone.length > 0 && zone.length <= maxZoneNameLength && !/^[+-]/.test(zone);
   if (plausible) {
     try {

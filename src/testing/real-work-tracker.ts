@@ -106,8 +106,8 @@ export class RealWorkTracker {
 }
 
 /**
- * Returns the handles of this process's outgoing connections. There's no public way to list them: on Node 20, the
- * `net.client.socket` channel misses TLS and `new Socket().connect()`, which pg uses.
+ * Returns the handles of this process's outgoing connections. There's no public way to list them: the
+ * `net.client.socket` channel would miss a pool that connected before this module loaded.
  */
 function connections(): Resource[] {
   const handles = (process as { _getActiveHandles?(): readonly unknown[] })._getActiveHandles?.() ?? [];

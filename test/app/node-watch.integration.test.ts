@@ -1,4 +1,4 @@
-/** Under `node --watch`, Node.js 24 reports each import as a message from the thread or process that made it. */
+/** Under `node --watch`, Node.js reports each import as a message from the thread or process that made it. */
 
 import { spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";

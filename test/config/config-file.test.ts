@@ -68,12 +68,10 @@ test("reloads a changed ESM or CommonJS file", async () => {
   }
 });
 
-const stripsTypes = Boolean((process.features as { readonly typescript?: unknown }).typescript);
-
 test("loads TypeScript if Node can strip types, and otherwise suggests .mjs", async () => {
   write("package.json", '{"type":"module"}');
   write("kron.config.ts", "const limit: number = 1;\nexport default { concurrency: limit };");
-  if (stripsTypes) assert.equal(await load(), { concurrency: 1 });
+  if (process.features.typescript) assert.equal(await load(), { concurrency: 1 });
   else assert.match((await loadError()).hint ?? "", /kron\.config\.mjs/);
 });
 

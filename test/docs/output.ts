@@ -21,7 +21,7 @@ const volatile: readonly (readonly [RegExp, string])[] = [
  */
 export function matchesDocumentedOutput(expected: string, actual: string): boolean {
   const pattern = linesOf(expected)
-    .map((line) => (line === "…" ? "(?:.*\\n)*?" : `${line.split("…").map(escapeRegExp).join(".*")}\\n`))
+    .map((line) => (line === "…" ? "(?:.*\\n)*?" : `${line.split("…").map(RegExp.escape).join(".*")}\\n`))
     .join("");
   return new RegExp(`^${pattern}$`).test(
     linesOf(actual)
@@ -37,9 +37,4 @@ function linesOf(text: string): string[] {
     .split("\n")
     .map((line) => line.replace(/[ \t]+/g, " ").trim())
     .filter((line) => line !== "");
-}
-
-/** Escapes `text` for use in a regular expression. */
-export function escapeRegExp(text: string): string {
-  return text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
 }

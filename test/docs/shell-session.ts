@@ -6,7 +6,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { until } from "../../scripts/harness/deadline.ts";
 import { killOnExit } from "../../scripts/harness/processes.ts";
-import { escapeRegExp } from "./output.ts";
 
 /** A command and its documented output lines. */
 export interface Step {
@@ -41,7 +40,7 @@ export function hasLines(expected: readonly string[], text: string): boolean {
     const pattern = line
       .trim()
       .split("…")
-      .map((part) => escapeRegExp(part).replace(/\s+/g, "\\s+"));
+      .map((part) => part.split(/\s+/).map(RegExp.escape).join("\\s+"));
     const matcher = new RegExp(`^${pattern.join(".*")}$`);
     while (index < lines.length && !matcher.test(lines[index] ?? "")) index++;
     return index++ < lines.length;

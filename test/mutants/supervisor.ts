@@ -463,9 +463,9 @@ export const supervisor: readonly Mutant[] = [
     killedBy: ["supervisor/supervise-options.integration", "--watch watches the app's directory"],
   },
   {
-    bug: "Node.js 23 can't run TypeScript",
+    bug: "a Node.js that strips types can't run TypeScript",
     file: "src/supervisor/supervise-options.ts",
-    from: "major > 22",
+    from: "node.stripsTypes",
     to: "false",
     killedBy: ["supervisor/supervise-options.integration", "runs a TypeScript entry point if"],
   },

@@ -75,9 +75,7 @@ test("runs its job again if it's bundled, and so has no heartbeat thread", () =>
   checkSucceeds(blockInHandler, { toArguments: bundle }));
 
 test("runs its job again if it has no permission to start threads", () => {
-  const flag = process.allowedNodeEnvironmentFlags.has("--permission") ? "--permission" : "--experimental-permission";
-  const flags = [flag, "--allow-fs-read=*", "--allow-fs-write=*"];
-  if (process.allowedNodeEnvironmentFlags.has("--allow-net")) flags.push("--allow-net");
+  const flags = ["--permission", "--allow-fs-read=*", "--allow-fs-write=*", "--allow-net"];
   return checkSucceeds(blockInHandler, { toArguments: (source) => [...flags, ...evaluate(source)] });
 });
 

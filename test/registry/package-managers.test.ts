@@ -29,9 +29,7 @@ test("npm pack creates the tarball", () => {
 for (const [manager, add, start] of [
   ["npm", "npm install", "node"],
   ["pnpm", "npx -y pnpm@10 add", "node"],
-  // Yarn 1 ignores our pin for Fastify's copy of light-my-request, whose latest version needs Node.js 22. Kron never
-  // loads it.
-  ["yarn-1", `npx -y yarn@1 add${process.version.startsWith("v20.") ? " --ignore-engines" : ""}`, "node"],
+  ["yarn-1", "npx -y yarn@1 add", "node"],
   ["yarn-4", "npx -y @yarnpkg/cli-dist@4 add", "npx -y @yarnpkg/cli-dist@4 node"],
 ] as const) {
   test(`${manager} installs a working package`, () => {

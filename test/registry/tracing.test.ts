@@ -17,7 +17,6 @@ const stores = new Stores(test);
 const directory = scratchDirectory();
 const run = (program: string, ...args: readonly string[]) => promisify(execFile)(program, args, { cwd: directory });
 
-/** npm picks the newest versions that support this Node.js. */
 const packages = ["pg@8", "dd-trace", "@opentelemetry/instrumentation-pg", repositoryPath("")];
 const tracers = {
   "dd-trace": `require("dd-trace").init({ startupLogs: false });`,

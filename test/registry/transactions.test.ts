@@ -15,7 +15,7 @@ const test = suite("database library transactions", 600_000);
 const directory = join(scratchDirectory(), "app");
 const packages = [
   ...["pg@8", "@types/pg@8", "postgres@3", "knex@3", "kysely", "drizzle-orm", "typeorm", "reflect-metadata"],
-  ...["sequelize@6", "@types/node@20", repositoryPath("")],
+  ...["sequelize@6", "@types/node@26", repositoryPath("")],
 ];
 
 const app = `

@@ -59,14 +59,14 @@ const project = new UserProject();
 
 test("installs TypeScript and Vitest, but not tsx", () => {
   project.write(files);
-  project.install("typescript @types/node@20 vitest@4");
+  project.install("typescript @types/node@26 vitest@4");
 });
 
 for (const command of [
-  "npx -y -p node@24 node app.ts",
+  "node app.ts",
   "npx tsc && node dist/app.js",
   "npx vitest run hash.test.ts",
-  "npx -y -p node@24 node node_modules/vitest/vitest.mjs run hash.test.ts --pool threads",
+  "npx vitest run hash.test.ts --pool threads",
   "npx -y tsx@4 app.ts",
 ]) {
   test(command, () => match(project.run(command), digest));
@@ -89,7 +89,6 @@ for (const command of [
   "npx tsx app.ts",
   "node --import tsx app.ts",
   "NODE_OPTIONS=--import=tsx node app.ts",
-  "npx -y -p node@24 node --import tsx app.ts",
   "npx vitest run hash.test.ts",
 ]) {
   test(`with tsx: ${command}`, () => match(project.run(command), digest));
@@ -103,7 +102,7 @@ test("tsx runs it in a process of its own", () => {
 test("tsx runs it in a CommonJS project", () => {
   project.write({ "package.json": { name: "user" }, "jobs/hash.ts": hashModule("./length") });
   match(project.run("npx tsx app.ts"), digest);
-  match(project.run("npx -y -p node@24 node --import tsx app.ts"), digest);
+  match(project.run("node --import tsx app.ts"), digest);
 });
 
 test.run();

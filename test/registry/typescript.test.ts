@@ -1,4 +1,4 @@
-/** Runs timers whose `module` is a `.ts` file, under tsx and under Node.js versions that strip types. */
+/** Runs timers whose `module` is a `.ts` file, under tsx and under plain Node.js. */
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -47,12 +47,7 @@ test("tsx installs alongside Kron", () => {
   run("npm install --no-audit --no-fund tsx@4", repositoryPath(""));
 });
 
-for (const command of [
-  "node --import tsx app.ts",
-  "npx tsx app.ts",
-  "npx -y -p node@22.18 node app.ts",
-  "npx -y -p node@24 node app.ts",
-]) {
+for (const command of ["node --import tsx app.ts", "npx tsx app.ts", "node app.ts"]) {
   test(command, () => {
     const lines = run(command).trim().split("\n").sort();
     assert.equal(lines, ["done in a process", "done in a thread"]);

@@ -1,10 +1,7 @@
 import { chmodSync, cpSync, lstatSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 
-/**
- * Copies a directory, skipping sockets, and makes the copy private. Some Node.js versions don't preserve a copied
- * directory's mode.
- */
+/** Copies a directory, skipping sockets, and makes the copy private. Git doesn't keep a fixture's mode. */
 export function copyDirectory(from: string, to: string): void {
   const filter = (path: string): boolean => !lstatSync(path).isSocket();
   cpSync(from, to, { recursive: true, preserveTimestamps: true, filter });

@@ -14,7 +14,7 @@ const { finishFile } = await import("./suite.ts");
 
 for (const [index, file] of process.argv.splice(2).entries()) {
   if (index > 0) {
-    // `beforeExit` only fires again if the loop has had work. Node.js 24 can load and run a file without giving it any.
+    // `beforeExit` only fires again if the loop has had work. Node.js can load and run a file without giving it any.
     await setImmediate();
     await once(process, "beforeExit");
     finishFile();

@@ -191,7 +191,7 @@ export const maxTargetBytes = 128 * 1024;
 const maxHeaderLength = 4_096;
 const maxArguments = 1_000;
 const maxEnvVariables = 1_000;
-/** Node 22 and later abort the whole process if a thread's heap is too small for it to start. */
+/** Node.js aborts the whole process if a thread's heap is too small for it to start. */
 const minHeapBytes = 16 * 1024 * 1024;
 const maxHeapBytes = bytesPerMiB * bytesPerMiB;
 const maxRunsPerThreadLimit = 1_000_000_000;

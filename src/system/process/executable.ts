@@ -7,6 +7,6 @@ export function checkExecutable(): string | undefined {
   if ("electron" in process.versions) return "Kron can't start a Node.js process from Electron";
 
   // Bun and Deno may not have this module.
-  const sea = process.getBuiltinModule?.("node:sea");
+  const sea = process.getBuiltinModule("node:sea");
   return sea?.isSea() ? "Kron can't start a Node.js process from a single executable" : undefined;
 }

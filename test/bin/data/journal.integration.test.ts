@@ -1,5 +1,5 @@
 import { spawn } from "node:child_process";
-import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
@@ -30,8 +30,6 @@ test.before(async () => {
 function copyExample(): string {
   const directory = join(scratchDirectory(), "data");
   copyDirectory(example, directory);
-  // Some Node.js versions don't preserve the mode when copying.
-  chmodSync(directory, 0o700);
   return directory;
 }
 

@@ -26,10 +26,7 @@ test("starts with --frozen-intrinsics", () => {
 });
 
 test("with --permission, start() explains that Node.js doesn't allow fsync", () => {
-  const permission = process.allowedNodeEnvironmentFlags.has("--permission")
-    ? "--permission"
-    : "--experimental-permission";
-  const output = start(permission, "--allow-fs-read=*", "--allow-fs-write=*", "--allow-child-process");
+  const output = start("--permission", "--allow-fs-read=*", "--allow-fs-write=*", "--allow-child-process");
   assert.match(output, /^KRON_DIR_UNUSABLE Cannot sync files in .* running with --permission/);
 });
 

@@ -41,13 +41,6 @@ export class Project {
     this.write("package.json", '{ "name": "app", "type": "module" }');
   }
 
-  /** Runs later commands on Node.js 24 or newer, because most of the frameworks have dropped Node.js 20. */
-  useRecentNode(): void {
-    if (Number.parseInt(process.versions.node, 10) >= 24) return;
-    const node = this.run("npx -y -p node@24 node -p process.execPath");
-    this.#env.PATH = [dirname(node), this.#env.PATH].join(delimiter);
-  }
-
   /** Installs Kron with the guide's commands, along with `packages`. */
   install(packages: string): void {
     const [commands = ""] = blocksOf(introduction, "sh");

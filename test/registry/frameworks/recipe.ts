@@ -64,7 +64,6 @@ export function testRecipe(recipe: Recipe): void {
   };
 
   test.before(() => {
-    project.useRecentNode();
     project.install(`${packages} pg@8`);
     project.write(join(tasksFile, "../mail.js"), mail);
     for (const [name, text] of Object.entries(files)) project.write(name, text);

@@ -37,8 +37,7 @@ interface GraphileWorker {
   runOnce(options: object): Promise<void>;
 }
 
-// 0.18 doesn't support Node.js 20.
-const graphile = await importPeer<GraphileWorker>(["graphile-worker@0.17.3"], "graphile-worker");
+const graphile = await importPeer<GraphileWorker>(["graphile-worker@0.18.1"], "graphile-worker");
 const test = guideSuite("graphile-worker");
 const servers = useServers(test);
 

@@ -56,7 +56,7 @@ export function exitOnce({ attempt }: RunContext): number {
 /** Crashes as the payload says, or else creates that file and runs until it's deleted. */
 export async function crashOrHold({ payload }: RunContext<string>): Promise<void> {
   const leak: unknown[] = [];
-  // Node.js 24 can't interrupt a loop that only allocates arrays. See docs/reference/targets.md.
+  // Node.js can't always interrupt a loop that only allocates arrays. See docs/reference/targets.md.
   while (payload === "leak") leak.push(JSON.parse(`[${'{"id":1,"tags":["a"]},'.repeat(200)}null]`));
   if (payload === "kill") return void process.kill(process.pid, "SIGKILL");
 
