@@ -26,5 +26,10 @@ for (const { prototype } of [Map, WeakMap]) {
 }
 define(Uint8Array.prototype, "toHex", toHex);
 
+// The tests' own helpers need the workaround in src/system/system.ts too. The apps that they start get it from Kron.
+if (process.arch === "riscv64" && /(\.test|test\/run)\.js$/.test(process.argv[1] ?? "")) {
+  process.getBuiltinModule("node:v8").setFlagsFromString("--no-sparkplug");
+}
+
 // Children go through the script that loads this file, even if they're given their own environment.
 process.execPath = "/usr/local/bin/node";
