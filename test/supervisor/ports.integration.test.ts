@@ -44,6 +44,19 @@ test("instances of a plain HTTP server share a port, and no request fails during
   await supervised.stop();
 });
 
+test("shares a port without any deprecated API", async () => {
+  const port = await freePort();
+  const environment = { NODE_OPTIONS: "--pending-deprecation --throw-deprecation" };
+  const supervised = startApp(
+    `http.createServer((_, response) => response.end("ok")).listen(${port});`,
+    [],
+    environment,
+  );
+  await supervised.line(/app-0 .*is ready/);
+  assert.is(await fetchText({ port }), "ok");
+  await supervised.stop();
+});
+
 test("kron restart drops no requests, even though no process is listening for a while", async () => {
   const port = await freePort();
   const supervised = startApp(`
@@ -202,11 +215,11 @@ test("closes an unused Unix socket even if its path can't be resolved", async ()
 test.after(killAllSupervisors);
 test.run();
 
-function startApp(body: string, options: readonly string[] = []): Supervised {
+function startApp(body: string, options: readonly string[] = [], environment = {}): Supervised {
   const directory = scratchDirectory();
   const script = join(directory, "server.mjs");
   writeFileSync(script, `import http from "node:http";\nconsole.log("app", process.pid, "generation");\n${body}\n`);
-  return Supervised.start("x", options, { directory, script });
+  return Supervised.start("x", options, { directory, script, environment });
 }
 
 /** Sends a request on a new connection, and returns the response body. */
