@@ -477,6 +477,28 @@ export const scripts: Readonly<Record<string, Script>> = {
     }
   },
 
+  async "options take Temporal's values"({ writer, kron, note }) {
+    const zoned = Temporal.ZonedDateTime.from("2096-01-31T09:00[Europe/Rome]");
+    const timeout = Temporal.Duration.from({ minutes: 90 });
+    for (const [index, at] of [zoned, zoned.toInstant(), zoned.toJSON()].entries()) {
+      await writer.enqueue("mirror", index, { id: `job-${index}`, at, timeout });
+      const job = await kron.jobs.get(`job-${index}`);
+      assert.equal(job?.dueAtMs, zoned.epochMilliseconds);
+      await note("get", Promise.resolve(job));
+    }
+
+    const every = Temporal.Duration.from({ months: 1 });
+    const bounds = { starts: zoned.toPlainDateTime(), ends: zoned.add(every) };
+    await writer.schedule("bill", { task: "mirror", every, timezone: "Europe/Rome", ...bounds });
+    assert.deepEqual(await kron.timers.nextRuns("bill"), [
+      new Date("2096-01-31T08:00Z"),
+      new Date("2096-02-29T08:00Z"),
+    ]);
+
+    await writer.enqueue("mirror", "late", { id: "late", after: timeout.negated() });
+    await note("result", kron.jobs.finished("late"));
+  },
+
   async "a calendar interval stops at its end, which can move"({ writer, kron, note }) {
     const options = { task: "mirror", every: "1mo", starts: "2096-01-31T09:00", timezone: "Europe/Rome" };
     const times = ["2096-01-31T08:00Z", "2096-02-29T08:00Z", "2096-03-31T07:00Z"].map((time) => new Date(time));

@@ -11,6 +11,7 @@ import { encodeCursor } from "../../core/model/runs/cursor.ts";
 import { EntryKind, parseStepName, type Save, type WaitKey } from "../../core/model/runs/ledger.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseDelay } from "../../core/time/duration.ts";
+import { isInstantObject } from "../../core/time/instant.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import type { CallGate } from "./call-gate.ts";
 import type { CallMatcher, Stored, WaitClaim } from "./call-matcher.ts";
@@ -160,8 +161,7 @@ function parseTimeout(options: unknown): Delay {
   throw optionError("timeout", "waitFor() needs a timeout", 'For example: waitFor(name, { timeout: "7d" })');
 }
 
-/** Parses a duration or a `Date`. */
+/** Parses a duration or a point in time. */
 function parseSnooze(delay: unknown, label: string): Delay {
-  const isDate = typeof delay === "object" && delay !== null && "getTime" in delay;
-  return isDate ? parseRetryDelay(delay, label) : { snoozeMs: parseDelay(delay, label, "a Date") };
+  return isInstantObject(delay) ? parseRetryDelay(delay, label) : { snoozeMs: parseDelay(delay, label, "a Date") };
 }

@@ -6,8 +6,8 @@
 
 import { unreachable } from "../../../primitives/assert.ts";
 import { isNonNegativeInteger } from "../../../primitives/guards.ts";
-import { type DurationInput, maxDurationMs, parseDuration } from "../../time/duration.ts";
-import { parseHttpDate, parseInstant } from "../../time/instant.ts";
+import { type DurationInput, maxDurationMs, parseDuration, signedDelayOf } from "../../time/duration.ts";
+import { type InstantObject, isInstantObject, parseHttpDate, parseInstant } from "../../time/instant.ts";
 import { errorFields, type LoggedError, retryInstruction } from "../runs/logged-error.ts";
 
 /** How many times a run is attempted, and how long to wait between attempts. */
@@ -177,7 +177,7 @@ export class RetryAfterError extends Error {
    */
   constructor(
     message: string,
-    delay: DurationInput | { getTime(): number } | null | undefined,
+    delay: DurationInput | InstantObject | null | undefined,
     options?: { readonly cause?: unknown },
   ) {
     super(message, options);
@@ -202,7 +202,7 @@ export class SnoozeError extends Error {
    * Takes the same `delay` as `RetryAfterError`, including any `Retry-After` header, and throws as it does. If it's
    * null or undefined, as for a missing header, the snooze lasts 30 seconds.
    */
-  constructor(delay: DurationInput | { getTime(): number } | null | undefined) {
+  constructor(delay: DurationInput | InstantObject | null | undefined) {
     super("The handler snoozed");
     // A date overrides `snoozeMs` once it reaches the engine, which has the clock.
     const { retryAfterMs: snoozeMs = missingRetryAfterMs, ...date } = parseRetryDelay(delay, "delay");
@@ -220,11 +220,11 @@ export function parseRetryDelay(
   timeOption = "a Date",
 ): Partial<Record<"retryAfterMs" | "retryAtMs" | "maxDelayMs", number>> {
   if (delay === undefined || delay === null) return {};
-  if (typeof delay === "object" && "getTime" in delay)
-    return { retryAtMs: parseInstant(delay as { getTime(): number }, label) };
+  if (isInstantObject(delay)) return { retryAtMs: parseInstant(delay, label) };
 
   const retryAtMs = typeof delay === "string" ? parseHttpDate(delay) : undefined;
-  if (retryAtMs === undefined) return { retryAfterMs: parseHandlerDelay(delay, label, timeOption) };
+  if (retryAtMs === undefined)
+    return { retryAfterMs: parseHandlerDelay(signedDelayOf(delay, label), label, timeOption) };
   // Only the engine has the clock that it takes to cap a date.
   return { retryAtMs, maxDelayMs: maxRetryAfterMs };
 }
