@@ -1,6 +1,6 @@
 /** The CLI's exit codes, and how errors map to them. */
 
-import { isKronError, type KronErrorCode } from "../src/primitives/errors.ts";
+import { isError, isKronError, type KronErrorCode } from "../src/primitives/errors.ts";
 
 /** The exit codes. Their docstrings appear in the CLI reference. */
 export const ExitCode = {
@@ -79,7 +79,7 @@ export class CommandError extends Error {
 /** Returns a suggestion for fixing `error`, if we have one. */
 export function hintOf(error: unknown): string | undefined {
   if (error instanceof CommandError || isKronError(error)) return error.hint;
-  const isDenied = error instanceof Error && "code" in error && (error.code === "EACCES" || error.code === "EPERM");
+  const isDenied = isError(error) && "code" in error && (error.code === "EACCES" || error.code === "EPERM");
   return isDenied ? "Run this command as the owner of these files" : undefined;
 }
 

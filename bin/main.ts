@@ -3,7 +3,7 @@
 import { CommanderError } from "commander";
 import { messageWithCauses } from "../src/core/model/runs/logged-error.ts";
 import { redactText } from "../src/core/views/redact-text.ts";
-import { isKronError, messageOf } from "../src/primitives/errors.ts";
+import { isError, isKronError, messageOf } from "../src/primitives/errors.ts";
 import { checkNodeVersion } from "../src/system/version.ts";
 import { createOutput, type GlobalOptions, jsonVersion } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue, exitCodeOf, hintOf } from "./exit-codes.ts";
@@ -48,7 +48,7 @@ function printError(output: Output, error: unknown): void {
 
   output.message(`kron: ${printable(message)}`);
   if (hint !== undefined) output.message(`hint: ${printable(hint)}`);
-  if (exitCode === ExitCode.FAILURE && !isExpected(error) && error instanceof Error && error.stack !== undefined) {
+  if (exitCode === ExitCode.FAILURE && !isExpected(error) && isError(error) && error.stack !== undefined) {
     output.message(error.stack.split("\n").slice(1).map(printable).join("\n"));
   }
 }
@@ -65,5 +65,5 @@ function explain(error: unknown): string {
 
 /** Whether this is an operational error, such as a permissions problem, rather than a bug in Kron. */
 function isExpected(error: unknown): boolean {
-  return isKronError(error) || error instanceof CommandError || (error instanceof Error && "code" in error);
+  return isKronError(error) || error instanceof CommandError || (isError(error) && "code" in error);
 }

@@ -4,7 +4,7 @@
  */
 
 import type { Clock } from "../ports.ts";
-import { isKronError, KronError } from "../primitives/errors.ts";
+import { isError, isKronError, KronError } from "../primitives/errors.ts";
 import { dial, type HandshakeContext, validateClusterKey } from "../raft/transport/handshake.ts";
 import { callNode } from "../raft/transport/transport.ts";
 import { sleep } from "../system/waiting.ts";
@@ -120,7 +120,7 @@ export async function discoverClusterId(
 }
 
 function noNodeReachableError(addresses: readonly string[], cause: KronError): KronError {
-  const reason = cause.cause instanceof Error ? cause.cause : cause;
+  const reason = isError(cause.cause) ? cause.cause : cause;
   const message = `Cannot reach a cluster node at ${addresses.join(", ")}: ${reason.message}`;
   return new KronError("KRON_UNREACHABLE", message, {
     cause,

@@ -20,7 +20,7 @@ import { dataDirectory } from "../disk/ownership.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { Clock } from "../ports.ts";
 import { describe, quote } from "../primitives/describe.ts";
-import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
 import type { Environment } from "../runners/environment.ts";
 import { decodeText, undecodable } from "../system/decode-text.ts";
@@ -363,14 +363,18 @@ function exportOf(loaded: unknown, file: string): unknown {
 
 function loadError(file: string, cause: unknown): KronError {
   const message = messageOf(cause);
-  const { code } = cause as { readonly code?: unknown };
-  const isKronMissing = code === "ERR_MODULE_NOT_FOUND" && message.includes("'kron-scheduler'");
-  return configFileError(file, `Cannot load ${file}: ${message}`, {
-    cause,
-    ...(isKronMissing && {
-      hint: `Run \`npm install ${installSpecifier()}\` in ${dirname(file)}, or export the object without defineConfig()`,
-    }),
-  });
+  const options = { cause, hint: loadHint(file, cause) };
+  return configFileError(file, `Cannot load ${file}: ${message}`, options);
+}
+
+function loadHint(file: string, cause: unknown): string | undefined {
+  const message = messageOf(cause);
+  if (codeOf(cause) === "ERR_MODULE_NOT_FOUND" && message.includes("'kron-scheduler'"))
+    return `Run \`npm install ${installSpecifier()}\` in ${dirname(file)}, or export the object without defineConfig()`;
+
+  const isModuleSyntax = /^(Cannot use import statement outside a module|Unexpected token 'export')/.test(message);
+  if (!isModuleSyntax || !/\.[jt]s$/.test(file)) return undefined;
+  return "Your package.json makes it CommonJS. Run `npm pkg set type=module`, or write it as kron.config.mjs";
 }
 
 function withLoadTimeout<Value>(clock: Clock, promise: Promise<Value>, file: string): Promise<Value> {
@@ -385,7 +389,7 @@ function withLoadTimeout<Value>(clock: Clock, promise: Promise<Value>, file: str
 function configFileError(
   file: string,
   message: string,
-  { hint, cause }: { readonly hint?: string; readonly cause?: unknown } = {},
+  { hint, cause }: { readonly hint?: string | undefined; readonly cause?: unknown } = {},
 ): KronError {
   return new KronError("KRON_CONFIG_INVALID", message, {
     ...(hint !== undefined && { hint }),

@@ -5,6 +5,7 @@ import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { PgPool } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
+import { parsePostgresUrl, urlParametersOf } from "./postgres-url.ts";
 
 /** Connection settings for a PostgreSQL store. */
 export interface StoreOptions {
@@ -99,9 +100,7 @@ export function parseOutbox(value: unknown): OutboxSettings {
 
 function parseDatabase(option: string, { url, pool, schema }: RawOptions): Omit<OutboxSettings, "maxAppConnections"> {
   const connection = parseConnection(option, url, pool);
-  const parameters = new URLSearchParams(
-    typeof connection === "string" ? /\?([^#]*)/.exec(connection)?.[1] : undefined,
-  );
+  const parameters = urlParametersOf(connection);
 
   const explicitSchema = schema ?? parameters.get("kron_schema") ?? undefined;
   if (explicitSchema !== undefined)
@@ -115,7 +114,7 @@ function parseDatabase(option: string, { url, pool, schema }: RawOptions): Omit<
 }
 
 function parseConnection(option: string, url: unknown, pool: unknown): string | PgPool {
-  if (pool === undefined) return parseUrl(option, url);
+  if (pool === undefined) return parsePostgresUrl(option, url);
   if (url !== undefined) throw optionError(`${option}.pool`, `Pass either ${option}.url or ${option}.pool, not both`);
 
   if ("execProtocol" in Object(pool)) throw optionError(`${option}.pool`, pgliteMessage, pgliteHint);
@@ -125,17 +124,6 @@ function parseConnection(option: string, url: unknown, pool: unknown): string | 
 
   const message = `Expected ${option}.pool to be a pg.Pool, got ${describe(pool)}`;
   throw optionError(`${option}.pool`, message);
-}
-
-function parseUrl(option: string, url: unknown): string {
-  // Undefined is an error too. Otherwise, every machine would run all timers from its own files.
-  if (typeof url === "string" && /^postgres(ql)?:\/\//.test(url)) return url;
-  // Don't echo the string, since it may contain a password.
-  const got = typeof url === "string" ? "a string with a different scheme" : describe(url);
-  const hint = String(url).startsWith("prisma")
-    ? "This URL only works with Prisma. Use the direct one, such as postgres://user:password@host/database"
-    : `Use ${option}: process.env.DATABASE_URL, with a value such as postgres://user:password@host/database`;
-  throw optionError(option, `Expected ${option} to be a PostgreSQL URL, got ${got}`, hint);
 }
 
 /** Accepts only names that mean the same in SQL whether quoted or not (keywords aside). */

@@ -1,4 +1,4 @@
-import { isError } from "../core/model/runs/logged-error.ts";
+import { isError } from "../primitives/errors.ts";
 
 const maxProperties = 32;
 const maxPropertyChars = 1_000;

@@ -8,6 +8,7 @@
 
 import { closeSync, fstatSync, lstatSync, renameSync, rmSync, writeSync } from "node:fs";
 import type { CancelWait, Clock } from "../ports.ts";
+import { isError } from "../primitives/errors.ts";
 import { appendFiles } from "./run-log-writer.ts";
 
 interface RotatingLogOptions {
@@ -133,7 +134,7 @@ export class RotatingLog {
   }
 
   #reportError(error: unknown): void {
-    if (!this.#isFailing) this.#options.onError?.(error instanceof Error ? error : new Error(String(error)));
+    if (!this.#isFailing) this.#options.onError?.(isError(error) ? error : new Error(String(error)));
     this.#isFailing = true;
   }
 }

@@ -7,7 +7,7 @@
 import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
 import { basename, dirname, join, sep } from "node:path";
 import type { OutputFile } from "../ports.ts";
-import { codeOf } from "../primitives/errors.ts";
+import { codeOf, isError } from "../primitives/errors.ts";
 import { encodeMarker, type RunLogMarker } from "./run-log-format.ts";
 
 /** The file system calls that the writer makes. Tests replace them. */
@@ -163,6 +163,6 @@ export class RunLogWriter {
   #reportError(error: unknown): void {
     if (this.#hasReportedError) return;
     this.#hasReportedError = true;
-    this.#options.onError?.(error instanceof Error ? error : new Error(String(error)));
+    this.#options.onError?.(isError(error) ? error : new Error(String(error)));
   }
 }

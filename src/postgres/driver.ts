@@ -18,7 +18,7 @@ export type Client = Awaited<ReturnType<PgPool["connect"]>>;
 /** A `pg.Pool`. */
 export interface DriverPool extends PgPool {
   readonly options: DriverOptions;
-  readonly Client: unknown;
+  Client: unknown;
   on(event: "error" | "connect", listener: (client: Client) => void): unknown;
   listeners(event: "connect"): readonly ((client: Client) => void)[];
   end(): Promise<void>;

@@ -1,6 +1,8 @@
 /** Classifies the errors of PostgreSQL, its poolers, and the driver. */
 
 import { codeOf, isKronError, messageOf } from "../primitives/errors.ts";
+import { deniedFlagOf } from "../system/process/permission.ts";
+import { channelBindingFailure } from "./channel-binding.ts";
 
 /** Whether the error is transient: the server was unreachable, busy, shutting down or read-only. */
 export function isTransient(error: unknown): boolean {
@@ -76,7 +78,12 @@ export function isStatementPoolingError(error: unknown): boolean {
 
 /** Whether the connection settings are wrong, so that waiting won't help. */
 function isMisconfigured(error: unknown): boolean {
-  return isLoginError(error) || isTlsError(error) || codeOf(error) === "ERR_INVALID_URL";
+  if (isLoginError(error) || isTlsError(error) || isChannelBindingError(error)) return true;
+  return codeOf(error) === "ERR_INVALID_URL" || deniedFlagOf(error) !== undefined;
+}
+
+export function isChannelBindingError(error: unknown): boolean {
+  return messageOf(error) === channelBindingFailure;
 }
 
 /**

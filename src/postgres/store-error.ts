@@ -1,7 +1,9 @@
 /** Turns a failed statement's error into one that tells the user what to do. */
 
 import { codeOf, KronError } from "../primitives/errors.ts";
+import { deniedFlagOf, permissionHint } from "../system/process/permission.ts";
 import {
+  isChannelBindingError,
   isLoginError,
   isReadOnly,
   isResourceLimitError,
@@ -36,6 +38,7 @@ export function setErrorAddress(error: Error, address: string): void {
 }
 
 function describeFailure(error: unknown): string {
+  if (isChannelBindingError(error) || deniedFlagOf(error) !== undefined) return "can't be used";
   if (isLoginError(error)) return "refused the connection";
   if (isResourceLimitError(error)) return "has reached a limit";
   return isTransient(error) && !isReadOnly(error) ? "is unreachable" : "rejected a statement";
@@ -43,6 +46,10 @@ function describeFailure(error: unknown): string {
 
 function hintFor(error: unknown): string {
   const code = codeOf(error);
+  const deniedFlag = deniedFlagOf(error);
+  if (deniedFlag !== undefined) return permissionHint(deniedFlag);
+  if (isChannelBindingError(error))
+    return "Channel binding needs TLS and a SCRAM password. Set those up, or remove channel_binding from the URL";
   if (isRowSecurityViolation(error))
     return "Disable row-level security on Kron's tables, or give the user a policy that covers all rows";
   if (code === "42501") {

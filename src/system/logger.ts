@@ -12,7 +12,7 @@ import { optionError } from "../core/options/option-parser.ts";
 import { redactText } from "../core/views/redact-text.ts";
 import type { Logger } from "../ports.ts";
 import { quote, unsafeOnTerminal } from "../primitives/describe.ts";
-import { ignoreErrors } from "../primitives/errors.ts";
+import { ignoreErrors, isError } from "../primitives/errors.ts";
 import { backgroundOf, colorDepth, toneCode } from "../text/palette.ts";
 import { runInRootContext } from "./async-context.ts";
 import { packageFile } from "./process/package-files.ts";
@@ -180,7 +180,7 @@ function jsonValue(_key: string, value: unknown): unknown {
 
 /** Expands an error, with its cause and inner errors. One that repeats, or is too far down, is only its message. */
 function errorJson(value: unknown, seen: Set<Error>): unknown {
-  if (!(value instanceof Error)) return value;
+  if (!isError(value)) return value;
   if (seen.has(value) || seen.size === maxLinkedErrors) return value.message;
   seen.add(value);
 
@@ -260,7 +260,7 @@ export function loggedMessageOf(error: Error): string {
 }
 
 function formatError(error: unknown): string {
-  if (error instanceof Error) return traceOf({ name: error.name, message: loggedMessageOf(error), stack: error.stack });
+  if (isError(error)) return traceOf({ name: error.name, message: loggedMessageOf(error), stack: error.stack });
   if (error === undefined || error === null) return "";
   return typeof error === "string" ? error : formatValue(error);
 }
@@ -277,7 +277,7 @@ function appFrames(stack: readonly string[], kron: string, { mayBeBug = true } =
 }
 
 function formatValue(value: unknown): string {
-  if (value instanceof Error) return inspect(loggedMessageOf(value));
+  if (isError(value)) return inspect(loggedMessageOf(value));
   if (typeof value === "string" && /^[^\s"]+$/.test(value)) return value;
   return inspect(value, { breakLength: Number.POSITIVE_INFINITY });
 }

@@ -19,7 +19,7 @@ import { type DroppedTotals, emptyPruneRecord, type PruneRecord, removedRowsOf }
 import { type Series, seriesNames } from "../../history/summary.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { Progress, SnapshotBatch } from "../../ports.ts";
-import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { isError, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { PagesWriter } from "../../snapshot/backends/pages-file.ts";
 import { commitFile } from "../../snapshot/backends/snapshot-files.ts";
 import {
@@ -62,7 +62,7 @@ export async function convertToBackup(data: OldData, path: string, progress: Pro
     return await openBackup(path, progress);
   } catch (error) {
     writer.discard();
-    const isDiskError = error instanceof Error && "syscall" in error;
+    const isDiskError = isError(error) && "syscall" in error;
     if (isDiskError || isKronError(error, "KRON_DATA_VERSION") || isKronError(error, "KRON_DISK_FULL")) throw error;
     throw unconvertibleError([messageOf(error).replace(`The backup ${path} is corrupt: `, "")], error);
   }

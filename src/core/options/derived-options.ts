@@ -1,7 +1,7 @@
 /** Derives a job's group and cost from its payload. The caller does this, because the log can't store a function. */
 
 import { describe } from "../../primitives/describe.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { isError, KronError } from "../../primitives/errors.ts";
 import type { RawOptions } from "../../primitives/guards.ts";
 import { parseGroup } from "../model/group.ts";
 import { parsePayload, type StandardSchema } from "../model/payload-schema.ts";
@@ -108,7 +108,7 @@ function withDerived<Options extends RawOptions>(option: DerivedOption, options:
     if (option === "cost") return { ...options, cost: parseCost(value) };
     return { ...options, group: parseGroup(value, "its result") };
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : describe(cause);
+    const reason = isError(cause) ? cause.message : describe(cause);
     throw new KronError("KRON_PAYLOAD_INVALID", `The ${option} function of task "${name}" failed: ${reason}`, {
       hint: `Make sure that the payload has what the function reads, or pass ${option}`,
       cause,

@@ -1,6 +1,6 @@
 import type { LedgerEntry } from "../../core/model/runs/ledger.ts";
-import { errorFields, isError, toLoggedError } from "../../core/model/runs/logged-error.ts";
-import { ignoreErrors } from "../../primitives/errors.ts";
+import { errorFields, toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { ignoreErrors, isError } from "../../primitives/errors.ts";
 
 /** A step's failure, of which the handler has been given a copy. */
 export interface GivenError {

@@ -5,7 +5,6 @@ import { EntryKind, encodeWaitKey, type WaitKey, waitKeyOf } from "../../core/mo
 import {
   errorFields,
   fromLoggedError,
-  isError,
   type LoggedError,
   retryInstruction,
   toLoggedError,
@@ -15,7 +14,7 @@ import { optionError } from "../../core/options/option-parser.ts";
 import { formatDuration } from "../../core/time/duration.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import { describe, quote } from "../../primitives/describe.ts";
-import { ignoreErrors, KronError } from "../../primitives/errors.ts";
+import { ignoreErrors, isError, KronError } from "../../primitives/errors.ts";
 import { simplePropertiesOf } from "../error-properties.ts";
 
 const waitMessages: Readonly<Record<WaitKey["kind"], string>> = {

@@ -1,7 +1,7 @@
 /** Notices about problems that the journal handled but an operator should know about, and errors for disk failures. */
 
 import type { PermissionsNotice } from "../../disk/directory.ts";
-import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { isError, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { SkippedDamage } from "./base.ts";
 
 /** A non-fatal problem to be logged. */
@@ -85,7 +85,7 @@ export function writeFailedError(what: string, cause: unknown): KronError {
 
 /** Wraps a file system error in a `KronError`. Returns any other error unchanged. */
 export function toOpenError(error: unknown, directory: string, action = "open the journal in"): unknown {
-  if (isKronError(error) || !(error instanceof Error) || !("code" in error)) return error;
+  if (isKronError(error) || !isError(error) || !("code" in error)) return error;
 
   const isFull = isDiskFull(error);
   const hint =
@@ -101,5 +101,5 @@ export function toOpenError(error: unknown, directory: string, action = "open th
  * Like `toOpenError`, for work that can also fail with the network's or the application's errors, which have no `path`.
  */
 export function toDirectoryError(error: unknown, directory: string): unknown {
-  return error instanceof Error && "syscall" in error && "path" in error ? toOpenError(error, directory, "use") : error;
+  return isError(error) && "syscall" in error && "path" in error ? toOpenError(error, directory, "use") : error;
 }
