@@ -9,9 +9,10 @@ import { dependentFields } from "../../core/model/items/dependent.ts";
 import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import { fieldsOf, Kind, payloadBytesOf } from "../../core/model/record.ts";
 import { defaultRetention, type HistorySource, retentionMsOf } from "../../core/model/runs/history.ts";
-import { finishedStateOf, Status } from "../../core/model/runs/outcome.ts";
+import { finishedStateOf, outcomeCode, Status } from "../../core/model/runs/outcome.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { correctedMs } from "../../core/state/clock-corrections.ts";
+import { isInRanges, type PrunedRows } from "../../core/state/items/reservations.ts";
 import type { State } from "../../core/state/state.ts";
 import { TrustedTime } from "../../core/state/trusted-time.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -42,6 +43,7 @@ const minExpiryIntervalMs = 1_000;
 const deferralFactor = 5;
 /** The approximate size of a restore record without its payload. It may include a definition and an error. */
 const restoreRecordBytes = 4_096;
+const deadCode = outcomeCode("DEAD");
 
 interface FinishedItem {
   readonly itemIndex: number;
@@ -89,8 +91,8 @@ export class FinishedItems {
   #evicting: { readonly items: readonly number[]; readonly settled: Promise<unknown> } | undefined;
   /** The unused remainder of the last `#findSurplus` scan, and the record count at the time. */
   #lastScan = { itemIndexes: [] as number[], untilRecord: 0 };
-  /** The history's `prunedAtMs` as of which every expired job has been evicted. */
-  #expiredAtMs = 0;
+  /** The pruning as of which every expired or pruned job has been evicted. */
+  #lastPruning: { readonly atMs: number; readonly rows?: PrunedRows } = { atMs: 0 };
   /** When the next success expires. It's 0 until we've looked, because the loaded state may already have one. */
   #nextExpiryAtMs = 0;
   #lastExpiryScanAtMs = 0;
@@ -172,18 +174,19 @@ export class FinishedItems {
   }
 
   /**
-   * Evicts the jobs that have expired, and forgets those whose rows the history has pruned. Only the leader calls
+   * Evicts the jobs that have expired or been pruned, and forgets the pruned ones. Only the leader calls
    * this, and its records keep all nodes in agreement.
    */
   syncWithHistory(): void {
     if (!this.#logWriter.isWritable) return;
 
-    const { prunedAtMs, retention, droppedThrough } = this.#deps.history();
-    const { jobs, dead } = droppedThrough;
-    if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#deps.isStarting()) {
-      const expired = this.#findExpired(prunedAtMs, retention.ageMs, Math.min(jobs, dead));
-      if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
-      this.#proposeEviction(expired);
+    const history = this.#deps.history();
+    const { prunedAtMs: atMs, pruned: rows } = history;
+    const hasPruned = atMs !== 0 && (atMs !== this.#lastPruning.atMs || rows !== this.#lastPruning.rows);
+    if (hasPruned && this.#evicting === undefined && !this.#deps.isStarting()) {
+      const outdated = this.#findOutdated(history);
+      if (outdated.length < maxExpiredPerEntry) this.#lastPruning = { atMs, rows };
+      this.#proposeEviction(outdated);
     }
 
     this.pruned.sync();
@@ -272,25 +275,40 @@ export class FinishedItems {
       await (this.#evicting?.settled ?? this.pruned.inFlight);
   }
 
-  /** An edited job waits until its last row has been pruned, so that it can't be restored without the edit. */
-  #findExpired(nowMs: number, schedulerAgeMs: number, prunedThroughRow: number): number[] {
-    const { items, evictable } = this.#state;
-    const expired: number[] = [];
+  /** Returns the jobs that have expired, or whose last row has been pruned, along with their result and attempts. */
+  #findOutdated(history: HistorySource): number[] {
+    const state = this.#state;
+    const { evictable } = state;
+    const outdated: number[] = [];
     for (let itemIndex = evictable.newest; itemIndex !== undefined; itemIndex = evictable.before(itemIndex)) {
-      const definition = this.#state.definitionOf(itemIndex);
-      // `expire` handles these.
-      if (this.#canExpire(itemIndex) && this.earlyExpiryAgeMsOf(definition) !== undefined) continue;
+      if (!this.#isPruned(itemIndex, history.pruned) && !this.#isExpired(itemIndex, history)) continue;
 
-      // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history
-      // has its row.
-      const keptMs = retentionMsOf(this.#hasSucceeded(itemIndex), definition.history?.ageMs, schedulerAgeMs);
-      if (this.#finishedAtMs(itemIndex) >= nowMs - keptMs) continue;
-
-      if (!isOneShot(definition) || this.#state.isDeclaredJob(itemIndex) || this.#isPinned(itemIndex)) continue;
-      if (this.#state.mustRetain(itemIndex) && items.lastRow.get(itemIndex) > prunedThroughRow) continue;
-      if (expired.push(itemIndex) === maxExpiredPerEntry) break;
+      if (!isOneShot(state.definitionOf(itemIndex)) || state.isDeclaredJob(itemIndex) || this.#isPinned(itemIndex))
+        continue;
+      if (outdated.push(itemIndex) === maxExpiredPerEntry) break;
     }
-    return expired;
+    return outdated;
+  }
+
+  #isPruned(itemIndex: number, { jobs, dead }: PrunedRows): boolean {
+    const { lastOutcome, lastRow, status } = this.#state.items;
+    const hasDeadRow = lastOutcome.get(itemIndex) === deadCode || status.get(itemIndex) === Status.DEAD;
+    return isInRanges((hasDeadRow ? dead : jobs).ranges, lastRow.get(itemIndex));
+  }
+
+  /** An edited job waits until its last row has been pruned, so that it can't be restored without the edit. */
+  #isExpired(itemIndex: number, { prunedAtMs, retention, droppedThrough }: HistorySource): boolean {
+    const definition = this.#state.definitionOf(itemIndex);
+    // `expire` handles these.
+    if (this.#canExpire(itemIndex) && this.earlyExpiryAgeMsOf(definition) !== undefined) return false;
+
+    // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history
+    // has its row.
+    const keptMs = retentionMsOf(this.#hasSucceeded(itemIndex), definition.history?.ageMs, retention.ageMs);
+    if (this.#finishedAtMs(itemIndex) >= prunedAtMs - keptMs) return false;
+
+    const prunedThroughRow = Math.min(droppedThrough.jobs, droppedThrough.dead);
+    return !this.#state.mustRetain(itemIndex) || this.#state.items.lastRow.get(itemIndex) <= prunedThroughRow;
   }
 
   #isInUse(id: string): boolean {
