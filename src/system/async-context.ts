@@ -6,8 +6,15 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-/** Captures the context that Kron was loaded in. `AsyncLocalStorage.snapshot()` does the same but is twice as slow. */
+/** `AsyncLocalStorage.snapshot()` would be twice as slow. */
 const rootContext = new AsyncResource("Kron");
+// A module is evaluated in its importer's context, which may be a request's, and Node.js has no public way to leave every
+// store. It keeps them under these symbols, the second with `--no-async-context-frame`.
+for (const key of Object.getOwnPropertySymbols(rootContext)) {
+  if (key.description === "context_frame") Reflect.set(rootContext, key, undefined);
+  if (key.description === "kAsyncLocalStorageContext") Reflect.set(rootContext, key, Object.create(null));
+}
+
 /**
  * Single-use resources in that context. They're created in batches, because entering the context costs as much as the
  * call itself.
@@ -16,10 +23,10 @@ const unused: AsyncResource[] = [];
 const batchSize = 32;
 
 /**
- * Calls a function in the context that Kron was loaded in, which belongs to no request.
+ * Calls a function in a context that has no `AsyncLocalStorage` stores.
  *
- * The function may call `AsyncLocalStorage.enterWith`. Before Node.js 24, that mutates the current resource, so each
- * call gets a fresh one.
+ * The function may call `AsyncLocalStorage.enterWith`. With `--no-async-context-frame`, that mutates the current
+ * resource, so each call gets a fresh one.
  */
 export function runInRootContext<Args extends unknown[], Result>(
   call: (...args: Args) => Result,

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage, executionAsyncId, executionAsyncResource } from "node:async_hooks";
+import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as assert from "uvu/assert";
 import { runInRootContext } from "../../src/system/async-context.ts";
@@ -34,6 +35,18 @@ test("handlers, listeners and loggers don't inherit async context from callers o
   await user.run("mallory", () => kron.shutdown());
   assert.equal([...seen].sort(), ["abort: none", "callback: none", "event: none", "logger: none"]);
 });
+
+for (const flags of [[], ["--no-async-context-frame"]]) {
+  test.slow(`the root context has no store, even if Kron is first imported during a request ${flags}`, () => {
+    const module = new URL("../../src/system/async-context.js", import.meta.url).href;
+    const app = `
+      const user = new (require("node:async_hooks").AsyncLocalStorage)();
+      const { runInRootContext } = user.run("alice", () => require(require("node:url").fileURLToPath("${module}")));
+      user.run("bob", () => runInRootContext(() => setImmediate(() => console.log(user.getStore() ?? "nobody"))));`;
+
+    assert.is(execFileSync(process.execPath, [...flags, "--eval", app], { encoding: "utf8" }), "nobody\n");
+  });
+}
 
 test("each call gets its own async resource and ID, so hooks can't share context through them", () => {
   const [first, second] = [1, 2].map(() => runInRootContext(() => [executionAsyncId(), executionAsyncResource()]));
