@@ -23,7 +23,7 @@ test("imports no third-party packages except the payload codec", () => {
     }
   };
   load(repositoryPath("dist/lib/client.js"));
-  assert.equal([...packages], ["msgpackr/pack", "msgpackr/unpack-no-eval"]);
+  assert.equal([...packages], ["msgpackr/unpack-no-eval"]);
 });
 
 test.run();
