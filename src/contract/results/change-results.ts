@@ -52,6 +52,7 @@ export type BulkAction =
 export interface BulkResult {
   readonly action: BulkAction;
   readonly isDryRun: boolean;
+  /** For a removal without `ids`, the descendants that go with a match count as matches too. */
   readonly matchedCount: number;
   /** How many were changed, or would be in a dry run. */
   readonly changedCount: number;

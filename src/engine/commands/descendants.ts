@@ -12,6 +12,12 @@ import { maxConflictRetries } from "./item-locks.ts";
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
 const maxBatchSize = 200;
 
+interface RemoveOptions {
+  readonly isDryRun?: boolean;
+  /** Says why a descendant has to stay, such as "is dead", or returns undefined. */
+  readonly reasonToKeep?: (id: string) => string | undefined;
+}
+
 export class Descendants {
   readonly #engine: Engine;
   readonly #removeJobs: (ids: readonly string[]) => Promise<unknown>;
@@ -25,13 +31,13 @@ export class Descendants {
   /**
    * Removes a finished job's descendants. For an unfinished one, or with `isDryRun`, it only checks that they could be
    * removed. Resolves to their IDs, or returns undefined if it's obvious that there are none. Rejects with
-   * `KRON_TIMER_STATE` if one is running.
+   * `KRON_TIMER_STATE` if one is running, or has to stay.
    */
-  remove(id: string, { isDryRun = false } = {}): Promise<readonly string[]> | undefined {
-    return this.#engine.childFinder.mayHaveChildren(id) ? this.#remove(id, isDryRun) : undefined;
+  remove(id: string, options: RemoveOptions = {}): Promise<readonly string[]> | undefined {
+    return this.#engine.childFinder.mayHaveChildren(id) ? this.#remove(id, options) : undefined;
   }
 
-  async #remove(id: string, isDryRun: boolean): Promise<readonly string[]> {
+  async #remove(id: string, { isDryRun = false, reasonToKeep }: RemoveOptions): Promise<readonly string[]> {
     const { childFinder, dispatcher } = this.#engine;
     // The set grows as we go.
     const tree = new Set([id]);
@@ -43,6 +49,14 @@ export class Descendants {
     // A prefetched job would count as running.
     await dispatcher.prefetch.whileDisabled(async () => {
       this.#rejectRunning(id, descendants);
+      for (const descendant of descendants) {
+        const reason = reasonToKeep?.(descendant);
+        if (reason === undefined) continue;
+
+        const message = `Cannot remove ${nameOf(id)}: its descendant ${nameOf(descendant)} ${reason}. To remove them both, select it by ID alone`;
+        throw new KronError("KRON_TIMER_STATE", message);
+      }
+
       if (!isDryRun && this.#isFinished(id)) await this.#removeChildren(id);
     });
     return descendants;

@@ -133,6 +133,52 @@ test("a bulk removal counts a match that went with its parent as changed", async
   assert.deepEqual([matchedCount, changedCount], [3, 3]);
 });
 
+for (const evicts of [false, true]) {
+  test(`a removal by state skips a parent whose ${evicts ? "evicted " : ""}child is dead or unfinished`, () =>
+    withEviction(evicts, async () => {
+      await using kron = await startShop(() => assert.fail("No such address"));
+      kron.task("notify", ({ invoke }) => invoke("mail", "mail").catch(() => "ignored"));
+      await (await kron.enqueue("notify", null, { id: "notify" })).result();
+      const removeCompleted = async (dryRun: boolean) => {
+        const { items } = await kron.jobs.removeMany({ state: "completed" }, { dryRun });
+        return [items.map(({ id, code }) => [id, code]), await kron.jobs.count({})];
+      };
+      const skipped = [[["notify", "KRON_JOB_STATE"]], 2];
+      assert.deepEqual([await removeCompleted(true), await removeCompleted(false)], [skipped, skipped]);
+
+      await kron.queue("mail").pause();
+      await kron.jobs.retryMany({ task: "mail" }, { startOver: true });
+      assert.deepEqual([await kron.jobs.count({ state: "waiting" }), await removeCompleted(false)], [1, skipped]);
+
+      await kron.jobs.removeMany({ ids: ["notify"] });
+      assert.strictEqual(await kron.jobs.count({}), 0);
+    }));
+
+  test(`a dry run counts and lists ${evicts ? "evicted " : ""}descendants once each, as the removal does`, () =>
+    withEviction(evicts, async () => {
+      await using kron = await startShop();
+      const enqueueOrders = async (count: number) => {
+        const jobs = await kron.enqueueMany(Array.from({ length: count }, () => ({ task: "order" })));
+        await Promise.all(jobs.map((job) => job.result()));
+      };
+
+      await enqueueOrders(1);
+      const { items: all } = await kron.jobs.list({});
+      const { items: listed } = await kron.jobs.removeMany({ task: "order" }, { dryRun: true });
+      assert.deepEqual(
+        listed.map(({ id }) => id),
+        all.map(({ id }) => id).sort(),
+      );
+
+      // That's more than one batch.
+      await enqueueOrders(79);
+      for (const dryRun of [true, false]) {
+        const { matchedCount, changedCount } = await kron.jobs.removeMany({ state: "completed" }, { dryRun });
+        assert.deepEqual([matchedCount, changedCount], [240, 240]);
+      }
+    }));
+}
+
 test("a child inherits the nearest group, unless it has its own or its queue is ordered", async () => {
   await using kron = new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file" });
   kron.task("leaf", () => undefined);
