@@ -65,10 +65,16 @@ export class AdmissionQueue {
   #last: Ticket | undefined;
   #waitingCount = 0;
   #isStartingTickets = false;
+  #unsettledCount = 0;
   readonly #maxWaiting: () => number;
+  readonly #isOutOfRoom: (unsettledCount: number) => boolean;
 
-  /** `maxWaiting` is only called once a call is waiting, so it may be slow the first time. */
-  constructor(maxWaiting = () => maxWaitingCalls) {
+  /**
+   * `maxWaiting` is only called once a call is waiting, so it may be slow the first time. `isOutOfRoom` also limits the
+   * calls that have started, which pile up while nobody answers them.
+   */
+  constructor(maxWaiting = () => maxWaitingCalls, isOutOfRoom = (_unsettledCount: number) => false) {
+    this.#isOutOfRoom = isOutOfRoom;
     this.#maxWaiting = maxWaiting;
   }
 
@@ -82,9 +88,10 @@ export class AdmissionQueue {
    * fails if that rejects. Rejects with `KRON_TOO_MANY_WRITES` if too many calls are waiting.
    */
   run<Result>(scope: Scope, call: () => Promise<Result>, ready?: Promise<unknown>): Promise<Result> {
-    if (this.#waitingCount > 0 && this.#waitingCount >= this.#maxWaiting() && this.#hasConflict(scope)) {
+    const refusal = this.#refusalOf(scope);
+    if (refusal !== undefined) {
       ready?.catch(() => undefined);
-      return Promise.reject(backlogFullError(this.#maxWaiting()));
+      return Promise.reject(refusal);
     }
 
     const ticket = this.#takeTicket(scope);
@@ -123,6 +130,14 @@ export class AdmissionQueue {
     });
   }
 
+  #refusalOf(scope: Scope): KronError | undefined {
+    if (this.#waitingCount > 0 && this.#waitingCount >= this.#maxWaiting() && this.#hasConflict(scope))
+      return tooManyError(`are waiting for earlier ones that they conflict with (limit: ${this.#maxWaiting()})`);
+    if (this.#isOutOfRoom(this.#unsettledCount))
+      return tooManyError(`are waiting for an answer (${this.#unsettledCount}), and memory is running out`);
+    return undefined;
+  }
+
   #hasConflict(scope: Scope): boolean {
     if (scope.keys === undefined || scope.keys.some((key) => this.#lines.has(key))) return true;
     return this.#keyless.some((earlier) => overlaps(earlier.scope, scope));
@@ -132,6 +147,7 @@ export class AdmissionQueue {
     const ticket = createTicket(scope, this.#last);
     if (this.#last !== undefined) this.#last.next = ticket;
     this.#last = ticket;
+    this.#unsettledCount += 1;
 
     if (scope.keys === undefined) {
       for (let earlier = ticket.previous; earlier !== undefined; earlier = earlier.previous) {
@@ -227,6 +243,7 @@ export class AdmissionQueue {
 
   #finish(ticket: Ticket): void {
     const { previous, next, dependents } = ticket;
+    this.#unsettledCount -= 1;
     if (previous !== undefined) previous.next = next;
     if (next === undefined) this.#last = previous;
     else next.previous = previous;
@@ -309,7 +326,7 @@ function invoke<Result>(call: () => Promise<Result>): Promise<Result> {
   }
 }
 
-function backlogFullError(limit: number): KronError {
-  const message = `Too many changes are waiting for earlier ones that they conflict with (limit: ${limit})`;
-  return new KronError("KRON_TOO_MANY_WRITES", message, { hint: "Await earlier calls before making more" });
+function tooManyError(problem: string): KronError {
+  const hint = "Await earlier calls before making more";
+  return new KronError("KRON_TOO_MANY_WRITES", `Too many changes ${problem}`, { hint });
 }
