@@ -22,6 +22,7 @@ import type {
 import { assert } from "../primitives/assert.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
+import { hasHeapFlag } from "../system/process/heap-limit.ts";
 import { lazily } from "../system/process/package-files.ts";
 import type { Reaper } from "../system/process/reaper.ts";
 import { systemClock } from "../system/system.ts";
@@ -200,9 +201,10 @@ export class ModuleTargets implements TargetRunner {
     const { target } = spec;
     assert(target.kind === "module", "ModuleTargets only runs module targets");
 
-    // A process memory limit requires a separate process.
+    // A memory limit needs a separate process, and so does a heap limit that this process's flags would override.
+    const hasProcessLimit = target.maxMemoryBytes > 0 || (target.maxHeapMb > 0 && hasHeapFlag());
     const { alwaysUseHosts, isVirtual } = this.#options;
-    const isHosted = alwaysUseHosts || target.isolate === "process" || target.maxMemoryBytes > 0;
+    const isHosted = alwaysUseHosts || target.isolate === "process" || hasProcessLimit;
     const handle = (isHosted ? this.#hosts : this.#threads).start(spec, done);
     return isVirtual ? withoutDuration(handle) : handle;
   }

@@ -1,7 +1,7 @@
 /**
  * The entry point of a module host process. It relays messages between Node's IPC channel and a `ModulePool`, and takes
- * the thread count as its argument. When the channel closes, it aborts its attempts and then terminates any that
- * remain.
+ * the thread count and `HostLimits.ignoresHeapFlags` as its arguments. When the channel closes, it aborts its attempts
+ * and then terminates any that remain.
  */
 
 import { plainFields, plainText } from "../../handler/log-fields.ts";
@@ -19,6 +19,13 @@ const graceMs = 1_000;
 const closeTimeoutMs = 1_000;
 const reportIntervalMs = 1_000;
 
+const [threads, ignoresHeapFlags] = process.argv.slice(2);
+// This thread has already applied them, and programs that a module starts still inherit them.
+if (ignoresHeapFlags === "true")
+  process
+    .getBuiltinModule("node:v8")
+    .setFlagsFromString("--max-old-space-size=0 --max-semi-space-size=0 --max-heap-size=0");
+
 const clock = systemClock();
 const unsent: PoolMessage[] = [];
 /** Called once the messages are sent. Until then their threads count them as unread, which provides backpressure. */
@@ -27,7 +34,7 @@ let rssBytes = 0;
 let isSendScheduled = false;
 let sending = Promise.resolve();
 
-const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (message, acknowledge) => {
+const pool = new ModulePool({ clock, threads: Number(threads) }, (message, acknowledge) => {
   unsent.push(toSerializable(message));
   if (acknowledge !== undefined) sentCallbacks.push(acknowledge);
   sendSoon();

@@ -16,6 +16,7 @@ import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunne
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import { checkExecutable } from "../../system/process/executable.ts";
+import { hasHeapFlag } from "../../system/process/heap-limit.ts";
 import { withAbsolutePreloads } from "../../system/process/node-options.ts";
 import { packageFile } from "../../system/process/package-files.ts";
 import { spawnWithPipes } from "../../system/process/real-pipes.ts";
@@ -44,6 +45,12 @@ export interface HostDeps extends RunnerDeps {
 export interface HostReport {
   readonly messages: readonly PoolMessage[];
   readonly rssBytes: number;
+}
+
+interface HostLimits {
+  readonly maxMemoryBytes: number;
+  /** Whether its threads do without the flags that size the heap, since those would override their `maxHeap`. */
+  readonly ignoresHeapFlags: boolean;
 }
 
 const entryName = "./module-host-main.js";
@@ -120,25 +127,27 @@ export class ModuleHosts implements TargetRunner {
   }
 
   /** Returns a host for the module, which may be new, or undefined if it has to wait for one. */
-  #findHost({ path, isolate, maxMemoryBytes }: ModuleTarget): Host | undefined {
+  #findHost({ path, isolate, maxMemoryBytes, maxHeapMb }: ModuleTarget): Host | undefined {
     const { threads, isExclusive: isUnlimited = false } = this.#deps;
-    const key = isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
-    if (isolate !== "process" && !isUnlimited) return this.#hostFor(key, maxMemoryBytes, this.#deps);
+    const limits = { maxMemoryBytes, ignoresHeapFlags: maxHeapMb > 0 && hasHeapFlag() };
+    const limitsKey = limits.ignoresHeapFlags ? `${maxMemoryBytes} maxHeap` : String(maxMemoryBytes);
+    const key = isolate === "process" ? `${limitsKey} ${path}` : limitsKey;
+    if (isolate !== "process" && !isUnlimited) return this.#hostFor(key, limits, this.#deps);
 
     let slot = 0;
     while ((this.#latest.get(`${slot} ${key}`)?.runner.activeCount ?? 0) > 0) slot += 1;
     if (slot >= threads && !isUnlimited) return undefined;
-    return this.#hostFor(`${slot} ${key}`, maxMemoryBytes, { ...this.#deps, threads: 1, isExclusive: true });
+    return this.#hostFor(`${slot} ${key}`, limits, { ...this.#deps, threads: 1, isExclusive: true });
   }
 
-  #hostFor(key: string, maxMemoryBytes: number, deps: HostDeps): Host | undefined {
+  #hostFor(key: string, limits: HostLimits, deps: HostDeps): Host | undefined {
     const latest = this.#latest.get(key);
     if (latest?.isAccepting === true) return latest;
 
     if (this.#latest.size >= maxHosts) this.#retireIdleHosts();
     if (this.#latest.size >= maxHosts && !this.#deps.isExclusive) return undefined;
 
-    const host = new Host(deps, maxMemoryBytes, latest?.crashCount ?? 0);
+    const host = new Host(deps, limits, latest?.crashCount ?? 0);
     this.#latest.set(key, host);
     this.#alive.add(host);
     void host.exited.then(() => this.#alive.delete(host));
@@ -190,7 +199,7 @@ class Host implements ExecutionPool {
   /** Consecutive host crashes, including this host's once it has exited. */
   crashCount: number;
   readonly #deps: HostDeps;
-  readonly #maxMemoryBytes: number;
+  readonly #limits: HostLimits;
   #child: ChildProcess | undefined;
   #resolveExited: () => void = () => undefined;
   /** Cancels the current state's timeout: startup backoff, readiness, idleness or exit. */
@@ -204,11 +213,11 @@ class Host implements ExecutionPool {
   #isClosed = false;
   #hasExited = false;
 
-  constructor(deps: HostDeps, maxMemoryBytes: number, crashCount: number) {
+  constructor(deps: HostDeps, limits: HostLimits, crashCount: number) {
     // `baseDir` may be a symlink that a deploy repoints. A host stays on the release it started with.
     const baseDir = existsSync(deps.baseDir) ? realpathSync(deps.baseDir) : deps.baseDir;
     this.#deps = { ...deps, baseDir };
-    this.#maxMemoryBytes = maxMemoryBytes;
+    this.#limits = limits;
     this.crashCount = crashCount;
     this.runner = new ModuleRunner(this.#deps, this, () => this.#onIdle());
     this.exited = new Promise((resolve) => {
@@ -281,11 +290,12 @@ class Host implements ExecutionPool {
     const { baseDir, threads, reaper } = this.#deps;
     const pending = reaper.prepareSpawn();
     const [name, value] = pending.variable;
+    const args = [String(threads), String(this.#limits.ignoresHeapFlags)];
 
     try {
       this.#child = spawnWithPipes(
         process.execPath,
-        [...hostArguments(process.execArgv), entryPath(entryName, initialEntryPath), String(threads)],
+        [...hostArguments(process.execArgv), entryPath(entryName, initialEntryPath), ...args],
         {
           cwd: baseDir,
           ...ownProcessGroup,
@@ -339,7 +349,7 @@ class Host implements ExecutionPool {
     }
 
     const { clock, logger } = this.#deps;
-    const isTooLarge = this.#maxMemoryBytes > 0 && rssBytes > this.#maxMemoryBytes;
+    const isTooLarge = this.#limits.maxMemoryBytes > 0 && rssBytes > this.#limits.maxMemoryBytes;
     if (!isTooLarge || !this.isAccepting || clock.monotonicMs() - this.#readyAtMs < memoryCheckDelayMs) return;
 
     logger.warn({ host: this.#child?.pid, bytes: rssBytes }, "Replacing a module host that exceeded its memory limit");
