@@ -7,6 +7,7 @@
 import { unlinkSync } from "node:fs";
 import { join } from "node:path";
 import type { Logger } from "../ports.ts";
+import { startOwnThread } from "../system/process/own-thread.ts";
 import { minMissedTicks, startTicking, tickMs } from "./event-loop-ticks.ts";
 
 /**
@@ -43,9 +44,7 @@ export function startDirectoryHeartbeat(
   const workerData = { ticks, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
 
   try {
-    const { Worker } = process.getBuiltinModule("node:worker_threads");
-    // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
-    const thread = new Worker(threadSource, { eval: true, name: "kron-heartbeat", execArgv: [], workerData });
+    const thread = startOwnThread(threadSource, { eval: true, name: "kron-heartbeat", workerData });
     thread.on("error", (error) => warnAboutMissingHeartbeat(logger, error)).unref();
 
     return () => {

@@ -12,11 +12,12 @@
  * thread too.
  */
 
-import { Worker } from "node:worker_threads";
+import type { Worker } from "node:worker_threads";
 import type { CancelWait, Logger } from "../ports.ts";
 import type { ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
+import { startOwnThread } from "../system/process/own-thread.ts";
 import { bundledHint, leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
 import { warnAboutMissingHeartbeat } from "./directory-heartbeat.ts";
@@ -132,8 +133,7 @@ function startThread(): Worker {
   }
 
   leaveDeletedDirectory();
-  // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
-  const worker = new Worker(entry, { name: "kron-heartbeat", execArgv: [] });
+  const worker = startOwnThread(entry, { name: "kron-heartbeat" });
   worker.on("error", (error) => {
     if (thread !== worker) return;
     thread = undefined;

@@ -2,7 +2,12 @@ import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";
 import { equal, is } from "uvu/assert";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { joinNodeOptions, resolvePreloads, splitNodeOptions } from "../../src/system/process/node-options.ts";
+import {
+  joinNodeOptions,
+  resolvePreloads,
+  splitNodeOptions,
+  withoutPreloads,
+} from "../../src/system/process/node-options.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("NODE_OPTIONS");
@@ -24,6 +29,12 @@ test("preloaded files and packages become absolute", () => {
 test("everything else is left as it was written", () => {
   const text = '--require "/a b.js"  --import=node:fs -r ./missing.js --import=file:///c.js --max-old-space-size=64';
   is(resolvePreloads(text, repositoryPath("")), text);
+});
+
+test("withoutPreloads keeps flags and Yarn's loader, and drops other preloads and debuggers", () => {
+  const NODE_OPTIONS = `-r a.cjs --use-openssl-ca --import=./b.mjs --require "/my app/.pnp.cjs" --inspect-brk=9230 --experimental-loader=file:///app/.pnp.loader.mjs --import c`;
+  const kept = `--use-openssl-ca --require "/my app/.pnp.cjs" --experimental-loader file:///app/.pnp.loader.mjs`;
+  equal(withoutPreloads({ NODE_OPTIONS, TZ: "UTC" }), { NODE_OPTIONS: kept, TZ: "UTC" });
 });
 
 test.run();

@@ -16,6 +16,7 @@ import {
 import { parseErrorFrame } from "../../ipc/protocol.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
+import { startOwnThread } from "../../system/process/own-thread.ts";
 import { bundledHint, leaveDeletedDirectory } from "../../system/process/package-files.ts";
 import { maxWaitMs, systemClock } from "../../system/system.ts";
 import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
@@ -68,8 +69,9 @@ export class NodeThread<Node> {
     };
     const resourceLimits = { maxYoungGenerationSizeMb: youngGenerationMb[spec.kind] };
     leaveDeletedDirectory();
-    // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
-    this.#worker = new Worker(entry, { name: "kron-node", workerData, execArgv: [], env: SHARE_ENV, resourceLimits });
+    const options = { name: "kron-node", workerData, env: SHARE_ENV, resourceLimits } as const;
+    // A standalone scheduler has no app, so what NODE_OPTIONS preloads, such as a tracing SDK, is meant for this thread.
+    this.#worker = deps.isService ? new Worker(entry, { ...options, execArgv: [] }) : startOwnThread(entry, options);
 
     this.#worker.on("message", (message: FromNode | object) => {
       // Under `node --watch`, Node.js also reports the thread's imports here.

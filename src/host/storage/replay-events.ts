@@ -18,6 +18,7 @@ import { type EventSink, emitEntry } from "../../engine/events/events.ts";
 import { Removals } from "../../engine/events/removals.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inheritableEnvironment } from "../../runners/environment.ts";
+import { withoutPreloads } from "../../system/process/node-options.ts";
 import { bundledHint, packageFile } from "../../system/process/package-files.ts";
 import type { DirectoryReadResult, OnApplied, ReadDirectoryOptions } from "./read-directory.ts";
 
@@ -130,7 +131,7 @@ async function findRemovals(
   return removals;
 }
 
-/** Matches a line from `kron events --jsonl`. Code that NODE_OPTIONS preloads may print too. */
+/** Matches a line from `kron events --jsonl`. Flags in NODE_OPTIONS may print too. */
 const eventLinePattern = /^\{"version":\d+,(?:"index":\d+,)?"type":"/;
 
 /**
@@ -140,7 +141,7 @@ export function replayInChildProcess(dataDir: string): Replay {
   return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {
     const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types.join()];
     const child = spawn(process.execPath, [programPath(), "events", "--jsonl", "--data-dir", dataDir, ...range], {
-      env: { ...inheritableEnvironment(process.env), KRON_REPLAY_JSON: "tagged" },
+      env: { ...withoutPreloads(inheritableEnvironment(process.env)), KRON_REPLAY_JSON: "tagged" },
       stdio: ["ignore", "pipe", "ignore"],
       signal,
     });

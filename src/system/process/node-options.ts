@@ -6,6 +6,8 @@ import { pathToFileURL } from "node:url";
 import { ignoreErrors } from "../../primitives/errors.ts";
 
 const preloadPattern = /^(-r|--(?:require|import|loader|experimental[-_]loader))(?:=(.*))?$/s;
+/** Under Yarn's Plug'n'Play, nothing resolves without these. */
+const yarnLoaderPattern = /\.pnp\.(c?js|loader\.mjs)$/;
 
 /** Within quotes, a backslash escapes the next character. */
 export function splitNodeOptions(text = ""): string[] {
@@ -17,6 +19,28 @@ export function splitNodeOptions(text = ""): string[] {
 
 export function joinNodeOptions(words: readonly string[]): string {
   return words.map((word) => (/[ "]/.test(word) ? `"${word.replace(/["\\]/g, "\\$&")}"` : word)).join(" ");
+}
+
+/**
+ * Returns the environment for a thread or process that runs none of the app's code. A preloaded timer would keep it from
+ * exiting, and a preloaded server would crash it, since the app has the port. Nor should it wait for a debugger.
+ */
+export function withoutPreloads(variables: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  if (variables.NODE_OPTIONS === undefined) return { ...variables };
+
+  const kept: string[] = [];
+  const words = splitNodeOptions(variables.NODE_OPTIONS).values();
+  for (const word of words) {
+    const [, flag, inlineSpecifier] = preloadPattern.exec(word) ?? [];
+    if (flag === undefined) {
+      if (!/^--inspect(-brk|-wait)?(=|$)/.test(word)) kept.push(word);
+      continue;
+    }
+
+    const specifier = inlineSpecifier ?? words.next().value ?? "";
+    if (yarnLoaderPattern.test(specifier)) kept.push(flag, specifier);
+  }
+  return { ...variables, NODE_OPTIONS: joinNodeOptions(kept) };
 }
 
 /** Returns `variables` with a `NODE_OPTIONS` that means the same in another working directory as in this one. */
