@@ -1,12 +1,29 @@
 /**
- * Plans one pruning. `pruning.ts` chooses the segments, and this allows for their inputs (see `retry-inputs.ts`): a
- * segment without any is deleted, a whole one is thinned, and any other has to wait until its jobs have been forgotten.
+ * Plans one pruning. `pruning.ts` chooses the segments that are over a limit, and this allows for the rows in them that a
+ * job will read: an unfinished job's **needed** rows, and a failed job's **inputs** (see `retry-inputs.ts`).
+ *
+ *     a chosen segment has              if it can be thinned       otherwise
+ *     neither                           delete it                  delete it
+ *     a needed row                      thin it                    it's exempt, and never chosen
+ *     a dead job's input                thin it                    it overflows
+ *     only other jobs' inputs           thin it if it's old        it overflows
+ *
+ * A segment that overflows is deleted by a later pruning, once the leader has forgotten the jobs that it has inputs for.
  */
 
+import { increment } from "../primitives/maps.ts";
 import type { Archive, ThinnedBlock } from "./archive.ts";
 import type { History } from "./history.ts";
-import { bytesOf, chooseSegmentsToDrop, type DropReason, expiryOf, findNeededSegments } from "./pruning.ts";
-import type { InputRows, RetryInputs } from "./retry-inputs.ts";
+import {
+  bytesOf,
+  chooseSegmentsToDrop,
+  createSegmentFinder,
+  type DropReason,
+  expiryOf,
+  findNeededRows,
+  findNeededSegments,
+} from "./pruning.ts";
+import type { InputRows, InputSegments, RetryInputs } from "./retry-inputs.ts";
 import { isThinned, mergeSummaries, type Series, type Summary } from "./summary.ts";
 import { thinBlocks } from "./thinning.ts";
 
@@ -30,50 +47,50 @@ export interface Cut {
   readonly spared: readonly number[];
 }
 
-export interface PruningPlan extends Choice {
+export interface PruningPlan {
   readonly cuts: readonly Cut[];
-  /** These have to go too, but only after the jobs that have inputs in them. */
   readonly overflowing: readonly Summary[];
+  /** The segments that no limit applies to. */
+  readonly needed: ReadonlySet<Summary>;
+  /** The segments that have a row that a job will read, and for each, whether a dead job will. */
+  readonly inputs: ReadonlyMap<Summary, boolean>;
 }
 
 interface Choice {
   /** The segments that are over a limit. */
-  readonly wanted: ReadonlyMap<Summary, DropReason>;
-  /** See `findNeededSegments`. */
+  readonly chosen: ReadonlyMap<Summary, DropReason>;
   readonly needed: ReadonlySet<Summary>;
-  /** See `RetryInputs.find`. */
-  readonly inputs: ReadonlyMap<Summary, boolean>;
+  readonly inputs: InputSegments;
+  readonly thinnable: ReadonlySet<Summary>;
+  readonly exempt: ReadonlySet<Summary>;
 }
+
+const noInputs: InputSegments = { ofAnyJob: new Set(), ofDeadJobs: new Set() };
 
 /** `storedThroughRow` is as in `RetryInputs.find`. Changes nothing, and propagates the archive's errors. */
 export async function planPruning(context: PruningContext, storedThroughRow: number): Promise<PruningPlan> {
   const { retryInputs, segments, nowMs } = context;
   // Finding the inputs reads the history, and usually nothing has to go.
-  const plain = choose(context, new Map());
-  if (plain.wanted.size === 0) return { ...plain, cuts: [], overflowing: [] };
+  const quick = choose(context, noInputs);
+  if (quick.chosen.size === 0) return toPlan(quick, [], []);
 
   const choice = choose(context, await retryInputs.find(segments, nowMs, storedThroughRow));
-  const { wanted, inputs } = choice;
-  const thinnable = findThinnable(segments);
-  // Only a dead job outlasts the size limit.
-  const shouldThin = (segment: Summary): boolean =>
-    thinnable.has(segment) && !isThinned(segment) && (inputs.get(segment) === true || wanted.get(segment) === "age");
-  const held = [...wanted.keys()].filter((segment) => inputs.has(segment));
-  const overflowing = held.filter((segment) => !shouldThin(segment));
+  const withFate = (fate: Fate): Summary[] => [...choice.chosen.keys()].filter((each) => fateOf(choice, each) === fate);
+  const overflowing = withFate("overflow");
 
   // Before any dead job goes, take back the inputs of those that have since been retried or removed.
-  const losses = [...wanted.keys()].filter((segment) =>
-    segment.series === "dead" ? wanted.get(segment) === "size" : inputs.get(segment) && !shouldThin(segment),
-  );
-  const stale = losses.length === 0 ? [] : [...thinnable].filter((each) => isThinned(each) && inputs.has(each));
-  const candidates = new Set([...held.filter(shouldThin), ...stale]);
-  const cuts = await planCuts(context, choice, candidates);
+  const deadLosses = [...choice.chosen.keys()].filter((segment) => costsDeadJobs(choice, segment));
+  const reclaimable = deadLosses.length === 0 ? [] : findThinnedInputs(context, choice);
+  const thinning = [...withFate("thin"), ...reclaimable, ...findMostlyUnneeded(context, choice)];
+  const cuts = await planCuts(context, choice, new Set(thinning));
 
-  const regained = cuts.filter(({ segment }) => isThinned(segment) && inputs.has(segment));
-  const regainedBytes = regained.reduce((sum, cut) => sum + freedBytesOf(cut), 0);
-  if (regained.length > 0 && regainedBytes >= excessBytesOf(context, choice, losses))
-    return { ...choice, cuts: cuts.filter(({ segment }) => segment.series !== "dead"), overflowing: [] };
-  return { ...choice, cuts, overflowing };
+  const reclaimed = cuts.filter(({ segment }) => reclaimable.includes(segment));
+  const reclaimedBytes = reclaimed.reduce((sum, cut) => sum + freedBytesOf(cut), 0);
+  const sparesDeadJobs = reclaimed.length > 0 && reclaimedBytes >= excessBytesOf(context, choice, deadLosses);
+  if (!sparesDeadJobs) return toPlan(choice, cuts, overflowing);
+
+  const otherCuts = cuts.filter(({ segment }) => segment.series !== "dead");
+  return toPlan(choice, otherCuts, []);
 }
 
 /** Summarizes what's left of a thinned segment, apart from its index. */
@@ -85,56 +102,100 @@ export function freedBytesOf({ segment, blocks }: Cut): number {
   return Math.max(0, segment.bytes - bytesOf(blocks.map(({ block }) => block.header)));
 }
 
-function choose({ history, segments, nowMs }: PruningContext, inputs: Choice["inputs"]): Choice {
+function choose({ history, segments, nowMs }: PruningContext, inputs: InputSegments): Choice {
   const { recent, retention } = history;
   const needed = findNeededSegments(segments, recent.state);
-  const thinnable = findThinnable(segments);
-  const canExpire = (segment: Summary): boolean =>
-    !inputs.has(segment) || (thinnable.has(segment) && !isThinned(segment));
+  const thinnable = new Set(closedJobSegmentsOf(segments).filter((segment) => !isThinned(segment)));
+  const exempt = needed.difference(thinnable);
 
-  const wanted = chooseSegmentsToDrop(
-    segments.filter((segment) => !needed.has(segment)),
-    retention,
-    (segment) => canExpire(segment) && expiryOf(segment, recent.state, retention) < nowMs,
-    (segment) => inputs.get(segment) === true,
-  );
-  return { wanted: new Map(wanted), needed, inputs };
+  // An input doesn't expire before its job.
+  const isOld = (segment: Summary): boolean =>
+    expiryOf(segment, recent.state, retention) < nowMs && (thinnable.has(segment) || !inputs.ofAnyJob.has(segment));
+  const limited = segments.filter((segment) => !exempt.has(segment));
+  const chosen = chooseSegmentsToDrop(limited, retention, isOld, (segment) => inputs.ofDeadJobs.has(segment));
+  return { chosen: new Map(chosen), needed, inputs, thinnable, exempt };
 }
 
 /** A dead child is worth as much as its parent, so only `jobs` is thinned. Its newest segment may still grow. */
-function findThinnable(segments: readonly Summary[]): ReadonlySet<Summary> {
-  return new Set(segments.filter(({ series }) => series === "jobs").slice(0, -1));
+function closedJobSegmentsOf(segments: readonly Summary[]): Summary[] {
+  return segments.filter(({ series }) => series === "jobs").slice(0, -1);
+}
+
+type Fate = "keep" | "delete" | "thin" | "overflow";
+
+/** The table at the top of this file. */
+function fateOf({ chosen, needed, inputs, thinnable }: Choice, segment: Summary): Fate {
+  if (!chosen.has(segment)) return "keep";
+  if (needed.has(segment)) return "thin";
+  if (!inputs.ofAnyJob.has(segment)) return "delete";
+
+  // Only a dead job outlasts the size limit.
+  const keepsInputs = inputs.ofDeadJobs.has(segment) || chosen.get(segment) === "age";
+  return keepsInputs && thinnable.has(segment) ? "thin" : "overflow";
+}
+
+function costsDeadJobs(choice: Choice, segment: Summary): boolean {
+  if (segment.series === "dead") return choice.chosen.get(segment) === "size";
+  return choice.inputs.ofDeadJobs.has(segment) && fateOf(choice, segment) === "overflow";
+}
+
+/** Returns the segments that an earlier pruning thinned to their inputs. */
+function findThinnedInputs({ segments }: PruningContext, { inputs, exempt }: Choice): Summary[] {
+  return closedJobSegmentsOf(segments).filter(
+    (each) => isThinned(each) && inputs.ofAnyJob.has(each) && !exempt.has(each),
+  );
+}
+
+/** Returns the thinned segments that are exempt for a few rows, since most of the jobs that needed them have finished. */
+function findMostlyUnneeded({ history, segments }: PruningContext, { inputs, exempt }: Choice): Summary[] {
+  const thinned = closedJobSegmentsOf(segments).filter((each) => exempt.has(each) && !inputs.ofAnyJob.has(each));
+  if (thinned.length === 0) return [];
+
+  const findSegments = createSegmentFinder(thinned);
+  const neededCounts = new Map<Summary, number>();
+  for (const rows of findNeededRows(history.recent.state))
+    for (const segment of rows.flatMap(findSegments)) increment(neededCounts, segment, 1);
+  return thinned.filter((segment) => (neededCounts.get(segment) ?? 0) <= segment.rows / 2);
 }
 
 /** Returns how far the history would be over its size if it kept the segments in `losses`. */
 function excessBytesOf({ history, segments }: PruningContext, choice: Choice, losses: readonly Summary[]): number {
-  const retained = segments.filter((segment) => !choice.wanted.has(segment) && !choice.needed.has(segment));
+  const retained = segments.filter((segment) => !choice.chosen.has(segment) && !choice.exempt.has(segment));
   return bytesOf(retained) + bytesOf(losses) - history.retention.bytes;
 }
 
-/** Deletes the wanted segments that have no inputs, and thins the `candidates`. */
+function toPlan(
+  { needed, inputs, exempt }: Choice,
+  cuts: readonly Cut[],
+  overflowing: readonly Summary[],
+): PruningPlan {
+  const held = Array.from(needed.union(inputs.ofAnyJob), (each) => [each, inputs.ofDeadJobs.has(each)] as const);
+  return { cuts, overflowing, needed: exempt, inputs: new Map(held) };
+}
+
+/** Returns the deletions, and what's left of each segment in `thinning`, in the order of the segments. */
 async function planCuts(
   { archive, retryInputs, segments, nowMs }: PruningContext,
-  { wanted, inputs }: Choice,
-  candidates: ReadonlySet<Summary>,
+  choice: Choice,
+  thinning: ReadonlySet<Summary>,
 ): Promise<Cut[]> {
-  const ordered = segments.filter((segment) => candidates.has(segment));
-  const inputRows = ordered.length === 0 ? undefined : await retryInputs.findRows(ordered, nowMs);
+  const ordered = segments.filter((segment) => thinning.has(segment));
+  const keptRows = ordered.length === 0 ? undefined : await retryInputs.findRows(ordered, nowMs);
 
   const cuts: Cut[] = [];
   const lastSeqs = new Map<Series, number>();
   for (const segment of segments) {
     const above = lastSeqs.get(segment.series) ?? 0;
-    const deletion: Cut = { segment, reason: wanted.get(segment) ?? "size", above, blocks: [], spared: [] };
-    if (wanted.has(segment) && !inputs.has(segment)) {
+    const deletion: Cut = { segment, reason: choice.chosen.get(segment) ?? "size", above, blocks: [], spared: [] };
+    if (fateOf(choice, segment) === "delete") {
       cuts.push(deletion);
       continue;
     }
 
     lastSeqs.set(segment.series, segment.lastSeq);
-    const rows = inputRows?.get(segment);
-    const thinning = rows && (await planThinning(archive, deletion, rows));
-    if (thinning !== undefined) cuts.push(thinning);
+    const rows = keptRows?.get(segment);
+    const cut = rows && (await planThinning(archive, deletion, rows));
+    if (cut !== undefined) cuts.push(cut);
   }
   return cuts;
 }
@@ -142,8 +203,10 @@ async function planCuts(
 /** Returns undefined if the segment can't be read, or is already as thin as it gets. */
 async function planThinning(archive: Archive, deletion: Cut, rows: InputRows): Promise<Cut | undefined> {
   const { segment, above } = deletion;
-  if (isThinned(segment) && rows.size >= segment.rows) return undefined;
+  if (isThinned(segment) && rows.all.size >= segment.rows) return undefined;
 
-  const thinned = await thinBlocks(archive, segment, above, [...rows.keys()]);
-  return thinned && { ...deletion, blocks: thinned.blocks, spared: thinned.rows.filter((seq) => rows.get(seq)) };
+  const thinned = await thinBlocks(archive, segment, above, [...rows.all]);
+  return (
+    thinned && { ...deletion, blocks: thinned.blocks, spared: thinned.rows.filter((seq) => rows.withJob.has(seq)) }
+  );
 }

@@ -174,6 +174,61 @@ for (const evicts of [false, true]) {
   });
 }
 
+function createApprovals(resultBytes: number): FullHistory {
+  return new FullHistory((kron: Kron) => {
+    kron.task("quote", () => randomBytes(resultBytes));
+    kron.task("order", async ({ invoke, waitFor }) => {
+      const quote = await invoke("quote", "quote");
+      await waitFor("approval", { timeout: "90d" });
+      return (quote as Uint8Array).length;
+    });
+    kron.task("dependent", async ({ dependencies }) => {
+      const [quote] = (await dependencies()).map(({ result }) => result as Uint8Array);
+      return quote?.length;
+    });
+  });
+}
+
+test.slow("of unfinished jobs don't keep the jobs around them, and are still there when they're read", () => {
+  const app = createApprovals(10);
+  return app.run(false, async () => {
+    const ids = Array.from({ length: 14 }, (_, at) => `order:${at}`);
+    for (const id of ids) {
+      await app.kron.enqueue("order", null, { id });
+      await app.kron.enqueue("dependent", null, { dependsOn: [await app.kron.enqueue("quote")], after: "1h" });
+      await app.clock.advance("1s");
+      await app.fill(1);
+    }
+    await app.restart();
+    await app.settle("2m");
+    assert.ok(storedBytesOf(app) <= 1.5 * historyBytes, `${storedBytesOf(app)} bytes`);
+
+    for (const id of ids) await app.kron.jobs.signal(id, "approval");
+    await app.clock.advance("1h");
+    for (const task of ["order", "dependent"]) {
+      const { items } = await app.kron.jobs.list({ task });
+      assert.deepEqual(
+        items.map(({ result }) => result),
+        ids.map(() => 10),
+      );
+    }
+  });
+});
+
+test.slow("of a waiting parent don't keep those of the parents beside it that have finished", () => {
+  const app = createApprovals(2_000);
+  return app.run(false, async () => {
+    const ids = Array.from({ length: 6 }, (_, at) => `order:${at}`);
+    await app.kron.enqueueMany(ids.map((id) => ({ task: "order", id })));
+    await app.fill();
+    assert.strictEqual(await countStoredRows(app, "quote"), ids.length);
+
+    for (const id of ids.slice(1)) await app.kron.jobs.signal(id, "approval");
+    await app.fill();
+    assert.strictEqual(await countStoredRows(app, "quote"), 1);
+  });
+});
+
 test.slow("are pruned once their job has been repaired", () => {
   const { app, status, enqueue } = createApp();
   return app.run(true, async () => {
@@ -291,7 +346,7 @@ test("are still found after the archive has regrouped its blocks, as PostgreSQL 
     const findHeld = async (...ranges: [number, number][]): Promise<number[]> => {
       const segments = ranges.map(([firstSeq, lastSeq]) => ({ series: "jobs", firstSeq, lastSeq }) as Summary);
       const held = await inputs.find(segments, nowMs(), history.count);
-      return Array.from(held.keys(), ({ firstSeq }) => firstSeq);
+      return Array.from(held.ofAnyJob, ({ firstSeq }) => firstSeq);
     };
 
     assert.strictEqual(state.items.indexOf("total"), undefined);
