@@ -1,14 +1,17 @@
 /**
  * Keeps an app's lease with the leader of a data directory while a handler blocks the event loop, or keeps it too busy
  * to reconnect quickly. A thread creates a file every second for as long as that lasts, and the leader deletes it when
- * it checks on the app.
+ * it checks on the app. The file lists the app's `TimedAttempts`, in JSON.
  */
 
-import { unlinkSync } from "node:fs";
+import { readFileSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
+import { parseThreadHeartbeat, type ThreadHeartbeat } from "../engine/apps/app.ts";
 import type { Logger } from "../ports.ts";
+import { ignoreErrors } from "../primitives/errors.ts";
 import { startOwnThread } from "../system/process/own-thread.ts";
 import { minMissedTicks, startTicking, tickMs } from "./event-loop-ticks.ts";
+import { TimedAttempts } from "./timed-attempts.ts";
 
 /**
  * The thread's code is inline, so that it survives bundling. It's `watchTicks`, without the imports. Its I/O is
@@ -16,7 +19,7 @@ import { minMissedTicks, startTicking, tickMs } from "./event-loop-ticks.ts";
  */
 const threadSource = `
 const { rmSync, writeFileSync } = process.getBuiltinModule("node:fs");
-const { ticks, path, tickMs, minMissedTicks } = process.getBuiltinModule("node:worker_threads").workerData;
+const { ticks, timed, path, tickMs, minMissedTicks } = process.getBuiltinModule("node:worker_threads").workerData;
 let lastTick = 0;
 let missedTicks = 0;
 
@@ -27,7 +30,7 @@ setInterval(() => {
   lastTick = tick;
 
   try {
-    if (missedTicks >= minMissedTicks) writeFileSync(path, "", { mode: 0o600 });
+    if (missedTicks >= minMissedTicks) writeFileSync(path, JSON.stringify([...timed].filter(Boolean)), { mode: 0o600 });
     else if (wasBlocked) rmSync(path);
   } catch {}
 }, tickMs);
@@ -41,7 +44,7 @@ export function startDirectoryHeartbeat(
   isCutOff?: () => boolean,
 ): () => void {
   const { ticks, stop } = startTicking(isCutOff);
-  const workerData = { ticks, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
+  const workerData = { ticks, timed: TimedAttempts.table, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
 
   try {
     const thread = startOwnThread(threadSource, { eval: true, name: "kron-heartbeat", workerData });
@@ -58,10 +61,12 @@ export function startDirectoryHeartbeat(
 }
 
 /** See `ProcessProbe.takeHeartbeat`. */
-export function takeDirectoryHeartbeat(dataDir: string, appId: string): boolean {
+export function takeDirectoryHeartbeat(dataDir: string, appId: string): ThreadHeartbeat | false {
+  const path = pathOf(dataDir, appId);
   try {
-    unlinkSync(pathOf(dataDir, appId));
-    return true;
+    const text = ignoreErrors(() => readFileSync(path, "utf8"));
+    unlinkSync(path);
+    return parseThreadHeartbeat(ignoreErrors(() => JSON.parse(text ?? "")));
   } catch {
     return false;
   }

@@ -2,6 +2,7 @@
 
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
+import { TimedAttempts } from "./timed-attempts.ts";
 
 export const tickMs = 1_000;
 /** The event loop counts as blocked when it has missed this many ticks in a row. */
@@ -26,6 +27,8 @@ export function startTicking(isCutOff?: () => boolean): { readonly ticks: Int32A
 export interface TickingApp {
   readonly id: string;
   readonly ticks: Int32Array;
+  /** The app's `TimedAttempts.table`. */
+  readonly timed: Float64Array;
 }
 
 /** Has this process's engine thread keep the app's lease alive. Returns a function that stops the heartbeat. */
@@ -33,7 +36,7 @@ export function startEngineHeartbeat(id: string, setHeartbeat: (app?: TickingApp
   const { ticks, stop } = startTicking();
 
   // These only reject once the engine has stopped.
-  setHeartbeat({ id, ticks }).catch(() => undefined);
+  setHeartbeat({ id, ticks, timed: TimedAttempts.table }).catch(() => undefined);
   return () => {
     stop();
     setHeartbeat().catch(() => undefined);

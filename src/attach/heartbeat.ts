@@ -22,6 +22,7 @@ import { bundledHint, leaveDeletedDirectory, packageFile } from "../system/proce
 import { systemClock } from "../system/system.ts";
 import { warnAboutMissingHeartbeat } from "./directory-heartbeat.ts";
 import { startTicking } from "./event-loop-ticks.ts";
+import { TimedAttempts } from "./timed-attempts.ts";
 
 /** Renews the lease directly in the database. */
 export interface LeaderHeartbeat extends SharedLease {
@@ -36,6 +37,8 @@ export interface AppHeartbeat {
   readonly route: LeaderRoute;
   /** See `startTicking`. */
   readonly ticks: Int32Array;
+  /** The app's `TimedAttempts.table`. */
+  readonly timed: Float64Array;
 }
 
 /** Starts the heartbeat with this key, or stops it if `heartbeat` is absent. */
@@ -93,7 +96,7 @@ export function startLeaderHeartbeat(
  */
 export function startAppHeartbeat(appId: string, route: LeaderRoute, logger: Logger): () => void {
   const { ticks, stop: stopTicking } = startTicking();
-  const stop = start({ kind: "app", appId, route, ticks }, logger);
+  const stop = start({ kind: "app", appId, route, ticks, timed: TimedAttempts.table }, logger);
   return () => {
     stopTicking();
     stop();

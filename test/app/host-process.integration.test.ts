@@ -120,6 +120,18 @@ test("calls to a stalled leader are refused before they exhaust the heap", async
   assert.deepEqual(await runApp(app, "--max-old-space-size=64", leader), [["KRON_TOO_MANY_WRITES", "resolved"], 0]);
 });
 
+test("an app that one job blocks keeps the jobs beside it, which haven't begun to time out", async () => {
+  const app = `${attach}
+    const calls = [];
+    kron.task("render", () => void calls.push(Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000)));
+    kron.task("ping", { timeout: "500ms", grace: 0, maxAttempts: 1 }, () => void calls.push("ping"));
+    const jobs = await kron.enqueueMany(["ping", "render", "ping", "ping", "ping"].map((task) => ({ task })));
+    const results = await Promise.all(jobs.map((job) => job.finished()));
+    return [[...new Set(results.map(({ state }) => state))], calls.length];`;
+
+  assert.deepEqual(await runApp(app, "", leader), [["completed"], 5]);
+});
+
 test("a Promise.all that fits in the heap isn't refused, however many calls it has", async () => {
   const app = `${attach}
     await Promise.all(Array.from({ length: 20_000 }, (_, at) => enqueue(at)));

@@ -210,7 +210,7 @@ export class EngineRig {
       processProbe: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
-        takeHeartbeat: (id) => this.apps.get(id)?.hasHeartbeat === true,
+        takeHeartbeat: (id) => this.apps.get(id)?.hasHeartbeat === true && {},
         spooledMessagesOf: (id) => (this.apps.has(id) ? this.apps.get(id)?.spooled : []),
       },
       adoptAttempts: successor && ((attempts) => successor.adopt(attempts)),

@@ -11,7 +11,7 @@
 import { appLeaseMs } from "../../core/state/worker-table.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
-import { type App, checkIntervalMs, unresponsiveAfterChecks } from "./app.ts";
+import { type App, checkIntervalMs, type ThreadHeartbeat, unresponsiveAfterChecks } from "./app.ts";
 import type { AppLeases } from "./app-leases.ts";
 import { FromApp, type Message } from "./app-protocol.ts";
 import type { AppRegistry } from "./app-registry.ts";
@@ -28,8 +28,8 @@ export interface ProcessProbe {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
-  /** Whether the app's thread has left a heartbeat in the data directory since the last call. */
-  takeHeartbeat(id: string): boolean;
+  /** Returns the heartbeat that the app's thread has left in the data directory since the last call, or false. */
+  takeHeartbeat(id: string): ThreadHeartbeat | false;
   /**
    * Returns the final messages that an app spooled because it had no engine to send them to, or undefined if they can't
    * be read.
@@ -117,7 +117,8 @@ export class AppLiveness {
       return;
     }
 
-    if (app.missedChecks > 0 && probe.takeHeartbeat(app.id)) app.heartbeatAtCheck = app.missedChecks;
+    const heartbeat = app.missedChecks > 0 && probe.takeHeartbeat(app.id);
+    if (heartbeat) app.onThreadHeartbeat(heartbeat);
     app.missedChecks += 1;
     app.isQueried = false;
 

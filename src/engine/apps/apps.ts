@@ -19,7 +19,7 @@ import { Kind } from "../../core/model/record.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { attemptAgeMs } from "../execution/lease-table.ts";
-import { type App, unresponsiveAfterChecks } from "./app.ts";
+import { type App, parseThreadHeartbeat, unresponsiveAfterChecks } from "./app.ts";
 import { AppLeases, type AppLeasesDeps } from "./app-leases.ts";
 import { AppLiveness, type ProcessProbe } from "./app-liveness.ts";
 import { AppLosses, type AppLossesDeps } from "./app-losses.ts";
@@ -215,12 +215,12 @@ export class Apps {
     if (app.missedChecks >= unresponsiveAfterChecks) this.#deps.onCapacityAvailable();
     app.missedChecks = 0;
     app.heartbeatAtCheck = undefined;
+    app.timedTokens = undefined;
   }
 
   /** Handles a heartbeat from the app's thread. It renews the lease, but the app still can't start runs. */
-  onThreadHeartbeat(id: string): void {
-    const app = this.registry.byId(id);
-    if (app !== undefined) app.heartbeatAtCheck = app.missedChecks;
+  onThreadHeartbeat(id: string, timedTokens?: unknown): void {
+    this.registry.byId(id)?.onThreadHeartbeat(parseThreadHeartbeat(timedTokens));
   }
 
   /** Whether a ready app may be sent another run. Only call it when a run is waiting, since it starts watching the app. */
