@@ -9,6 +9,7 @@ import { executeOperation, type HandlerName } from "./handlers.ts";
 import { createLeaderGuard } from "./leader-guard.ts";
 import { listReaderOf } from "./leader-lists.ts";
 import { type PageOptions, paginate } from "./lists.ts";
+import { type Barrier, noBarrier } from "./shared/barrier.ts";
 import { readFromLeader } from "./shared/leader-reads.ts";
 import type { ServedRuntime } from "./shared/served-runtime.ts";
 import { EventFeeds, type Replay } from "./telemetry/event-feeds.ts";
@@ -34,6 +35,8 @@ export interface ApiOptions {
   readonly targets?: readonly AllowedTarget[];
   /** Replays the journal for clients that reconnect. */
   readonly replay?: Replay | undefined;
+  /** Set if the runtime reads an outbox. */
+  readonly barrier?: Barrier | undefined;
 }
 
 type Methods<Api> = Pick<Api, keyof Api>;
@@ -84,7 +87,7 @@ export interface ServerApi extends Methods<EngineWorkApi> {
 /** Opens a runtime's API. Only one can be open at a time. */
 export function openApi(
   runtime: ServedRuntime,
-  { leaseMs = defaultLeaseMs, targets = ["task"], replay }: ApiOptions = {},
+  { leaseMs = defaultLeaseMs, targets = ["task"], replay, barrier = noBarrier }: ApiOptions = {},
 ): ServerApi {
   const work = new EngineWorkApi(runtime.engine, leaseMs);
   const feeds = new EventFeeds(runtime, replay);
@@ -93,12 +96,18 @@ export function openApi(
 
   const createReads = (source: ServedRuntime): Pick<ServerApi, "call" | "pages" | "workers"> => ({
     call: (name, input, callerTenant, signal) => {
-      const { kind, requiresLeader, isLocal }: Operation = operations[name];
+      const { kind, requiresLeader, isLocal, outboxWait }: Operation = operations[name];
       const execute = () => executeOperation(runtime, name, input, callerTenant, signal);
-      if (requiresLeader) return leader.run(execute);
-      return isLocal || kind === "change" ? execute() : readFromLeader(source, name, input, signal, execute);
+      const route = () => {
+        if (requiresLeader) return leader.run(execute);
+        return isLocal || kind === "change" ? execute() : readFromLeader(source, name, input, signal, execute);
+      };
+      return barrier.run(outboxWait, route, { signal });
     },
-    pages: (name, input, pageOptions) => paginate(runtime, name, input, pageOptions, undefined, listReaderOf(source)),
+    async *pages(name, input, pageOptions) {
+      await barrier.run(operations[name].outboxWait, async () => undefined);
+      yield* paginate(runtime, name, input, pageOptions, undefined, listReaderOf(source));
+    },
     workers: (tenant) =>
       readFromLeader(source, "worker.list", { tenant }, undefined, async () => listWorkers(runtime, { tenant })),
   });

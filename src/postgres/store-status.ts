@@ -1,5 +1,6 @@
 /** Inspects a store without a running app: its size, its leader, and whether the database's settings are durable. */
 
+import { KronError } from "../primitives/errors.ts";
 import type { Database } from "./database.ts";
 import { formatLeader, parsePresence } from "./leader-presence.ts";
 import { throwStoreError } from "./store-error.ts";
@@ -100,4 +101,13 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
   ];
 
   return problems.filter((problem) => problem !== false);
+}
+
+/**
+ * Throws `KRON_STORE_UNUSABLE` if `synchronous_commit` is off. Other unsafe settings, such as `fsync = off`, don't
+ * block startup.
+ */
+export async function requireSafeCommits(database: Database): Promise<void> {
+  const problem = (await findProblems(database)).find(({ name }) => name === "synchronous_commit");
+  if (problem !== undefined) throw new KronError("KRON_STORE_UNUSABLE", problem.message, { hint: problem.hint });
 }

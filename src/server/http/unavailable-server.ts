@@ -1,4 +1,7 @@
-/** While a server reopens its data directory, a placeholder responds with 503 and `Retry-After`, so clients wait. */
+/**
+ * While a server reopens its data directory, or stands by for another, a placeholder responds with 503 and
+ * `Retry-After`, so clients wait or move on.
+ */
 
 import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
@@ -18,7 +21,7 @@ const drainStepMs = 5;
 /** The grace period for open requests at close. */
 const closeGraceMs = 200;
 const unavailableBody = JSON.stringify({
-  error: "this node is loading the cluster's state",
+  error: "this node is standing by, or loading the cluster's state",
   code: "KRON_NODE_BEHIND",
   hint: "Try another node, or retry in a moment",
 });
