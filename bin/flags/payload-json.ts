@@ -13,6 +13,12 @@ import { truncateText } from "../format/printable.ts";
 export function parsePayloadOption(text: string | undefined, name = "--payload"): unknown {
   if (text === undefined) return undefined;
 
+  // Node.js has already replaced any bytes that weren't UTF-8, so the original text is gone.
+  if (text.includes("\ufffd")) {
+    const hint = "Convert it, for example with iconv -f latin1 -t utf8. If you meant U+FFFD, write it as \\ufffd";
+    throw new CommandError(ExitCode.USAGE, `Expected ${name} to be UTF-8, but some of it isn't`, hint);
+  }
+
   let value: unknown;
   try {
     value = parseExactJson(text);

@@ -13,6 +13,7 @@ test.afterEach(() => {
   delete process.env.KRON_STORE;
   delete process.env.KRON_ROLE;
   delete process.env.KRON_CONCURRENCY;
+  delete process.env.KRON_TZ;
 });
 
 async function importApp(options: KronOptions = {}) {
@@ -101,6 +102,15 @@ test("KRON_CONCURRENCY stands in for the concurrency option", () => {
 
   process.env.KRON_CONCURRENCY = "many";
   assert.throws(() => new Kron(), { code: "KRON_OPTION_INVALID", message: /KRON_CONCURRENCY/ });
+});
+
+test("start() rejects a KRON_TZ that was set too late to apply, unless the option overrides it", async () => {
+  await using late = new Kron({ dataDir: freshDirectory(), logger: false });
+  await using explicit = new Kron({ dataDir: freshDirectory(), logger: false, timezone: "UTC" });
+  process.env.KRON_TZ = "America/New_York";
+
+  await assert.rejects(late.start(), { code: "KRON_OPTION_INVALID", details: { option: "KRON_TZ" } });
+  await explicit.start();
 });
 
 test.run();

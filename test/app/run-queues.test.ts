@@ -98,4 +98,11 @@ for (const mode of modes.filter((each) => skipReasonOf(each) === undefined && !e
   });
 }
 
+test("a star means every queue", () => {
+  const all = parseRunQueues(undefined, undefined);
+  for (const variable of ["*", " * ", "mail,*"]) equal(parseRunQueues(undefined, variable), all);
+  equal(parseRunQueues(["*"], undefined), all);
+  equal(parseRunQueues(undefined, "*,-media"), parseRunQueues(undefined, "-media"));
+});
+
 test.run();

@@ -25,10 +25,11 @@ export function parseRunQueues(option: unknown, variable: string | undefined): Q
 function parseList(list: unknown, label: string): QueueSelection {
   if (!Array.isArray(list)) throw optionError(label, `Expected ${label} to be an array, got ${describe(list)}`);
 
-  const entries = list.map((entry) => parseQueueName(entry, label));
+  const entries = list.filter((entry) => entry !== "*").map((entry) => parseQueueName(entry, label));
   const excluded = entries.filter((entry) => entry.startsWith("-"));
-  if (excluded.length === 0) return { names: entries, isExcept: false };
-  if (excluded.length === entries.length)
+  const hasAll = list.includes("*");
+  if (excluded.length === 0 && !hasAll) return { names: entries, isExcept: false };
+  if (excluded.length === entries.length || hasAll)
     return { names: excluded.map((entry) => parseQueueName(entry.slice(1), label)), isExcept: true };
 
   const hint = 'List either the queues to run, or those to leave out, each with a "-"';

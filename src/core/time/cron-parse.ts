@@ -47,6 +47,7 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
   }
 
   const words = splitWords(expression);
+  rejectTrailingZone(expression, words);
   const nickname = words[0];
   if (nickname?.text.startsWith("@") !== true) return parseFields(expression, words, hashSeed);
 
@@ -72,6 +73,16 @@ export function rejectAmbiguousCron(expression: string): void {
   const words = splitWords(expression);
   rejectMisplacedQuestionMark(expression, words);
   rejectOpenWeekdayStep(expression, words);
+}
+
+/** Sidekiq's schedulers take a zone after the expression. No valid field looks like one. */
+function rejectTrailingZone(expression: string, words: readonly Word[]): void {
+  const { text = "", offset = 0 } = words.at(-1) ?? {};
+  if (words.length < 2 || !/^(?:(?:[A-Z]{4,}|Etc|US)\/[A-Z]\S*|UTC|GMT|[A-Z]{1,2}[SD]T)$/i.test(text)) return;
+
+  const message = `A cron expression can't include a time zone, got ${quoteAscii(text)}`;
+  const hint = "Put the zone in the timezone option instead, or in --tz on the command line";
+  throw cronError(expression, { offset, length: text.length }, message, hint);
 }
 
 /** AWS's six fields end with the year, and one of its day fields is always `?`, which lands on our hour or month. */
