@@ -38,6 +38,8 @@ export type SyncChange =
 export interface SyncRequest {
   /** Identifies the config that declares the timers. */
   readonly source: string;
+  /** The config file's path. A crontab has none. */
+  readonly file?: string | undefined;
   readonly timers: readonly ConfiguredTimer[];
   readonly prune: boolean;
   readonly adopt: boolean;
@@ -70,11 +72,25 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
 
   const pending = pendingMarks(steps, marks);
-  await store.mark(changedMarks(source, marks, pending));
+  await store.mark([...changedOwnerMarks(request, otherMarks.get(source)), ...changedMarks(source, marks, pending)]);
   const actions = await store.apply(changesOf(steps, timers));
   await store.mark(changedMarks(source, pending, settledMarks(steps, marks)));
 
   return { steps: steps.map((step) => resolveStep(step, actions.get(step.id))), isDone: true };
+}
+
+/** Whether a source is a crontab, or a config file that was made from one, and has its name. */
+export function isCrontabSource(source: string): boolean {
+  return source.startsWith("crontab ");
+}
+
+/**
+ * A config file that has a crontab's name takes over its timers, and would prune whatever that crontab added later. So it
+ * marks the name itself, as if it were one of its timers, until the crontab adopts it again.
+ */
+function changedOwnerMarks({ source, file }: SyncRequest, owner: string | undefined): LoggedMark[] {
+  if (!isCrontabSource(source) || file === owner) return [];
+  return file === undefined ? [[source, owner as string, "", ""]] : [[source, file, "owner", ""]];
 }
 
 /**

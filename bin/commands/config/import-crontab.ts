@@ -31,7 +31,7 @@ import {
   type OtherUsersPolicy,
   type ValidateTimer,
 } from "./crontab-timers.ts";
-import { type SyncOptions, syncConfig } from "./sync.ts";
+import { rejectEmptied, type SyncOptions, syncConfig } from "./sync.ts";
 import { readMarks, withTimerStore } from "./timer-store.ts";
 
 /** If the directory service takes longer than this, the user is treated as unknown. */
@@ -49,6 +49,9 @@ interface ConvertedCrontab {
   readonly timers: readonly CrontabTimer[];
   readonly problems: readonly CrontabProblem[];
   readonly differences: readonly CrontabDifference[];
+  readonly hasTimersStored: boolean;
+  /** The config file that was made from this crontab, if one has been synced. */
+  readonly configFile: string | undefined;
 }
 
 /** Imports crontabs, or previews the changes. A directory in `files` is scanned the way cron scans /etc/cron.d. */
@@ -79,16 +82,14 @@ export async function importCrontab(
     return ExitCode.OK;
   }
 
+  for (const conversion of conversions) await rejectMistakenImport(context, conversion, options);
+
   let exitCode: ExitCodeValue = ExitCode.OK;
   for (const conversion of conversions) {
     const { source, timers, problems, differences } = conversion;
     const config = { ...parseConfigTimers(toConfigTimers(timers), undefined, recurrences), source: source.name };
 
-    // When machines share their timers, the same name may refer to a different crontab on each one.
-    const isShared = context.store !== undefined || existsSync(join(context.dataDir, voteName));
-    const isSameCrontab = source.hasStableName && !isShared;
-    // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
-    const prune = (options.prune ?? isSameCrontab) && problems.length === 0;
+    const prune = shouldPrune(context, conversion, options);
     const fields = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
 
     if (conversions.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
@@ -98,6 +99,32 @@ export async function importCrontab(
   }
 
   return exitCode;
+}
+
+function shouldPrune(context: CommandContext, { source, problems }: ConvertedCrontab, options: SyncOptions): boolean {
+  // When machines share their timers, the same name may refer to a different crontab on each one.
+  const isShared = context.store !== undefined || existsSync(join(context.dataDir, voteName));
+  const isSameCrontab = source.hasStableName && !isShared;
+  // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
+  return (options.prune ?? isSameCrontab) && problems.length === 0;
+}
+
+/** Throws a `CommandError` if a config file has replaced the crontab, or if it's empty and would cancel its timers. */
+async function rejectMistakenImport(
+  context: CommandContext,
+  conversion: ConvertedCrontab,
+  options: SyncOptions,
+): Promise<void> {
+  const { source, timers, hasTimersStored, configFile } = conversion;
+  if (configFile !== undefined && options.adopt !== true) {
+    const message = `${printable(configFile)} has taken over the ${printable(source.name)}, and would cancel whatever this adds`;
+    const hint = "Edit that file instead, and run kron sync. If you no longer use it, add --adopt";
+    throw new CommandError(ExitCode.USAGE, message, hint);
+  }
+
+  if (timers.length > 0 || !hasTimersStored || source.isDeleted) return;
+  const prune = shouldPrune(context, conversion, options);
+  await rejectEmptied(context, { source: source.name, timers: [] }, { ...options, prune });
 }
 
 /** Converts the crontabs. Entries that were imported before keep their IDs. */
@@ -139,6 +166,8 @@ async function convert(
       timers: converted.timers,
       problems,
       differences: crontabDifferences(crontab, converted, settings),
+      hasTimersStored: ownIds.size > 0,
+      configFile: marks.map(markFields).find(({ id }) => id === source.name)?.source,
     });
   }
 
@@ -291,6 +320,8 @@ interface CrontabSource {
   readonly isSystem: boolean;
   /** Whether this name will refer to the same crontab on the next import, which lets us detect removed entries. */
   readonly hasStableName: boolean;
+  /** Whether it has been deleted from the directory that's being imported. */
+  readonly isDeleted?: boolean;
 }
 
 const maxCrontabBytes = 1024 * 1024;
@@ -342,7 +373,7 @@ function readCrontabSources(
     );
     return [
       ...crontabs.sort().map((name) => readCrontabFile(join(path, name), isSystem)),
-      ...deleted.map((name) => ({ text: "", name, isSystem, hasStableName: true })),
+      ...deleted.map((name) => ({ text: "", name, isSystem, hasStableName: true, isDeleted: true })),
     ];
   });
 }

@@ -18,7 +18,9 @@ import { type DisplayZone, displayZone } from "../../format/times.ts";
 import { withTimerStore } from "./timer-store.ts";
 
 /** The options shared by `kron sync` and `kron import crontab`. */
-export type SyncOptions = Options<never, "dryRun" | "prune" | "adopt">;
+export type SyncOptions = Options<never, "dryRun" | "prune" | "adopt" | "allowEmpty">;
+
+type SyncedFile = Pick<SyncRequest, "source" | "file" | "timers">;
 
 const columns: readonly Column[] = [
   { heading: "ACTION" },
@@ -48,11 +50,8 @@ const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
 };
 
 /** Applies the configuration, or previews the changes with `--dry-run`. */
-export async function sync(
-  baseContext: CommandContext,
-  options: ConfigOptions & SyncOptions & Options<never, "allowEmpty">,
-): Promise<ExitCodeValue> {
-  const { prune = true, allowEmpty = false } = options;
+export async function sync(baseContext: CommandContext, options: ConfigOptions & SyncOptions): Promise<ExitCodeValue> {
+  const { prune = true } = options;
   const config = await loadCommandConfig(baseContext, options);
 
   if (config.file === undefined) {
@@ -61,28 +60,34 @@ export async function sync(
   }
 
   const context = withConfiguredDirectory(baseContext, config);
-  if (prune && config.timers.length === 0 && !allowEmpty && (await wouldPrune(context, config.source))) {
-    const message = `${config.file} declares no timers, so syncing it would cancel all of its existing ones`;
-    throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
-  }
-
+  await rejectEmptied(context, config, { ...options, prune });
   return await syncConfig(context, config, { ...options, prune });
 }
 
-async function wouldPrune(context: CommandContext, source: string): Promise<boolean> {
+/** A file that has come up empty is more likely a mistake than a decision. Throws a `CommandError` if it would cancel timers. */
+export async function rejectEmptied(
+  context: CommandContext,
+  { source, file, timers }: SyncedFile,
+  { prune = false, allowEmpty = false }: SyncOptions,
+): Promise<void> {
+  if (!prune || allowEmpty || timers.length > 0) return;
+
   const request = { source, timers: [], prune: true, adopt: false, isDryRun: true, onRejected: "stop" } as const;
   const { steps } = await withTimerStore(context, request, (store) => syncTimers(request, store));
-  return steps.some(({ kind }) => kind === "prune");
+  if (!steps.some(({ kind }) => kind === "prune")) return;
+
+  const message = `${printable(file ?? `The ${source}`)} declares no timers, so this would cancel all of its existing ones`;
+  throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
 }
 
 /** Syncs the timers with a configuration and prints the steps. `extraFields` are added to the JSON output. */
 export async function syncConfig(
   context: CommandContext,
-  { source, timers }: Pick<SyncRequest, "source" | "timers">,
+  { source, file, timers }: SyncedFile,
   { dryRun: isDryRun = false, prune = false, adopt = false }: SyncOptions,
   extraFields: object = {},
 ): Promise<ExitCodeValue> {
-  const request = { source, timers, prune, adopt, isDryRun, onRejected: "stop" } as const;
+  const request = { source, file, timers, prune, adopt, isDryRun, onRejected: "stop" } as const;
   const result = await withTimerStore(context, { isDryRun }, (store) => syncTimers(request, store));
 
   const fields = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };

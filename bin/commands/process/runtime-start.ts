@@ -228,7 +228,7 @@ class RuntimeService {
     notifier.ready(`${outcome}. ${await this.#fetchStatus()}`);
   }
 
-  async #sync({ source, timers }: Config): Promise<SyncResult> {
+  async #sync({ source, file, timers }: Config): Promise<SyncResult> {
     const { logger } = this.#deps;
     assert(this.#store !== undefined, "reloads wait until the runtime has started");
 
@@ -239,7 +239,7 @@ class RuntimeService {
 
     // As for `kron sync`, a config that has come up empty is more likely a mistake than a decision.
     const prune = timers.length > 0;
-    const request = { source, timers, prune, adopt: false, isDryRun: false, onRejected: "skip" } as const;
+    const request = { source, file, timers, prune, adopt: false, isDryRun: false, onRejected: "skip" } as const;
     const result = await syncTimers(request, this.#store);
 
     for (const step of result.steps) {

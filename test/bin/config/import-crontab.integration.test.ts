@@ -209,4 +209,30 @@ test("kron import still accepts JSON Lines files", () => {
   assert.match(result.stdout, /would be imported: 0 created/, result.stderr);
 });
 
+test("an empty crontab cancels its timers only with --allow-empty", () => {
+  const fixture = createFixture("");
+  assert.is(kron(importArgs(fixture, fixture.file)).exitCode, 0, "there's nothing to cancel yet");
+  writeFileSync(fixture.file, crontab);
+  kron(importArgs(fixture, fixture.file));
+
+  writeFileSync(fixture.file, "# nothing\n");
+  assert.is(kron(importArgs(fixture, fixture.file)).exitCode, 2);
+  assert.match(kron(importArgs(fixture, fixture.file, "--allow-empty")).stdout, /done: 3 pruned/);
+});
+
+test("a crontab that a config file has taken over is refused, until it's adopted again", () => {
+  const fixture = createFixture(crontab);
+  const path = join(scratchDirectory(), "kron.config.json");
+  writeFileSync(path, kron(importArgs(fixture, fixture.file, "--as-config")).stdout);
+  kron(["sync", "--config", path, "--data-dir", fixture.dataDir]);
+
+  writeFileSync(fixture.file, `${crontab}0 4 * * * date\n`);
+  const refused = kron(importArgs(fixture, fixture.file));
+  assert.is(refused.exitCode, 2);
+  assert.match(refused.stderr, path);
+
+  assert.match(kron(importArgs(fixture, fixture.file, "--adopt")).stdout, /done: 1 created, 3 unchanged/);
+  assert.match(kron(importArgs(fixture, fixture.file)).stdout, /done: 4 unchanged/);
+});
+
 test.run();
