@@ -73,7 +73,7 @@ test("reimporting updates and prunes timers to match the crontab", () => {
     "a typo doesn't remove any timers",
   );
   writeFileSync(fixture.file, "# nothing\n");
-  assert.match(kron(importArgs(fixture, fixture.file)).stdout, /done: 2 pruned/);
+  assert.match(kron(importArgs(fixture, fixture.file, "--allow-empty")).stdout, /done: 2 pruned/);
 });
 
 test("reports every error with its line and column, and changes nothing", () => {
