@@ -48,7 +48,7 @@ function renameInDist(from, to) {
 function runSuite() {
   const child = spawn(
     process.execPath,
-    [join(root, "dist/test/run.js"), "--tier=unit", "--tier=integration", ...testArguments],
+    [join(root, "dist/test/run.js"), "--tier=unit", "--tier=integration", "--tier=nightly", ...testArguments],
     {
       stdio: ["ignore", "pipe", "inherit"],
       // Run the unbundled build, because coverage of dist/lib can't be attributed to source files.

@@ -162,6 +162,10 @@ test("only test/support/suite.ts imports uvu directly", () => {
   );
 });
 
+test("every property is awaited, since a test would otherwise pass before it had run", () => {
+  assert.equal(violations(typescript, linesWith(/(?<!await |return )\bfc\.(assert|check)\(/)), []);
+});
+
 test("src/ports.ts contains only types", () => {
   const built = readFileSync(repositoryPath("dist/src/ports.js"), "utf8");
   assert.is(built.replace(/\/\*[\s\S]*?\*\/|\/\/.*/g, "").trim(), "export {};");

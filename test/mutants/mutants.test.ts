@@ -1,4 +1,4 @@
-/** Keeps the mutants in sync with the source, the tests, and `.ci/run`. */
+/** Keeps the mutants in sync with the source and the tests. */
 
 import { readFileSync } from "node:fs";
 import { ok } from "uvu/assert";
@@ -12,21 +12,14 @@ const test = suite("mutants");
 
 const read = (path: string): string => readFileSync(repositoryPath(path), "utf8");
 
-function expandBraces(word: string): string[] {
-  const [before = "", choices = "", after = ""] = word.split(/[{}]/);
-  return choices.split(",").map((choice) => before + choice + after);
-}
-
 test("each mutant matches exactly one place", () => {
   for (const mutant of mutants) mutateSource(mutant);
 });
 
 test("each mutant names a test that runs before a merge", () => {
-  const patterns = (read(".ci/run").match(/\S+(\.integration\b|\/(?= ))/g) ?? []).flatMap(expandBraces);
-
   for (const { bug, killedBy } of mutants) {
     const [file, title] = killedBy;
-    const isRun = tierOf(`${file}.test.js`) === "unit" || patterns.some((pattern) => file.includes(pattern));
+    const isRun = ["unit", "integration"].includes(tierOf(`${file}.test.js`));
 
     ok(isRun, `The mutant "${bug}" needs ${file}, which .ci/run doesn't run`);
     ok(read(`test/${file}.test.ts`).includes(title), `The mutant "${bug}" needs "${title}", which isn't in ${file}`);

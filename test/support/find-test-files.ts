@@ -6,10 +6,11 @@ import { dirname, join } from "node:path";
 /**
  * - `unit`: `npm test`. Fast, deterministic and offline, and needs nothing but Node.js.
  * - `integration`: needs many processes, PostgreSQL, tmux or Chromium. Also has the `test.slow` tests of unit files.
+ * - `nightly`: integration tests that are too slow to run before every merge.
  * - `campaign`: long fault injection runs.
  * - `registry`: tests that install packages.
  */
-export const tiers = ["unit", "integration", "campaign", "registry"] as const;
+export const tiers = ["unit", "integration", "nightly", "campaign", "registry"] as const;
 
 export type Tier = (typeof tiers)[number];
 
@@ -24,6 +25,7 @@ const maxFilesPerProcess = 60;
 export function tierOf(file: string): Tier {
   if (file.startsWith("registry/")) return "registry";
   if (file.endsWith(".campaign.test.js")) return "campaign";
+  if (file.endsWith(".nightly.test.js")) return "nightly";
   return file.endsWith(".integration.test.js") ? "integration" : "unit";
 }
 
