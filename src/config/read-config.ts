@@ -312,14 +312,10 @@ async function importConfig(file: string, clock: Clock): Promise<unknown> {
   if (/\.json$/i.test(file)) return readJsonConfig(file);
   // Node.js reads a module as UTF-8, and silently replaces whatever isn't.
   if (!isUtf8(readFileSync(file))) throw configFileError(file, `${file} ${undecodable}`);
-  if (/\.m?ts$/.test(file) && !canStripTypes()) {
-    throw configFileError(
-      file,
-      `Cannot load ${file}: Node.js ${process.version} doesn't support TypeScript type stripping`,
-      {
-        hint: "Use Node.js 22.18+ or 24+, or write the config as kron.config.mjs or kron.config.json",
-      },
-    );
+  if (/\.m?ts$/.test(file) && !process.features.typescript) {
+    throw configFileError(file, `Cannot load ${file}: this build of Node.js can't strip TypeScript's types`, {
+      hint: "Use an official build of Node.js, or write the config as kron.config.mjs or kron.config.json",
+    });
   }
 
   // Bust both module caches: CommonJS caches by path, and ESM by URL.
@@ -345,11 +341,6 @@ function readJsonConfig(file: string): unknown {
   } catch (cause) {
     throw configFileError(file, `Invalid JSON in ${file}: ${(cause as Error).message}`, { cause });
   }
-}
-
-/** `process.features.typescript` is only set on Node versions that can strip types. */
-function canStripTypes(): boolean {
-  return Boolean((process.features as { readonly typescript?: unknown }).typescript);
 }
 
 function exportOf(loaded: unknown, file: string): unknown {
