@@ -140,4 +140,15 @@ test("resolves paths in the file relative to it, and flags and environment varia
   assert.equal([none.dataDir, none.baseDir, none.file], [join(directory, ".kron"), directory, undefined]);
 });
 
+test("says how to load a config with `export` in a CommonJS package", async () => {
+  write("package.json", '{ "type": "commonjs" }');
+  write("kron.config.ts", "export default { concurrency: 3 };");
+  const load = () => loadConfigFile({ path: undefined, directory, clock });
+  assert.match((await load().catch((error) => error)).hint, "npm pkg set type=module");
+
+  rmSync(join(directory, "kron.config.ts"));
+  write("kron.config.mjs", "export default { concurrency: 3 };");
+  assert.equal((await load())?.exported, { concurrency: 3 });
+});
+
 test.run();
