@@ -180,4 +180,15 @@ test("an onDead job is removed with the group of the job that failed or expired"
   assert.strictEqual(await kron.jobs.count({ task: "bounced", group: "bob" }), 3);
 });
 
+test("a cutoff of exactly one day can't be combined with it either", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const [timer, misfire, invalid] = [{ task: "send", every: "1h" }, { within: "1d" }, { code: "KRON_OPTION_INVALID" }];
+  await assert.rejects(kron.schedule("send", { ...timer, misfire, expireAfter: "5d" }), invalid);
+
+  await kron.schedule("send", { ...timer, misfire });
+  await assert.rejects(kron.timers.update("send", { expireAfter: "5d" }), invalid);
+  await kron.timers.update("send", { expireAfter: "5d", misfire: null });
+  await assert.rejects(kron.timers.update("send", { misfire }), invalid);
+});
+
 test.run();
