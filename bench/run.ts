@@ -31,6 +31,7 @@ import { workload as batches } from "./workloads/batches.ts";
 import { workload as capacity } from "./workloads/capacity.ts";
 import { workload as children } from "./workloads/children.ts";
 import { workload as distantDatabase } from "./workloads/distant-database.ts";
+import { workload as erasure } from "./workloads/erasure.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as health } from "./workloads/health.ts";
 import { workload as httpDuringDrain } from "./workloads/http-during-drain.ts";
@@ -77,6 +78,7 @@ const workloads = [
   producer,
   rates,
   health,
+  erasure,
   queries,
 ];
 

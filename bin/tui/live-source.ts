@@ -6,6 +6,7 @@ import { type InputOf, type OutputOf, operations } from "../../src/contract/oper
 import type { JobSummary, TableTimer } from "../../src/contract/results/dashboard-views.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/contract/results/results.ts";
 import { fillPage } from "../../src/contract/search-query.ts";
+import { requireErased } from "../../src/contract/text/erasure-text.ts";
 import { happenedAtMs, listedAtMs } from "../../src/contract/text/history-text.ts";
 import { hasJobPage, isEarlierRun } from "../../src/contract/text/job-text.ts";
 import { formatLimits } from "../../src/contract/text/queue-text.ts";
@@ -352,7 +353,8 @@ function pauseOutcome(
   return { prompt, action: { kind, input: { ...input, dryRun: false } } };
 }
 
-function formatCompaction({ before, after }: OutputOf<"journal.compact">): string {
+function formatCompaction({ before, after, erasure }: OutputOf<"journal.compact">): string {
+  requireErased(erasure);
   const bytes = (sizes: DirectorySizes): string => formatBytes(sizes.journalBytes + sizes.snapshotBytes);
   return `Compacted: ${bytes(before)} before, ${bytes(after)} after`;
 }

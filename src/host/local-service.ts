@@ -53,7 +53,7 @@ export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
 
 /** Creates the `ServedRuntime` for an engine host, and schedules its health checks. */
 export function createLocalService(host: EngineHost, options: LocalServiceOptions): LocalService {
-  const { engine, commands, history, snapshots, uuid, output } = host;
+  const { engine, commands, history, snapshots, eraser, uuid, output } = host;
   const { dataDir, mode, events, isOwn, onReady, onBlocked, onSchedule } = options;
   let appService: AppService | undefined;
   const service: LocalService = {
@@ -65,6 +65,7 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
     commands,
     history,
     snapshots,
+    eraser,
     events,
     disk: options.disk ?? nodeDisk,
     realClock: systemClock(),

@@ -127,19 +127,17 @@ export class SegmentAllocator {
 
   /**
    * Returns the next segment, synced, creating it if necessary. Call `release` once it's active. On a disk error,
-   * removes the file and throws.
+   * removes the file and throws. `isSmall` spares the disk when the active segment is ending early.
    */
-  take(): ReadySegment {
+  take({ isSmall = false } = {}): ReadySegment {
+    const { minSegmentBytes, lowSpaceSegmentBytes } = this.#context.limits;
     this.#cancel?.();
-    this.#allocation ??= this.#create(this.#context.limits.minSegmentBytes);
+    this.#allocation ??= this.#create(isSmall ? lowSpaceSegmentBytes : minSegmentBytes);
     const allocation = this.#allocation;
     if (allocation.isReady) return allocation;
 
     try {
-      allocation.capacity = Math.min(
-        allocation.capacity,
-        Math.max(allocation.filled, this.#context.limits.minSegmentBytes),
-      );
+      allocation.capacity = Math.min(allocation.capacity, Math.max(allocation.filled, minSegmentBytes));
       while (allocation.filled < allocation.capacity) this.#fillSlice(allocation);
       this.#context.disk.syncDataNow(allocation.file);
     } catch (cause) {

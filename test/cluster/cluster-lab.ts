@@ -171,6 +171,8 @@ export class ClusterLab {
     await Promise.all(this.#acknowledged.map((id) => checkJob(client, id, this.#executions)));
 
     const digests = await until(async () => {
+      // This makes every node write a snapshot.
+      await nodes[0]?.command("journal", "compact");
       const nodeDigests = await Promise.all(nodes.map(digestOf));
       return new Set(nodeDigests.map(({ appliedIndex }) => appliedIndex)).size === 1 ? nodeDigests : undefined;
     }, "all nodes have applied the same index");
@@ -233,9 +235,8 @@ function throwIfViolated(
   throw new Error(`Not linearizable at ${JSON.stringify(violation)}:\n${trace.join("\n")}`);
 }
 
-/** Forces a checkpoint on the node, and returns the snapshot's index and digest as reported by `kron doctor`. */
+/** Returns the snapshot's index and digest as reported by `kron doctor`. */
 async function digestOf(node: ServerProcess): Promise<{ readonly appliedIndex: number; readonly digest: string }> {
-  await node.command("journal", "compact");
   const { problems, snapshots } = (await node.command("doctor")) as {
     readonly problems: readonly unknown[];
     readonly snapshots: readonly { readonly appliedIndex: number; readonly digest: string }[];

@@ -55,7 +55,7 @@ test("a node that catches up from a snapshot has the full history when it become
   const isUnresponsive = async () =>
     (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "unresponsive");
   await until(isUnresponsive, "the leader reports the node as unresponsive");
-  for (const node of [first, second]) await node.command("journal", "compact");
+  await first.compactWithNodeDown();
 
   await lagging.restart();
   await until(async () => {

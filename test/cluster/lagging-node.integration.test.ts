@@ -70,7 +70,7 @@ async function leaveBehind(name: string, lagging: ServerProcess): Promise<void> 
   await until(async () => {
     return (await nodesSeenBy(await leaderOf(others))).some(({ health }) => health === "unresponsive");
   }, "the leader reports the node as unresponsive");
-  for (const node of others) await node.command("journal", "compact");
+  await others[0]?.compactWithNodeDown();
 }
 
 /** Polls `/readyz` until `signal` aborts, and returns the error codes from its 503 responses. */

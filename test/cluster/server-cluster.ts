@@ -92,6 +92,12 @@ export class ServerProcess {
     if (exitCode !== 0) throw new Error(`kron ${args.join(" ")} exited with code ${exitCode}: ${stderr}${stdout}`);
     return JSON.parse(stdout);
   }
+
+  /** Compacts every node that's up, and expects the command to name one that isn't. */
+  async compactWithNodeDown(): Promise<void> {
+    const { exitCode, stdout, stderr } = await kronAsync(["journal", "compact", "--json", "--data-dir", this.dataDir]);
+    if (exitCode !== 6 || !stdout.includes('"node"')) throw new Error(`No node was named: ${stderr}${stdout}`);
+  }
 }
 
 /** Starts a node that joins `members`, or bootstraps a cluster if there are none. Resolves once it's listening. */

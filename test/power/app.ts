@@ -2,6 +2,7 @@
 
 import { appendFileSync, writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
+import { findInFiles } from "../host/erasure/markers.ts";
 import { createOrder, createOrderError, type Order } from "../soak/order.ts";
 import { Kron, type KronOptions } from "../support/shipped.ts";
 import { type Fact, formatFact, readLedger } from "./ledger.ts";
@@ -11,10 +12,12 @@ export interface AppPlan {
   readonly options: KronOptions;
   /** Whether to keep enough large payloads waiting that they go to files. */
   readonly hasBacklog: boolean;
+  /** Whether to remove and erase some of the cancelled jobs. */
+  readonly isErasing: boolean;
   readonly ledgerPath: string;
   /** The file to create once the work is under way. */
   readonly workingPath: string;
-  /** The first order's seed. A job's ID is its purpose and its order's seed, such as `due-17`. */
+  /** The first order's seed. A job's ID is its purpose and its order's seed, such as `due-17-job`. */
   readonly firstSeed: number;
 }
 
@@ -32,6 +35,7 @@ const orderOf = (id: string) => ({ ...createOrder(Number(id.split("-")[1])), pad
 const unwantedIds: string[] = [];
 const unfinishedIds: string[] = [];
 let jobCount = 0;
+let isErasureRunning = false;
 
 const kron = new Kron(plan.options);
 const retry = { maxAttempts: 5, base: "10ms", maxInterruptions: 100 };
@@ -50,7 +54,11 @@ else await Promise.all(unfinishedIds.map(awaitCompletion));
 await kron.shutdown();
 
 async function lookUpJobs(): Promise<void> {
-  for (const { id } of readLedger(plan.ledgerPath).filter(({ kind }) => kind === "enqueued")) {
+  const facts = readLedger(plan.ledgerPath);
+  for (const { id } of facts.filter(({ kind }) => kind === "erased").slice(-3))
+    if (findInFiles(plan.options.dataDir as string, id).length > 0) note({ id, kind: "still stored" });
+
+  for (const { id } of facts.filter(({ kind }) => kind === "enqueued")) {
     const job = await kron.jobs.get(id);
     if (!job) {
       note({ id, kind: "missing" });
@@ -73,7 +81,7 @@ async function work(): Promise<never> {
     if (jobCount === warmUpJobs) writeFileSync(plan.workingPath, "");
     const seed = plan.firstSeed + jobCount;
     const purpose = purposes[seed % purposes.length];
-    const id = `${purpose}-${seed}`;
+    const id = `${purpose}-${seed}-job`;
 
     await ship.enqueue(orderOf(id), purpose === "due" ? { id } : { id, after: "5h" });
     note({ id, kind: "enqueued" });
@@ -88,6 +96,17 @@ async function cancel(id: string): Promise<void> {
   note({ id, kind: "cancelling" });
   await kron.jobs.cancel(id);
   note({ id, kind: "cancelled" });
+  if (plan.isErasing && !isErasureRunning) await erase(id);
+}
+
+/** The other callers keep working in the meantime. */
+async function erase(id: string): Promise<void> {
+  isErasureRunning = true;
+  note({ id, kind: "removing" });
+  await kron.jobs.remove(id);
+  await kron.checkpoint();
+  note({ id, kind: "erased" });
+  isErasureRunning = false;
 }
 
 async function awaitCompletion(id: string): Promise<void> {

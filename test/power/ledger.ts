@@ -2,9 +2,10 @@
 
 import { readFileSync } from "node:fs";
 
-/** `enqueued`, `cancelled`, and `completed` are acknowledgments. `found` and `missing` are what a restart saw. */
+/** `enqueued`, `cancelled`, `completed`, and `erased` are acknowledgments. `found` and `missing` are what a restart saw. */
 export type Fact = { readonly id: string } & (
   | { readonly kind: "enqueued" | "cancelling" | "cancelled" | "completed" | "missing" | "corrupt" }
+  | { readonly kind: "removing" | "erased" | "still stored" }
   | { readonly kind: "started"; readonly token: number }
   | { readonly kind: "found"; readonly state: string }
 );
@@ -21,7 +22,7 @@ export function readLedger(path: string): Fact[] {
 
 export interface Violation {
   readonly id: string;
-  readonly rule: "lost" | "corrupt" | "outcome changed" | "ran after finishing" | "token reused";
+  readonly rule: "lost" | "corrupt" | "outcome changed" | "ran after finishing" | "token reused" | "not erased";
 }
 
 /** Returns the broken promises. With `isPruning`, a job that may have finished is allowed to disappear. */
@@ -30,16 +31,20 @@ export function checkLedger(facts: readonly Fact[], isPruning: boolean): Violati
   const outcomes = new Map<string, string>();
   const tokens = new Map<string, number>();
   const mayHaveFinished = new Set<string>();
+  const mayBeRemoved = new Set<string>();
 
   for (const fact of facts) {
     const { id } = fact;
     const outcome = outcomes.get(id);
 
-    if (fact.kind === "cancelled" || fact.kind === "completed") outcomes.set(id, fact.kind);
+    if (fact.kind === "cancelled" || fact.kind === "completed" || fact.kind === "erased") outcomes.set(id, fact.kind);
     if (fact.kind === "cancelling" || fact.kind === "started") mayHaveFinished.add(id);
+    if (fact.kind === "removing") mayBeRemoved.add(id);
 
     if (fact.kind === "corrupt") violations.push({ id, rule: "corrupt" });
-    if (fact.kind === "missing" && !(isPruning && mayHaveFinished.has(id))) violations.push({ id, rule: "lost" });
+    if (fact.kind === "still stored") violations.push({ id, rule: "not erased" });
+    if (fact.kind === "missing" && !mayBeRemoved.has(id) && !(isPruning && mayHaveFinished.has(id)))
+      violations.push({ id, rule: "lost" });
     if (fact.kind === "found" && outcome !== undefined && fact.state !== outcome)
       violations.push({ id, rule: "outcome changed" });
 

@@ -39,6 +39,7 @@ export class Machine {
   cutCount = 0;
   /** See `AppPlan`. */
   hasBacklog = false;
+  isErasing = false;
   readonly #workingPath: string;
   readonly #power: PowerSwitch;
   readonly #options: KronOptions;
@@ -91,6 +92,7 @@ export class Machine {
     const plan: AppPlan = {
       goal,
       hasBacklog: this.hasBacklog,
+      isErasing: this.isErasing,
       options: this.#options,
       ledgerPath: this.ledgerPath,
       workingPath: this.#workingPath,

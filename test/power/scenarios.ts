@@ -57,6 +57,8 @@ export const scenarios: readonly Scenario[] = [
   { name: "backup and restore", options: smallFiles, run: backUpAndRestore },
   { name: "payload files", options: { ...largeBacklog, snapshot: "file" }, run: churnPayloadFiles },
   { name: "payload files with LMDB", options: { ...largeBacklog, snapshot: "lmdb" }, run: churnPayloadFiles },
+  { name: "erasure", options: { profile: "edge", snapshot: "file" }, run: erase({ hasBacklog: false }) },
+  { name: "erasure with payload files and LMDB", options: { snapshot: "lmdb" }, run: erase({ hasBacklog: true }) },
 ];
 
 /** Shows that the cuts are real, and that the ledger notices: without the journal's syncs, jobs must be lost. */
@@ -90,6 +92,17 @@ async function churnPayloadFiles(machine: Machine): Promise<void> {
   )(machine);
 
   assert.notDeepEqual(readdirSync(join(machine.dataDir, "payloads")), []);
+}
+
+function erase({ hasBacklog }: { readonly hasBacklog: boolean }): Scenario["run"] {
+  return async (machine) => {
+    Object.assign(machine, { hasBacklog, isErasing: true });
+    await cutAt(
+      { before: "^(sync|rename) .*history", within: 16 },
+      { before: "^(rename|unlink) .*aof", within: 9 },
+      { before: "^(sync|rename) .*snapshot", within: 12 },
+    )(machine);
+  };
 }
 
 async function backUpAndRestore(machine: Machine): Promise<void> {

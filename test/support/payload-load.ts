@@ -20,6 +20,7 @@ type Target = Pick<TenantKron, "enqueue" | "jobs">;
 export const payloadTenant = "payloads";
 
 const ids = Array.from({ length: 48 }, (_, index) => `filed-${index}`);
+const erasedId = "erased";
 const stragglerInterval = 6;
 const compactionPauseMs = 4_000;
 /** What a fault may do to a request. */
@@ -37,7 +38,7 @@ const payloadOf = (id: string, version: number) => ({ version, text: "".padEnd(1
 
 /** Whether a job belongs to this backlog. */
 export function isPayloadJob(id: string | undefined): boolean {
-  return id !== undefined && ids.includes(id);
+  return id !== undefined && (ids.includes(id) || id === erasedId);
 }
 
 /** Enqueues 7 MB, which the next checkpoint moves to two files. */
@@ -69,6 +70,14 @@ export async function churnPayloads(
     }
     await sleep(pauseMs);
   }
+}
+
+/** Removes a timer, so that the checkpoint is an erasure, which also empties every payload file that has a gap. */
+export async function erase(kron: Pick<Kron, "tenant" | "checkpoint">): Promise<void> {
+  const target = kron.tenant(payloadTenant);
+  await target.schedule(erasedId, { every: "365d", task: "filed" });
+  await target.timers.remove(erasedId);
+  await kron.checkpoint();
 }
 
 /** Asserts that every payload is intact. */

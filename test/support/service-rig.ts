@@ -111,6 +111,12 @@ export class ServiceRig {
           this.#onCheckpoint.add(sendPosition);
           return () => void this.#onCheckpoint.delete(sendPosition);
         },
+        acceptMissingRows: async () => undefined,
+      },
+      eraser: {
+        progress: undefined,
+        erase: async () => ({ startedAtMs: 0, finishedAtMs: 0, left: [] }),
+        eraseIfStale: async () => undefined,
       },
       phase: () => "running",
       drainMs: () => 0,

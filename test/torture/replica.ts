@@ -12,7 +12,7 @@ import { Racer } from "../races/racer.ts";
 import { Sequencer } from "../races/sequencer.ts";
 import { cancelHeldOccurrences, liveRuns, search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
-import { checkPayloads, churnPayloads, payloadTenant } from "../support/payload-load.ts";
+import { checkPayloads, churnPayloads, erase, payloadTenant } from "../support/payload-load.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
@@ -147,7 +147,7 @@ else {
   void poolJobs.run(name, new Seeded(seed + 5));
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJobs);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
-  if (url !== undefined) void repeat(maybeCheckpoint);
+  void repeat(maybeCheckpoint);
   if (url !== undefined) void runReminders(kron, new Seeded(seed + 4));
 }
 
@@ -171,10 +171,11 @@ async function repeat(step: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Occasionally writes a snapshot, which replaces entries in the database. */
+/** Occasionally erases, or in a database, writes a snapshot, which replaces entries. */
 async function maybeCheckpoint(): Promise<void> {
   // This can fail in many ways while the database is down.
-  if (random.chance(0.01)) await kron.checkpoint().catch(noop);
+  if (random.chance(0.005)) await erase(kron).catch(noop);
+  else if (url !== undefined && random.chance(0.01)) await kron.checkpoint().catch(noop);
 }
 
 /** An attached app combines the jobs that it enqueues together. */

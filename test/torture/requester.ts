@@ -9,6 +9,7 @@ import {
   type KronErrorCode,
   type ScheduleOptions,
 } from "../../src/index.ts";
+import { erase } from "../support/payload-load.ts";
 import type { Mark, RequestKind } from "./facts.ts";
 import { reportFact } from "./report-fact.ts";
 
@@ -83,10 +84,10 @@ export class Requester {
     });
   }
 
-  async checkpoint(): Promise<void> {
+  async checkpoint({ isErasing }: { readonly isErasing: boolean }): Promise<void> {
     reportFact({ kind: "checkpointing" });
     await this.#request("checkpoint", "", {}, async () => {
-      await this.#kron.checkpoint();
+      await (isErasing ? erase(this.#kron) : this.#kron.checkpoint());
       return { changed: true };
     });
   }

@@ -73,7 +73,10 @@ async function main(): Promise<void> {
   if (processPlan.plan.hasPayloadFiles) void churn();
   if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
   if (processPlan.checkpointsAfterMs !== undefined)
-    setTimeout(() => void requester.checkpoint(), processPlan.checkpointsAfterMs);
+    setTimeout(
+      () => void requester.checkpoint({ isErasing: processPlan.seed % 2 === 0 }),
+      processPlan.checkpointsAfterMs,
+    );
   if (processPlan.plan.hasBulkLoad && random.chance(0.2)) {
     for (let n = random.int(500, maxBulk); n > 0; n--) {
       void requester.schedule(`b${n}`, randomBulkOptions(random, nextMark()), callback);

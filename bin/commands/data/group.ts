@@ -84,9 +84,10 @@ function addJournalCommands(program: KronCommand): void {
 
   group
     .command("compact")
-    .description("Write a checkpoint and delete obsolete journal segments")
+    .description("Erase removed and expired data, and delete obsolete journal segments")
     .experimentalJson()
     .example("kron journal compact", "Reclaim disk space")
+    .example("kron journal compact --json", "Erase what you've removed, and print a record of that")
     .example("kron log compact", "The same command, under its Kron for Python name")
     .handler(() => import("./journal.ts"), "journalCompact");
 

@@ -1,6 +1,7 @@
 /** The interface between the API and the runtime it serves, which may be embedded, supervised or a server. */
 
 import { join } from "node:path";
+import type { Erasure, ErasureProgress } from "../../contract/results/erasure-results.ts";
 import type {
   DirectorySizes,
   ProcessView,
@@ -39,7 +40,13 @@ export interface ServedRuntime {
   readonly engine: Engine;
   readonly commands: Commands;
   readonly history: HistorySource;
-  readonly snapshots: Pick<Checkpointer, "snapshotIndex" | "compact" | "addSubscriber">;
+  readonly snapshots: Pick<Checkpointer, "snapshotIndex" | "compact" | "acceptMissingRows" | "addSubscriber">;
+  /** See `host/erasure/eraser.ts`. */
+  readonly eraser: {
+    readonly progress: ErasureProgress | undefined;
+    erase(): Promise<Erasure>;
+    eraseIfStale(): Promise<Erasure | undefined>;
+  };
   readonly events: EventHub;
   readonly disk: Disk;
   /** Real time, even if the engine has a virtual clock. Used for waits and time slices on behalf of clients. */
@@ -104,6 +111,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     clockDistrustedUntilMs: engine.state.untrustedClock?.untilMs ?? null,
     lastIndex: engine.state.appliedIndex,
     lastAtMs: engine.state.atMs,
+    ...(runtime.eraser.progress && { erasing: runtime.eraser.progress }),
   };
 }
 

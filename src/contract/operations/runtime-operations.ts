@@ -1,6 +1,7 @@
 /** The operations that need a whole runtime: its processes, its files, or its streams. */
 
 import { type EventType, eventTypeNames } from "../events/event-types.ts";
+import type { Erasure } from "../results/erasure-results.ts";
 import type {
   DirectorySizes,
   FeedItem,
@@ -95,12 +96,19 @@ export const runtimeOperations = {
     ...change,
     outboxWait: "none",
     requiresLeader: false,
-    summary: "Write a snapshot and delete the journal segments that are no longer needed",
+    summary: "Write a snapshot, delete the journal segments that it covers, and erase what was removed or has expired",
     input: object({
-      acceptMissingRows: optional(boolean("Record missing history as lost, and stop reporting it. Defaults to true")),
+      acceptMissingRows: optional(
+        boolean(
+          "Record missing history as lost, and stop reporting it. Defaults to true. With false, it only erases if it has to",
+        ),
+      ),
     }),
-    output: typed<{ readonly asOfEntry: number; readonly before: DirectorySizes; readonly after: DirectorySizes }>(
-      "`{ asOfEntry, before, after }`",
-    ),
+    output: typed<{
+      readonly asOfEntry: number;
+      readonly before: DirectorySizes;
+      readonly after: DirectorySizes;
+      readonly erasure?: Erasure;
+    }>("`{ asOfEntry, before, after, erasure }`. `erasure.left` lists what couldn't be erased"),
   },
 } as const satisfies Operations;

@@ -15,6 +15,7 @@ import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { ErrorInfo, TimerState } from "../../core/views/views.ts";
 import type { EventPosition } from "../events/event-position.ts";
 import type { EventName, EventType, TypesOf } from "../events/event-types.ts";
+import type { ErasureProgress } from "./erasure-results.ts";
 
 /** One page of a list. `next` is the cursor for the next page, or undefined on the last page. */
 export interface Page<Item> {
@@ -233,6 +234,8 @@ export interface RuntimeStatus extends RuntimeView {
   /** The index of the last applied entry, and the timestamp of the last one that had records. */
   readonly lastIndex: number;
   readonly lastAtMs: number;
+  /** Set while this node is erasing what was removed or has expired. */
+  readonly erasing?: ErasureProgress;
 }
 
 /** An item in the `stats` stream: a point-in-time sample. */

@@ -17,9 +17,14 @@ import {
 import type { IssueReport } from "./issue-report.ts";
 import { rules } from "./rules.ts";
 
+export interface TrackedIssue extends IssueReport {
+  /** Set if `message` quotes a job's error, ID, or group. The log gets this instead, since it outlives the job. */
+  readonly storedMessage?: string;
+}
+
 /** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
 export interface TrackedIssues {
-  readonly open: readonly IssueReport[];
+  readonly open: readonly TrackedIssue[];
   /** Newest first. */
   readonly resolved: readonly ResolvedIssue[];
   /** How many issues didn't fit in `open`, and so send no alerts. */
@@ -106,7 +111,7 @@ export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues):
     open.set(finding.key, reportOf(continuing(finding, before), nowMs));
   }
 
-  const resolved = Array.from(cleared, ({ message, nextStep, jobState, ...issue }) => ({
+  const resolved = Array.from(cleared, ({ message, storedMessage, nextStep, jobState, ...issue }) => ({
     ...issue,
     resolvedAtMs: nowMs,
   }));
@@ -126,11 +131,13 @@ function continuing(finding: KeyedFinding, open: IssueReport | undefined): Keyed
     : finding;
 }
 
-function reportOf(finding: KeyedFinding, nowMs: number): IssueReport {
+function reportOf(finding: KeyedFinding, nowMs: number): TrackedIssue {
   const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId, filter } = finding;
   const subject = { tenant, ...(queue && { queue }), ...(task && { task }), ...(timerId && { timerId }) };
   const message = redactErrorText(formatIssue(finding, nowMs));
-  const { nextStep } = describeIssue(finding, nowMs);
+  const { title, error, nextStep } = describeIssue(finding, nowMs);
+  const hasOwnReason = "cause" in finding && finding.reason !== undefined && finding.cause !== "no-process";
+  const quotesJob = error !== undefined || hasOwnReason || kind === "crash-loop";
   return {
     key,
     check,
@@ -140,6 +147,7 @@ function reportOf(finding: KeyedFinding, nowMs: number): IssueReport {
     ...subject,
     ...(filter && { jobState: filter.state }),
     message,
+    ...(quotesJob && { storedMessage: `${redactErrorText(title)}.` }),
     nextStep,
   };
 }

@@ -131,6 +131,8 @@ export interface NotificationContext {
   readonly zoneOf: (name: string) => Zone | undefined;
   /** Returns the name of the queue that a task is in. */
   readonly queueOf: (task: string, tenant: Tenant) => string;
+  /** Returns an issue's full message, if this process has it. The stored one quotes no job. */
+  readonly messageOf?: (issue: IssueReport) => string | undefined;
   /** Whether a timer has this ID. Without it, an entry that could be a job or a timer counts as a timer. */
   readonly hasTimer?: (id: string, tenant: Tenant) => boolean;
 }

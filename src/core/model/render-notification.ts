@@ -36,9 +36,15 @@ export function payloadToSend(
 /** Adds the text to a notification, and redacts secrets from its errors. */
 export function renderNotification(
   { dashboardUrl, ...stored }: NotificationFacts,
-  { zoneOf, queueOf, hasTimer }: NotificationContext,
+  { zoneOf, queueOf, hasTimer, messageOf }: NotificationContext,
 ): Notification {
-  const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
+  const withFullMessage = (timer: NotifiedTimer): NotifiedTimer => {
+    const { issue } = timer;
+    if (issue === undefined || stored.event === "recovered") return timer;
+    return { ...timer, issue: { ...issue, message: messageOf?.(issue) ?? issue.message } };
+  };
+
+  const facts = { ...redactError(stored), timers: stored.timers.map(redactError).map(withFullMessage) };
   const { timers, hasMoreTimers, ...shared } = facts;
   const subjects = timers.map((timer) => toSubject(facts.event, timer, hasTimer));
 

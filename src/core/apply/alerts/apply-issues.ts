@@ -1,13 +1,17 @@
 /** The part of `apply` that tracks which health issues are open, and sends notifications about them. */
 
 import { type IssueReport, isNewlyAbandoned, issueChangeOf, issueOf } from "../../health/issue-report.ts";
+import { lookupId } from "../../model/ids.ts";
 import { fieldsOf, type IssueChanged, Kind, type RulesDeclared } from "../../model/record.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
+import type { State } from "../../state/state.ts";
 import { type Accepted, type Rejection, rejected } from "../applied.ts";
 import {
   type AlertEvent,
   type ApplyContext,
+  closeIncidents,
   closeStaleIncidents,
+  forgetEndedGroups,
   markRecovering,
   reportIssue,
 } from "./apply-notifications.ts";
@@ -23,6 +27,9 @@ export function applyIssue(context: ApplyContext, record: IssueChanged): Accepte
   const isNoNews = isNewlyAbandoned(before, after) && hasOldRule(state, "abandonedIsNoNews");
   if (change !== issueChangeOf(before, after) || (isNoNews && before?.severity === issue.severity))
     return rejected("KRON_CONFLICT", "the issue's status has already been recorded");
+
+  // The record has the timer's ID.
+  if (isAboutRemovedTimer(state, issue)) state.staleness.onRemoved(context.atMs);
 
   if (after === undefined) alerts.issues.delete(issue.key);
   else alerts.issues.set(issue.key, issue);
@@ -46,6 +53,27 @@ export function applyRules(context: ApplyContext, record: RulesDeclared): void {
   const added = alerts.rules.filter(({ ruleKey }) => !knownKeys.has(ruleKey));
   if (!hasOldRule(context.state, "keepsStaleIncidents")) closeStaleIncidents(context, added);
   for (const issue of alerts.issues.values()) reportIssue(context, alertOf(issue), added);
+}
+
+/** The part of `ERASURE_STARTED` that takes the IDs of removed jobs and timers out of the alert state. */
+export function forgetRemovedSubjects(context: ApplyContext): void {
+  const { state } = context;
+  const { issues, incidents } = state.alerts;
+  for (const issue of issues.values()) {
+    if (!isAboutRemovedTimer(state, issue)) continue;
+    issues.delete(issue.key);
+    closeIncidents(context, subjectOf(issue).timer);
+  }
+
+  for (const [key, { recovery }] of incidents) {
+    const issue = recovery?.timer.issue;
+    if (issue !== undefined && isAboutRemovedTimer(state, issue)) incidents.delete(key);
+  }
+  forgetEndedGroups(context);
+}
+
+function isAboutRemovedTimer({ items }: State, { tenant, timerId }: IssueReport): boolean {
+  return timerId !== undefined && items.indexOf(lookupId(tenant, timerId) ?? timerId) === undefined;
 }
 
 function alertOf(issue: IssueReport): AlertEvent {

@@ -506,6 +506,15 @@ function isExpired({ state, atMs }: ApplyContext, group: NotificationGroup): boo
   return group.dueMs + group.repeatMs <= atMs && liveItemIndexOf(state, group) === undefined;
 }
 
+/** Drops the groups that have expired, or whose latest notification has been removed. They list their subjects' IDs. */
+export function forgetEndedGroups(context: ApplyContext): void {
+  const { alerts, items, tombstones } = context.state;
+  for (const [key, group] of alerts.groups) {
+    const isRemoved = items.indexOf(group.id) === undefined && tombstones.get(group.id) === undefined;
+    if (isRemoved || isExpired(context, group)) alerts.groups.delete(key);
+  }
+}
+
 /** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
 function causeOf(context: ApplyContext, ruleKey: string, { fingerprint: cause, reason }: AlertEvent): string {
   if (cause === undefined) return reason ?? "";
@@ -565,6 +574,15 @@ export function pendingNotificationsOf(state: State, kind: IssueReport["kind"]):
   return [...state.alerts.groups.values()]
     .flatMap((group) => liveItemIndexOf(state, group) ?? [])
     .filter((itemIndex) => pendingFacts(state, itemIndex).timers.some(({ issue }) => issue?.kind === kind));
+}
+
+/** Returns the facts of every notification that's still to be sent. */
+export function unsentNotificationsOf(state: State): NotificationFacts[] {
+  return [...state.alerts.groups.values()].flatMap((group) => {
+    const itemIndex = liveItemIndexOf(state, group);
+    if (itemIndex === undefined) return [];
+    return [pendingFacts(state, itemIndex), ...(group.unsent === undefined ? [] : [group.unsent.facts])];
+  });
 }
 
 /**

@@ -1,0 +1,69 @@
+/** The files that an erasure deletes, or checks are gone. Functions return the names of those that are left. */
+
+import { readdir, rm, rmdir } from "node:fs/promises";
+import { dirname, join, relative } from "node:path";
+import { parseRunId } from "../../core/model/runs/run.ts";
+import { findSealed, removeIfExists } from "../../disk/files.ts";
+import { isMissing, runIdOfFile, runLogsPath } from "../../output/run-log-paths.ts";
+import type { Disk } from "../../ports.ts";
+import { ignoreErrors } from "../../primitives/errors.ts";
+import { payloadFileName, payloadsPath } from "../../snapshot/payloads/payload-paths.ts";
+
+/** What recovery has set aside. */
+const setAsidePattern = /^kron\.(aof\.torn-|snapshot.*\.damaged-)/;
+
+/** Returns the paths of the matching runs' captured output, by run. */
+export async function listOutput(directory: string, matches: (run: number) => boolean): Promise<Map<number, string[]>> {
+  const entries = await readdir(runLogsPath(directory), { recursive: true, withFileTypes: true }).catch((error) => {
+    if (isMissing(error)) return [];
+    throw error;
+  });
+
+  const paths = new Map<number, string[]>();
+  for (const entry of entries) {
+    const run = entry.isFile() ? parseRunId(runIdOfFile(entry.name) ?? "") : undefined;
+    if (run !== undefined && matches(run)) paths.getOrInsert(run, []).push(join(entry.parentPath, entry.name));
+  }
+  return paths;
+}
+
+export async function deleteOutput(
+  directory: string,
+  output: ReadonlyMap<number, readonly string[]>,
+  isLive: (run: number) => boolean,
+): Promise<string[]> {
+  const left: string[] = [];
+  for (const [run, paths] of output) {
+    for (const path of isLive(run) ? [] : paths) {
+      await rm(path, { force: true }).catch(() => left.push(relative(directory, path)));
+      // It's named after the timer. This fails if it has other files.
+      await rmdir(dirname(path)).catch(() => undefined);
+    }
+  }
+  return left;
+}
+
+export function deleteSetAsideFiles(directory: string, disk: Disk): string[] {
+  const names = disk.list(directory).filter((name) => setAsidePattern.test(name));
+  for (const name of names) ignoreErrors(() => removeIfExists(disk, join(directory, name)));
+
+  // This also makes the checkpointer's deletions durable, which it has no need for.
+  disk.syncDirectory(directory);
+  if (disk.exists(payloadsPath(directory))) disk.syncDirectory(payloadsPath(directory));
+  return names.filter((name) => disk.exists(join(directory, name)));
+}
+
+/** Finds the journal segments with entries through `index`, and these payload files. */
+export function findOldFiles(
+  directory: string,
+  disk: Disk,
+  index: number,
+  payloadFileIds: readonly number[],
+): string[] {
+  const segments = findSealed(disk.list(directory)).filter(({ firstIndex }) => firstIndex <= index);
+  const payloadPaths = payloadFileIds.map((id) => payloadsPath(directory, payloadFileName(id)));
+  return [
+    ...segments.map(({ name }) => name),
+    ...payloadPaths.filter((path) => disk.exists(path)).map((path) => relative(directory, path)),
+  ];
+}

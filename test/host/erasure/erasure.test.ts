@@ -1,0 +1,342 @@
+import { cpSync, existsSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { equal, is, not, ok } from "uvu/assert";
+import { nodeDisk } from "../../../src/disk/node-disk.ts";
+import type { Disk } from "../../../src/ports.ts";
+import { VirtualClock } from "../../../src/testing.ts";
+import { fc } from "../../support/fast-check.ts";
+import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
+import type { Kron } from "../../support/shipped.ts";
+import { diskError } from "../../support/sim-disk.ts";
+import { suite } from "../../support/suite.ts";
+import { definePlantedTasks, findInFiles, plantedTasks } from "./markers.ts";
+
+const test = suite("erasure", 240_000);
+const marker = "zq7gone";
+
+type Options = NonNullable<Parameters<typeof createKron>[0]>;
+
+/** A directory on a virtual clock, which can be reopened. */
+class App {
+  readonly clock = new VirtualClock("2027-01-01T00:00:00Z");
+  readonly alerts: { readonly text: string }[] = [];
+  dataDir = freshDirectory();
+  #kron: Kron | undefined;
+
+  get kron(): Kron {
+    return this.#kron as Kron;
+  }
+
+  async open(options: Options = {}): Promise<this> {
+    await this.close();
+    this.#kron = createKron({ dataDir: this.dataDir, clock: this.clock, ...options });
+    definePlantedTasks(this.kron);
+    this.kron.task<{ text: string }>("alert", ({ payload }) => void this.alerts.push(payload));
+    await this.kron.start();
+    return this;
+  }
+
+  async close(): Promise<void> {
+    await this.#kron?.shutdown({ drain: 0 });
+  }
+
+  find(text = marker): string[] {
+    return findInFiles(this.dataDir, text);
+  }
+
+  /** Runs one job that stays and one with the marker, and checks that the marker is stored. */
+  async plant(task = "succeed"): Promise<void> {
+    await this.kron.enqueue("echo", "someone else", { id: "other" });
+    await this.kron.enqueue(task, marker, { id: `${marker}-job`, group: marker });
+    await this.clock.advance("5m");
+    await this.kron.checkpoint();
+    not.equal(this.find(), []);
+  }
+}
+
+function scenario(options: Options, run: (app: App) => Promise<void>): () => Promise<void> {
+  return async () => {
+    const app = await new App().open(options);
+    await run(app).finally(() => app.close());
+  };
+}
+
+const plantedJob = fc.record({
+  task: fc.constantFrom(...plantedTasks),
+  kind: fc.constantFrom("now", "now", "later", "large", "timer"),
+  tenant: fc.constantFrom(undefined, "acme"),
+  isRemoved: fc.boolean(),
+  isSaved: fc.boolean(),
+});
+
+test.slow("no file has any field of a removed job, and the other jobs are unchanged", async () => {
+  const property = fc.asyncProperty(
+    fc.array(plantedJob, { minLength: 4, maxLength: 14, size: "max" }),
+    fc.constantFrom("file", "lmdb"),
+    fc.boolean(),
+    (jobs, snapshot, isRestarted) =>
+      scenario({ snapshot }, async (app) => {
+        const planted = jobs.map((job, n) => ({ ...job, group: `zq7x${n}x` }));
+        const scopeOf = (tenant: string | undefined) => (tenant === undefined ? app.kron : app.kron.tenant(tenant));
+        const hasFiles = planted.some(({ kind }) => kind === "large");
+        for (let n = 0; hasFiles && n < 9; n++)
+          await app.kron.enqueue("echo", `${n}`.repeat(500_000), { id: `filler-${n}`, after: "9d" });
+
+        for (const { task, kind, tenant, group, isSaved } of planted) {
+          const scope = scopeOf(tenant);
+          const id = `${group}-id`;
+          const options = { group, tags: [`${group}-tag`] };
+          const payload = `${group} ${"y".repeat(kind === "large" ? 100_000 : 1)}`;
+          if (kind === "timer") {
+            await scope.schedule(id, { ...options, every: "7d", task: task === "steps" ? "echo" : task, payload });
+            await scope.timers.trigger(id);
+          } else await scope.enqueue(task, payload, { ...options, id, ...(kind !== "now" && { after: "9d" }) });
+
+          if (task === "steps" && kind !== "timer") await scope.jobs.signal(id, "go", `${group} signal`);
+          await app.clock.advance("1s");
+          if (isSaved) await app.kron.checkpoint();
+        }
+        await app.clock.advance("2m");
+
+        const readOthers = async (): Promise<unknown[]> => {
+          const others: unknown[] = [hasFiles && (await app.kron.jobs.get("filler-8"))?.payload];
+          for (const { tenant, group } of planted.filter(({ isRemoved }) => !isRemoved)) {
+            const { jobs: handle } = scopeOf(tenant);
+            others.push(await handle.count({ group }), await handle.get(`${group}-id`));
+          }
+          return others;
+        };
+        const before = await readOthers();
+
+        for (const { tenant, group } of planted.filter(({ isRemoved }) => isRemoved)) {
+          not.equal(app.find(group), [], group);
+          await scopeOf(tenant).timers.removeMany({ group });
+          await scopeOf(tenant).jobs.removeMany({ group });
+        }
+        if (isRestarted) await app.open({ snapshot });
+        await app.kron.checkpoint();
+
+        for (const { group, isRemoved } of planted)
+          is(app.find(group).length === 0, isRemoved, `${group} ${app.find(group)}`);
+        equal(await readOthers(), before);
+        await app.open({ snapshot });
+        equal(await readOthers(), before);
+      })(),
+  );
+  await fc.assert(property, { numRuns: 5, endOnFailure: true });
+});
+
+test(
+  "erases a removed job within a day, with no call, even across a restart",
+  scenario({}, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.open();
+    await app.clock.advance("1d");
+
+    equal(app.find(), []);
+    is((await app.kron.jobs.get("other"))?.result, "someone else");
+  }),
+);
+
+test(
+  "erases what a lowered history.age has expired",
+  scenario({}, async (app) => {
+    await app.plant();
+    await app.kron.schedule("tick", { cron: "0 0 1 6 *", task: "echo" });
+    await app.open({ history: { age: "1h" } });
+    await app.clock.advance("25h");
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "a checkpoint doesn't compact unless something has been removed",
+  scenario({}, async (app) => {
+    await app.plant();
+    await app.clock.advance("2d");
+    await app.kron.checkpoint();
+    ok(app.find().includes("kron.aof"));
+  }),
+);
+
+test(
+  "erases what was removed before any times were stored",
+  scenario({}, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.close();
+    rmSync(join(app.dataDir, "history", "dropped.json"));
+
+    await app.open();
+    await app.kron.checkpoint();
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "keeps only the result of a job that another needs, and says so",
+  scenario({}, async (app) => {
+    const { kron, clock } = app;
+    const results: unknown[] = [];
+    kron.task("first", () => `${marker} result`);
+    kron.task("second", async ({ dependencies }) => void results.push((await dependencies())[0]?.result));
+    await kron.enqueue("first", "zq7payload", { id: "first", group: "zq7group", tags: ["zq7tag"], after: "1s" });
+    await kron.enqueue("second", null, { dependsOn: ["first"], after: "2d" });
+    await clock.advance("1m");
+    await kron.jobs.remove("first");
+
+    const error = await kron.checkpoint().catch((cause) => cause);
+    equal([error?.code, error?.details], ["KRON_ERASURE_INCOMPLETE", { left: [{ kind: "results", count: 1 }] }]);
+    equal(
+      ["zq7payload", "zq7group", "zq7tag"].flatMap((text) => app.find(text)),
+      [],
+    );
+
+    await clock.advance("3d");
+    equal(results, [`${marker} result`]);
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "alerts quote a dead job's error, and nothing does once it's removed",
+  scenario({ notify: [{ task: "alert", on: ["dead", "warning", "critical"] }] }, async (app) => {
+    await app.plant("fail");
+    await app.clock.advance("1h");
+    ok(app.alerts.length >= 2, "one for the job, and one for its health issue");
+    for (const { text } of app.alerts) ok(text.includes(`${marker} error`), text);
+
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.kron.checkpoint();
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "an alert that hasn't been sent is reported, and still sent",
+  scenario({ notify: [{ task: "alert", on: ["dead"], batchWindow: "1h" }] }, async (app) => {
+    await app.plant("fail");
+    await app.kron.jobs.removeMany({ group: marker });
+    is(await codeOf(() => app.kron.checkpoint()), "KRON_ERASURE_INCOMPLETE");
+
+    await app.clock.advance("1d");
+    is(app.alerts.length, 1);
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "deletes the files that recovery set aside, but not the audit log's",
+  scenario({}, async (app) => {
+    await app.plant();
+    const names = ["kron.aof.torn-1", "kron.snapshot.damaged-1", "kron.snapshot.pages.damaged-1", "kron.audit.torn-1"];
+    for (const name of names) writeFileSync(join(app.dataDir, name), marker);
+
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.kron.checkpoint();
+    equal(app.find(), ["kron.audit.torn-1"]);
+  }),
+);
+
+test("fails while a segment can't be deleted, and tries again by itself", async () => {
+  let isStuck = false;
+  const remove: Disk["remove"] = (path) => {
+    if (isStuck && /kron\.aof\.\d/.test(path)) throw diskError("EPERM");
+    nodeDisk.remove(path);
+  };
+
+  await scenario({ disk: { ...nodeDisk, remove } }, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    isStuck = true;
+    const error = await app.kron.checkpoint().catch((cause) => cause);
+    equal(error?.details, { left: [{ kind: "files", names: app.find() }] });
+
+    isStuck = false;
+    await app.clock.advance("2m");
+    equal(app.find(), []);
+  })();
+});
+
+test.slow("a crash or a full disk before any rename loses nothing, and the pass is repeated", async () => {
+  for (let failAt = 1, isDone = false; !isDone; failAt++) {
+    const crashed = freshDirectory();
+    let remaining = 0;
+    let dataDir = "";
+    const rename: Disk["rename"] = (from, to) => {
+      if (--remaining !== 0) return nodeDisk.rename(from, to);
+      cpSync(dataDir, crashed, { recursive: true, filter: (path) => !/kron\.(sock|lock)/.test(path) });
+      throw diskError("ENOSPC");
+    };
+
+    await scenario({ disk: { ...nodeDisk, rename } }, async (app) => {
+      await app.plant();
+      await app.kron.jobs.removeMany({ group: marker });
+      ({ dataDir } = app);
+      remaining = failAt;
+      await codeOf(() => app.kron.checkpoint());
+      isDone = remaining > 0;
+      remaining = 0;
+      ok(!isDone || failAt > 4, "a pass renames a segment, two snapshots, and some history");
+
+      for (const directory of existsSync(crashed) ? [dataDir, crashed] : []) {
+        await app.close().catch(() => undefined);
+        const reopened = Object.assign(new App(), { dataDir: directory });
+        await reopened.clock.advance("2d");
+        await reopened.open();
+        await reopened.clock.advance("1s");
+        equal(reopened.find(), [], `rename ${failAt}`);
+        is((await reopened.kron.jobs.get("other"))?.result, "someone else");
+        await reopened.close();
+      }
+    })().catch((error) => (error.code === "KRON_JOURNAL_FAILED" ? undefined : Promise.reject(error)));
+  }
+});
+
+test.slow("moves payloads in batches, so that it needs little more disk", async () => {
+  let peakBytes = 0;
+  let measure = (): number => 0;
+  const remove: Disk["remove"] = (path) => {
+    peakBytes = Math.max(peakBytes, measure());
+    nodeDisk.remove(path);
+  };
+
+  await scenario({ disk: { ...nodeDisk, remove } }, async (app) => {
+    const payloadOf = (n: number): string => `${n % 8 === 0 ? marker : n} `.padEnd(250_000, "y");
+    for (let n = 0; n < 160; n++)
+      await app.kron.enqueue("echo", payloadOf(n), { id: `${n}`, after: "1d", ...(n % 8 === 0 && { group: marker }) });
+    await app.kron.checkpoint();
+
+    const directory = join(app.dataDir, "payloads");
+    measure = () =>
+      nodeDisk.list(directory).reduce((sum, name) => sum + (nodeDisk.stat(join(directory, name))?.bytes ?? 0), 0);
+    const before = measure();
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.kron.checkpoint();
+
+    equal(app.find(), []);
+    ok(peakBytes > before && peakBytes < 1.3 * before, `${peakBytes} bytes, from ${before}`);
+    for (const n of [1, 77, 159]) ok((await app.kron.jobs.get(`${n}`))?.payload === payloadOf(n));
+  })();
+});
+
+test("on the edge profile, a small app's pass writes under 256 KiB", async () => {
+  let writtenBytes = 0;
+  const write: Disk["write"] = (file, bytes, position) => {
+    writtenBytes += bytes.length;
+    return nodeDisk.write(file, bytes, position);
+  };
+
+  await scenario({ profile: "edge", disk: { ...nodeDisk, write } }, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    writtenBytes = 0;
+    await app.kron.checkpoint();
+
+    equal(app.find(), []);
+    ok(writtenBytes < 256 * 1024, `${writtenBytes} bytes`);
+  })();
+});
+
+test.run();
