@@ -2,6 +2,7 @@
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
+import threads from "node:worker_threads";
 import type { DiskFault } from "./disk-switch.ts";
 
 const dataDir = process.env.SWITCHED_DISK;
@@ -43,4 +44,13 @@ Object.assign(fs, {
   fdatasyncSync: blockWhileStalled(fdatasyncSync),
   fsyncSync: blockWhileStalled(fsyncSync),
 });
+
+// Kron keeps NODE_OPTIONS out of its own threads, and a cluster's node writes from one.
+class SwitchedWorker extends threads.Worker {
+  constructor(entry: string | URL, options: threads.WorkerOptions = {}) {
+    const execArgv = options.execArgv && [...options.execArgv, "--require", import.meta.filename];
+    super(entry, { ...options, execArgv });
+  }
+}
+Object.assign(threads, { Worker: SwitchedWorker });
 syncBuiltinESMExports();
