@@ -50,10 +50,12 @@ export interface Cut {
 export interface PruningPlan {
   readonly cuts: readonly Cut[];
   readonly overflowing: readonly Summary[];
+  /** Whether a dead job has to be forgotten to make room. */
+  readonly losesDeadJobs: boolean;
   /** The segments that no limit applies to. */
-  readonly needed: ReadonlySet<Summary>;
-  /** The segments that have a row that a job will read, and for each, whether a dead job will. */
-  readonly inputs: ReadonlyMap<Summary, boolean>;
+  readonly exempt: ReadonlySet<Summary>;
+  /** The segments that have a row that a job will read, so they may outlast their expiry. */
+  readonly held: ReadonlySet<Summary>;
 }
 
 interface Choice {
@@ -169,8 +171,8 @@ function toPlan(
   cuts: readonly Cut[],
   overflowing: readonly Summary[],
 ): PruningPlan {
-  const held = Array.from(needed.union(inputs.ofAnyJob), (each) => [each, inputs.ofDeadJobs.has(each)] as const);
-  return { cuts, overflowing, needed: exempt, inputs: new Map(held) };
+  const losesDeadJobs = overflowing.some((segment) => inputs.ofDeadJobs.has(segment));
+  return { cuts, overflowing, losesDeadJobs, exempt, held: needed.union(inputs.ofAnyJob) };
 }
 
 /** Returns the deletions, and what's left of each segment in `thinning`, in the order of the segments. */
