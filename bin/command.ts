@@ -32,7 +32,7 @@ export class KronCommand extends Command {
   readonly #hiddenAliases: string[] = [];
   #detectsService = true;
   #acceptsStore = true;
-  #storeAlternative: string | undefined;
+  #isLocal = false;
 
   override createCommand(name?: string): KronCommand {
     return new KronCommand(name);
@@ -90,10 +90,15 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Makes the command, or every command in the group, reject `--store`. `alternative` says what to use instead. */
-  withoutStore(alternative?: string): this {
-    this.#storeAlternative = alternative;
+  /** Makes the command, or every command in the group, reject `--store`. */
+  withoutStore(): this {
     this.#acceptsStore = false;
+    return this;
+  }
+
+  /** Marks a command, or a group, as being about this machine's service, which has a directory even on a store. */
+  local(): this {
+    this.#isLocal = true;
     return this;
   }
 
@@ -162,8 +167,11 @@ export class KronCommand extends Command {
     const flags = this.optsWithGlobals<GlobalOptions>();
     // Either flag overrides the environment.
     const defaultStore = flags.dataDir === undefined ? process.env.KRON_STORE || undefined : undefined;
-    const options: GlobalOptions = { ...(defaultStore && { store: defaultStore }), ...flags };
-    let context = createContext(options, this.path.replace(/^kron /, ""));
+    const given: GlobalOptions = { ...(defaultStore && { store: defaultStore }), ...flags };
+    const isLocal = this.#isLocal || (this.parent as KronCommand).#isLocal;
+    const { store: _, ...localOptions } = given;
+    const options = isLocal ? localOptions : given;
+    let context: CommandContext = { ...createContext(options, this.path.replace(/^kron /, "")), isLocal };
     const { output, store } = context;
 
     try {
@@ -179,10 +187,19 @@ export class KronCommand extends Command {
       }
 
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
-        const override = flags.store === undefined && "To use a data directory, unset KRON_STORE or pass --data-dir";
-        const hint = [this.#storeAlternative, override].filter(Boolean).join(". ") || undefined;
+        const hint =
+          flags.store === undefined ? "To use a data directory, unset KRON_STORE or pass --data-dir" : undefined;
         throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`, hint);
       }
+
+      if (
+        store === undefined &&
+        !isLocal &&
+        process.env.KRON_STORE &&
+        this.name() !== "__complete" &&
+        !output.options.isJson
+      )
+        output.message("note: KRON_STORE isn't used with --data-dir");
 
       const exitCode = await handler(context);
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;

@@ -2,22 +2,28 @@ import { join } from "node:path";
 import type { KronOptions } from "kron-scheduler";
 import { startApp, startCluster, waitUntilHealthy } from "../cluster.ts";
 import { startReplica } from "../replica.ts";
+import { measureServers, measureSupervisors } from "../store-services.ts";
 import { type Sample, sampleCount, timeMs, type Workload } from "../workload.ts";
 
 export const workload: Workload = {
   name: "failover",
   title: "Failover",
   description: `The time from losing the leader until each remaining process has enqueued a job, with little data to load. To its peers, a
-suspended leader looks like a machine that has lost power. On PostgreSQL, that case takes as long as the lease, so we don't measure it.`,
+suspended leader looks like a machine that has lost power. On PostgreSQL, that case takes as long as the lease, so we don't measure it.
+A supervisor is killed along with its app. With servers, a \`Client\` that has both addresses enqueues the job.`,
   columns: { failover: { title: "Failover", unit: "ms" } },
   rows: {
     directory: "Shared directory, `kill -9`",
     postgres: "PostgreSQL, `kill -9`",
+    supervisors: "Two supervisors on PostgreSQL, `kill -9`",
+    servers: "Two servers on PostgreSQL, `kill -9`",
     killed: "Three-node cluster, `kill -9`",
     suspended: "Three-node cluster, suspended",
   },
   measure(row, { directory, postgresUrl, scale }) {
     const count = Math.ceil(sampleCount * scale);
+    if (row === "supervisors") return measureSupervisors(directory, postgresUrl, count);
+    if (row === "servers") return measureServers(directory, postgresUrl, count);
     if (row === "killed" || row === "suspended") return measureCluster(directory, row, count);
     return measureReplicas(row === "postgres" ? { store: postgresUrl } : { dataDir: join(directory, "data") }, count);
   },

@@ -92,6 +92,8 @@ const nodeBehindCode: KronErrorCode = "KRON_NODE_BEHIND";
 /** How many redirects to follow before backing off. During an election, two nodes may redirect to each other. */
 const maxImmediateRedirects = 3;
 const maxRetryAfterMs = 30_000;
+/** How soon to try the next server after a standby, which may take over at any moment. */
+const standbyRetryMs = 100;
 const maxResponseBytes = 32 * 1024 * 1024;
 /** How long to avoid an unresponsive server if another node can forward requests to it. */
 const avoidForMs = 30_000;
@@ -217,6 +219,8 @@ class RetryLoop {
   /** Whether a write was sent without getting a response. */
   mayHaveApplied = false;
   #redirects = 0;
+  /** Whether a standby has responded since every address last failed. Its port closes for a moment as it takes over. */
+  #hasSeenStandby = false;
   #timeoutCount = 0;
   /** Whether to have a follower forward the request to the leader. */
   #isForwarded = false;
@@ -362,7 +366,13 @@ class RetryLoop {
     const wasUnreachable = this.#unreachable.has(text);
     this.#unreachable.add(text);
 
-    if (this.#deps.addresses.every((address) => this.#unreachable.has(formatAddress(address)))) {
+    const haveAllFailed = this.#deps.addresses.every((address) => this.#unreachable.has(formatAddress(address)));
+    if (haveAllFailed && this.#hasSeenStandby) {
+      this.#hasSeenStandby = false;
+      this.#unreachable.clear();
+      return await this.#wait(standbyRetryMs);
+    }
+    if (haveAllFailed) {
       const message = `Cannot connect to a Kron server at ${text}: ${cause.message.trim()}`;
       throw new KronError("KRON_UNREACHABLE", message, { cause, hint: hintFor(cause, text) });
     }
@@ -385,7 +395,13 @@ class RetryLoop {
     }
 
     if (errorBody.error === "not_leader") await this.#onRedirect(to, errorBody);
-    else if (isOutcomeUnknown || (transientStatuses.has(response.status) && isTransientCode(errorBody.code))) {
+    else if (errorBody.code === nodeBehindCode && this.#deps.addresses.length > 1) {
+      this.#hasSeenStandby = true;
+      this.#unreachable.clear();
+      this.#link.moveOnFrom(to);
+      await sleep(this.#deps.clock, standbyRetryMs, this.#signal);
+      this.#signal.throwIfAborted();
+    } else if (isOutcomeUnknown || (transientStatuses.has(response.status) && isTransientCode(errorBody.code))) {
       this.#link.moveOnFrom(to);
       await this.#wait(Number(response.headers["retry-after"]) * 1_000);
     } else throw errorFromResponse(response.status, errorBody);

@@ -306,8 +306,10 @@ export class RunnerSet implements Runner {
 
   /** Always true for a task, whose runs wait until some process can execute them. */
   canRun(itemIndex: number): boolean {
-    const { kind } = this.#targetOf(itemIndex);
-    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(itemIndex)));
+    const target = this.#targetOf(itemIndex);
+    if (target.kind === "task") return true;
+    if (this.#isRetired) return false;
+    return target.kind === "callback" ? this.#functions.canRun(itemIndex) : (this.#guard?.takes(target) ?? true);
   }
 
   /** Stops accepting runs. Starts that have already been decided still go ahead. */

@@ -64,7 +64,7 @@ for (const mode of modes) {
       ]);
 
       // A supervisor or server has its own logger.
-      const expected = mode === "supervised" || mode === "server" ? [] : failures;
+      const expected = /supervised|server/.test(mode) ? [] : failures;
       await until(() => logged.length >= expected.length, "the failures are logged");
       assert.deepEqual(logged, expected);
     } finally {

@@ -99,6 +99,13 @@ test("moves on to another address when the leader fails, even if it was next in 
   assert.is(link.target.host, "b");
 });
 
+test("a standby's Retry-After doesn't delay the next address", async () => {
+  const headers = { "retry-after": "30" };
+  const standby = await serve(() => ({ status: 503, headers, json: { error: "…", code: "KRON_NODE_BEHIND" } }));
+  const active = await serve(() => ({ json: "done" }));
+  assert.is(await linkTo(standby.address, active.address).request(post), "done");
+});
+
 test("sends the token and a JSON body, and reuses the connection", async () => {
   const server = await serve(() => ({ json: { fine: true } }));
   const link = linkTo(`${server.address}/kron`);

@@ -66,6 +66,11 @@ export const excluded: readonly Exclusion[] = [
     { what: "kron --store", reason: "requires a database; covered by test/postgres/commands.integration.test.ts" },
   ].map((exclusion) => ({ ...exclusion, page: "docs/operations/postgres.md" })),
   {
+    page: "docs/operations/two-machines.md",
+    what: "KRON_STORE=",
+    reason: "requires a database and nginx; run by test/docs/two-machines.integration.test.ts",
+  },
+  {
     page: "docs/guide/web-and-workers.md",
     what: "KRON_STORE=",
     reason: "run by test/docs/examples.integration.test.ts",

@@ -48,9 +48,9 @@ export const direct: Route = {
 const client: Route = {
   name: "a Client",
   hasOutbox: false,
-  open: async ({ httpUrl = "", storage }) => ({
+  open: async ({ httpUrl = "", storage, token: given }) => ({
     callersOf(tenant) {
-      const token = readFileSync(join(storage.dataDir as string, "kron.cluster-token"), "utf8").trim();
+      const token = given ?? readFileSync(join(storage.dataDir as string, "kron.cluster-token"), "utf8").trim();
       const kron = new Client(httpUrl, { token, tenant });
       const operator = new Client(httpUrl, { token });
       return {
@@ -118,6 +118,7 @@ const mixed: Route = {
 
 const routesByMode: Partial<Record<Mode | Variant, readonly Route[]>> = {
   embedded: [{ ...producer, hasOutbox: false }],
+  "postgres server": [direct, client],
   server: [direct, client],
   "postgres leader": [direct, producer, twoProducers],
   "postgres follower": [direct, transactions, mixed],

@@ -119,7 +119,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["store status"],
   ["store check"],
   ["store migrate"],
-  ["token create ci"],
+  ["token create ci --role reader"],
   ["token list"],
   ["token revoke ci"],
   ["completion bash"],

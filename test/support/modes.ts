@@ -21,7 +21,13 @@ const allModes = [
   "cluster follower",
   "postgres leader",
   "postgres follower",
+  "postgres supervised",
+  "postgres server",
 ] as const;
+
+const idleAppPath = new URL("./idle-app.js", import.meta.url).pathname;
+/** What a service on a store runs for the instance under test. */
+const allowed = ["command", "module", "http"];
 
 /** Where the engine is, relative to the instance under test. */
 export type Mode = (typeof allModes)[number];
@@ -43,6 +49,8 @@ export interface Deployment {
   readonly storage: Pick<KronOptions, "dataDir" | "store" | "outbox">;
   /** Where a server listens. */
   readonly httpUrl?: string | undefined;
+  /** An admin's token, if the server has no file for it. */
+  readonly token?: string;
   /** Shuts everything down. */
   close(): Promise<void>;
 }
@@ -110,6 +118,30 @@ export async function deploy(mode: Mode | Variant, options: KronOptions = {}, bo
     };
     return { kron, cliFlags: ["--store", url], storage: { store: url }, close };
   }
+  if (mode === "postgres supervised" || mode === "postgres server") {
+    const server = await PostgresServer.start("fsync=off");
+    const flags = ["--store", server.url];
+    const address = `127.0.0.1:${await freePort()}`;
+    const isServer = mode === "postgres server";
+    const allowFlags = allowed.flatMap((kind) => ["--allow", kind]);
+    const service = isServer
+      ? new KronProcess(["server", "start", "--http", address, ...allowFlags, ...flags, ...cliFlags], {
+          env: { KRON_CLUSTER_TOKEN: clusterSecret },
+        })
+      : new KronProcess(["supervise", ...flags, ...cliFlags, idleAppPath, ...allowed]);
+    await (isServer ? service.waitForStdout(/listening/) : service.waitForStderr(/is ready/));
+
+    const kron = new Kron({ store: server.url, allow: ["command", "module"], logger: quiet, ...options });
+    await start(kron);
+    const close = async (): Promise<void> => {
+      await stop(kron);
+      service.child.kill("SIGTERM");
+      await service.exited();
+      await server.remove();
+    };
+    const http = isServer && { httpUrl: `http://${address}`, token: clusterSecret };
+    return { kron, cliFlags: flags, storage: { store: server.url }, ...http, close };
+  }
   const kron = createKron({ ...options, dataDir });
   if (mode === "embedded") {
     await start(kron);
@@ -124,9 +156,7 @@ export async function deploy(mode: Mode | Variant, options: KronOptions = {}, bo
   const address = `127.0.0.1:${await freePort()}`;
   // The supervisor's own app only idles, so that the scenario's handlers can stay in this process.
   const command =
-    mode === "server"
-      ? ["server", "start", "--http", address, ...cliFlags]
-      : ["supervise", ...cliFlags, new URL("./idle-app.js", import.meta.url).pathname];
+    mode === "server" ? ["server", "start", "--http", address, ...cliFlags] : ["supervise", ...cliFlags, idleAppPath];
   const service = new KronProcess(command);
   await until(
     () =>

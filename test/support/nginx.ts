@@ -13,7 +13,14 @@ const program = findProgram("nginx", ["/usr/sbin"]);
 export const nginxMissing = program === undefined ? "nginx is not installed" : undefined;
 
 /** Starts nginx with a plain `proxy_pass`, and Debian's settings. `directives` go beside it. */
-export async function startNginx(upstream: string, directives = "") {
+export function startNginx(upstream: string, directives = "") {
+  return startNginxWith(
+    (address) => `server { listen ${address}; location / { proxy_pass http://${upstream}; ${directives} } }`,
+  );
+}
+
+/** Starts nginx with a site that listens on the address it's given. */
+export async function startNginxWith(siteAt: (address: string) => string) {
   const directory = mkdtempSync(join(tmpdir(), "kron-nginx-"));
   // Its workers drop root privileges, and still have to buffer bodies here.
   chmodSync(directory, 0o755);
@@ -25,10 +32,7 @@ export async function startNginx(upstream: string, directives = "") {
 http {
   sendfile on; tcp_nopush on; gzip on; access_log off;
   ${temporaryPaths.join(" ")}
-  server {
-    listen 127.0.0.1:${port};
-    location / { proxy_pass http://${upstream}; ${directives} }
-  }
+  ${siteAt(`127.0.0.1:${port}`)}
 }`,
   );
 

@@ -24,7 +24,8 @@ import { displayZone, formatFullTime } from "../../format/times.ts";
 export function serverStatus(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ client, status }) => {
     if (status.mode !== "server") {
-      const message = `No server is running here: the data directory is in use by process ${status.pid} (${status.mode})`;
+      const holder = context.store === undefined ? "the data directory is in use by" : "the store is led by";
+      const message = `No server is running here: ${holder} process ${status.pid} (${status.mode})`;
       throw new CommandError(ExitCode.UNREACHABLE, message, "Use `kron runtime status` instead");
     }
 
@@ -40,7 +41,7 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
     ["state:", reason === null ? state : `${state}: ${printable(reason)}`],
     ["node:", `${printable(nodeId)}, ${role}`],
     ["http:", printable(url)],
-    ["raft:", printable(raft)],
+    ...(context.store === undefined ? [["raft:", printable(raft)] as const] : []),
     ["process:", `${pid}, Kron ${printable(version)}`],
     ["started:", formatFullTime(startedAtMs, displayZone(context), context.nowMs())],
     ["timers:", String(timers)],

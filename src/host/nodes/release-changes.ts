@@ -18,7 +18,7 @@ export class ReleaseChanges {
     return this.#created.size + this.#updated.size === 0;
   }
 
-  add({ id, action }: ScheduleResult): void {
+  add({ id, action }: Pick<ScheduleResult, "id" | "action">): void {
     if ((action !== "created" && action !== "updated") || this.#created.has(id)) return;
     const ids = action === "created" ? this.#created : this.#updated;
     // One extra shows that there are more.

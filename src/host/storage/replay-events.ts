@@ -137,11 +137,13 @@ const eventLinePattern = /^\{"version":\d+,(?:"index":\d+,)?"type":"/;
 /**
  * Returns a `Replay` that runs `kron events`. It rejects if the command fails, or is missing because Kron was bundled.
  */
-export function replayInChildProcess(dataDir: string): Replay {
+export function replayInChildProcess(dataDir: string, store?: string): Replay {
   return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {
     const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types.join()];
-    const child = spawn(process.execPath, [programPath(), "events", "--jsonl", "--data-dir", dataDir, ...range], {
-      env: { ...withoutPreloads(inheritableEnvironment(process.env)), KRON_REPLAY_JSON: "tagged" },
+    // Other users can read a command line, and a URL may have a password.
+    const location = store === undefined ? ["--data-dir", dataDir] : [];
+    const child = spawn(process.execPath, [programPath(), "events", "--jsonl", ...location, ...range], {
+      env: { ...withoutPreloads(inheritableEnvironment(process.env)), KRON_STORE: store, KRON_REPLAY_JSON: "tagged" },
       stdio: ["ignore", "pipe", "ignore"],
       signal,
     });

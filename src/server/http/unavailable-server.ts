@@ -52,15 +52,12 @@ export class UnavailableServer {
     return new UnavailableServer(server, clock);
   }
 
-  /** Serves any queued requests, then releases the port. */
+  /** Serves any queued requests, and resolves as soon as the port is free, since clients are refused until it's taken. */
   async close(): Promise<void> {
     for (let turn = 0; turn < drainIterations; turn += 1) await sleep(this.#clock, drainStepMs);
 
-    const closed = once(this.#server, "close");
-    this.#server.close();
     const cancel = this.#clock.wakeAfter(closeGraceMs, () => this.#server.closeAllConnections());
-    await closed;
-    cancel();
+    this.#server.close(cancel);
   }
 }
 
