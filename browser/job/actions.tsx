@@ -12,8 +12,8 @@ import {
   describeJobResult,
   type JobAction,
   jobActions,
-  jobStateText,
   needsConfirmation,
+  primaryActionFor,
 } from "../../src/contract/text/job-text.ts";
 import { awaitedSignalOf, progressOf } from "../../src/contract/text/step-text.ts";
 import { ActionButton, ConfirmDialog, type DialogProps } from "../actions.tsx";
@@ -51,8 +51,8 @@ export function Actions({ details, onResult }: ActionProps): VNode {
   };
 
   const start = (action: JobAction): void => {
-    // These two depend on where the job has got to. The others apply to it wherever that is.
-    const isPinned = action === "retry" || action === "runNow";
+    // These depend on where the job has got to. The others apply to it wherever that is.
+    const isPinned = action === "retry" || action === "runNow" || action === "release";
     const selection = { queue, state, ids: [id], rows: [job], version: isPinned ? version : undefined };
 
     if (action === "retry" && (progressOf(details) ?? job.parentId) !== undefined) {
@@ -75,14 +75,14 @@ export function Actions({ details, onResult }: ActionProps): VNode {
   return (
     <div class="actions">
       {canEditAndRun(job) && <ActionButton onClick={() => open(edit)}>Edit payload and run…</ActionButton>}
-      {actionsFor(state)
+      {actionsFor(state, [job])
         .filter((action) => appliesTo(job, action))
         .map((action) => {
           const { label } = jobActions[action];
           return (
             <ActionButton
               key={action}
-              variant={action === jobStateText[state].primary && signal === undefined ? "main" : undefined}
+              variant={action === primaryActionFor(state, [job]) && signal === undefined ? "main" : undefined}
               isBusy={isBusy}
               onClick={() => start(action)}
             >

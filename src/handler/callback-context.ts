@@ -16,6 +16,7 @@ import { isKronError } from "../primitives/errors.ts";
 import { isPlainObject } from "../primitives/guards.ts";
 import { runInRootContext } from "../system/async-context.ts";
 import { isThenable } from "../system/waiting.ts";
+import { identifyCode } from "./code-identity.ts";
 import { withOwnProperties } from "./context-proxy.ts";
 import { type EngineCall, type EngineCaller, outlastOutages, readOutcomes } from "./engine-calls.ts";
 import { guardMissingResults } from "./missing-results.ts";
@@ -77,7 +78,11 @@ export class CallbackContext implements RunContext, AttemptHandle {
   #ledger: AttemptLedger | undefined;
   /** Ends the innermost `call` that's in progress. */
   #leave: ((outcome: Outcome) => void) | undefined;
+  /** How the last `call` ended. */
+  #outcome: Outcome | undefined;
   #allowsRetry: ((error: unknown) => Promise<boolean>) | undefined;
+  /** The app's own function, without any wrappers. */
+  #handler: Callback | undefined;
   #isInBatch = false;
   #keepsResults = false;
   #engineCaller: EngineCaller | undefined;
@@ -219,7 +224,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
   }
 
   get sleep(): RunContext["sleep"] {
-    return (name, duration) => this.#openSteps().sleep(name, duration) as Promise<void>;
+    return (name, duration, options) => this.#openSteps().sleep(name, duration, options) as Promise<void>;
   }
 
   get waitFor(): RunContext["waitFor"] {
@@ -261,7 +266,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
     const steps = this.#openLedger().openSteps();
 
     // The caller is work that the handler left behind.
-    if (this.#leave === undefined) void steps.close({ kind: "returned", value: undefined });
+    if (this.#leave === undefined) void steps.close(this.#outcome ?? { kind: "returned", value: undefined });
     return steps;
   }
 
@@ -274,6 +279,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
       chargedFailures,
       clock: this.#clock,
       keepsResults: () => this.#keepsResults,
+      identifyCode: () => identifyCode(this.#handler),
       send: async (save) => this.#output.saveLedger?.(this.#spec, save),
       callEngine: (call) => this.#callEngine(call),
       allowsRetry: (error) => CallbackContext.allowsRetry(this, error),
@@ -300,6 +306,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
       if (hasLeft) return;
       hasLeft = true;
       context.#leave = outer;
+      context.#outcome = outcome;
 
       const ledger = context.#activeLedger();
       if (ledger === undefined) done(outcome);
@@ -325,6 +332,12 @@ export class CallbackContext implements RunContext, AttemptHandle {
   static joinBatch(runContext: RunContext): void {
     const context = (runContext as Partial<CallbackContext>)[unwrapped];
     if (context !== undefined) context.#isInBatch = true;
+  }
+
+  /** Without this, Kron can't tell whether the code has changed. It ignores the same contexts as `joinBatch`. */
+  static setHandler(runContext: RunContext, handler: Callback): void {
+    const context = (runContext as Partial<CallbackContext>)[unwrapped];
+    if (context !== undefined) context.#handler = handler;
   }
 
   static keepStepResults(runContext: RunContext): void {
@@ -425,8 +438,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
       context.#abortReason !== undefined || Object.hasOwn(context, "signal") ? runContext.signal : undefined;
     signal?.throwIfAborted();
 
-    // The runner's own context knows what's a replay.
-    context.#activeLedger()?.endReplay();
+    context.#activeLedger()?.onDelegated();
     let handle: AttemptHandle;
     const finished = new Promise<AttemptResult>((resolve) => {
       handle = start(resolve);

@@ -31,10 +31,7 @@ export function parseMiddleware(option: unknown = []): readonly Middleware[] {
   throw optionError("middleware", message, "For example: middleware: [(context, next) => next()]");
 }
 
-/**
- * Wraps `handler` in `middleware`, with the first one outermost. Returns `handler` itself if there is no middleware.
- */
-export function withMiddleware(middleware: readonly Middleware[], handler: Callback): Callback {
+function withMiddleware(middleware: readonly Middleware[], handler: Callback): Callback {
   if (middleware.length === 0) return handler;
 
   const wrapped = middleware.reduceRight<Callback>(
@@ -51,7 +48,10 @@ function runningAs(role: "handler" | "middleware", callback: Callback): Callback
     currentAttempt.run({ context: currentAttempt.getStore()?.context, isMiddleware }, callback, context);
 }
 
-/** Like `withMiddleware`, with whichever middleware is configured when an attempt starts. */
+/** Wraps the app's `handler` in whichever middleware is configured when an attempt starts, with the first one outermost. */
 export function withCurrentMiddleware(current: () => readonly Middleware[], handler: Callback): Callback {
-  return (context) => withMiddleware(current(), handler)(context);
+  return (context) => {
+    CallbackContext.setHandler(context, handler);
+    return withMiddleware(current(), handler)(context);
+  };
 }

@@ -15,7 +15,7 @@ import type {
   InvokeArguments,
   MixedChildren,
 } from "./steps/children/child-types.ts";
-import type { SignalName, StepContext, StepOptions } from "./steps/step-types.ts";
+import type { RenameOptions, SignalName, StepContext, StepOptions } from "./steps/step-types.ts";
 
 /**
  * The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it
@@ -122,14 +122,14 @@ export interface RunContext<Payload = unknown, Cursor = unknown> extends Attempt
     options?: StepOptions,
   ): Promise<Received<Awaited<Result>>>;
   /**
-   * Whether the job got past this point, and through a later step or wait, without the step or wait `name`. Check it before one
-   * that a deploy adds, so that jobs skip it in their past. For a job that has made the call, it stays false.
+   * Whether the job got past this point, to a later step or wait, without the step or wait `name`. Check it before one that a
+   * deploy adds, so that jobs skip it in their past. Once it has been false for a job, it stays false until the next round.
    */
   readonly isPast: (name: string) => boolean;
   /**
    * Lets jobs carry on after a deploy has added or removed the step or wait `name` at this point. A new one runs, even for a
-   * job that's past it. A removed one counts as reached, however often the job made it. Without this or `isPast`, such a
-   * job is held. See [Steps](docs/guide/steps.md#deploy-a-change).
+   * job that's past it. A removed one counts as reached, however often the job made it, and even if it had failed. Without
+   * this or `isPast`, such a job is held. See [Steps](docs/guide/steps.md#deploy-a-change).
    */
   readonly allowChange: (name: string) => void;
   /**
@@ -139,17 +139,24 @@ export interface RunContext<Payload = unknown, Cursor = unknown> extends Attempt
    * In the attempt that it ends, its promise stays pending, so neither `catch` nor `finally` runs. Await it by itself: a
    * wait beside a step or another wait, as in `Promise.race` or `Promise.all`, makes the job dead.
    */
-  readonly sleep: (name: string, duration: DurationInput | ReturnType<ToDate>) => Promise<void>;
+  readonly sleep: (
+    name: string,
+    duration: DurationInput | ReturnType<ToDate>,
+    options?: RenameOptions,
+  ) => Promise<void>;
   /**
    * Like `sleep`, until `jobs.signal(id, name, value)`. Resolves to the value, even if it was sent earlier, or to
    * undefined after `timeout`. You can wait for a name again after a timeout, but once it has been received, only in the next round.
    */
   waitFor<Value = unknown>(
     name: SignalName<Value>,
-    options: { readonly timeout: DurationInput | ReturnType<ToDate> },
+    options: RenameOptions & { readonly timeout: DurationInput | ReturnType<ToDate> },
   ): Promise<Received<Value> | undefined>;
   /** Waits for a signal whose value has no declared type. */
-  waitFor(name: string, options: { readonly timeout: DurationInput | ReturnType<ToDate> }): Promise<unknown>;
+  waitFor(
+    name: string,
+    options: RenameOptions & { readonly timeout: DurationInput | ReturnType<ToDate> },
+  ): Promise<unknown>;
   /**
    * Runs a task as a child of this job, and resolves to its result. The child is an ordinary job, and it's created once,
    * however often this handler runs. Like `sleep`, the call ends the attempt, so this job holds no slot while it waits.
@@ -178,7 +185,12 @@ export interface RunContext<Payload = unknown, Cursor = unknown> extends Attempt
     ...args: InvokeArguments<NoInfer<Payload>>
   ): Promise<Received<Result>>;
   /** Runs the task with this name as a child of this job, and resolves to its result. */
-  invoke<Result = unknown>(name: string, task: string, payload?: unknown, options?: ChildOptions): Promise<Result>;
+  invoke<Result = unknown>(
+    name: string,
+    task: string,
+    payload?: unknown,
+    options?: ChildOptions & RenameOptions,
+  ): Promise<Result>;
   /**
    * Like `invoke`, for up to 10,000 children that run in parallel. Once they've all finished, it resolves to their
    * outcomes, in order. It doesn't reject if one fails, so check each `state`. The job is dead if the payloads add up
@@ -200,11 +212,13 @@ export interface RunContext<Payload = unknown, Cursor = unknown> extends Attempt
     name: string,
     task: ChildTask<Payload, Result> | string,
     children: readonly ChildInput<NoInfer<Payload>>[],
+    options?: RenameOptions,
   ): Promise<readonly DependencyResult<Received<Result>>[]>;
   /** Runs children of different tasks in parallel: `invokeMany("checks", [{ task: scan, payload }, { task: ocr, payload }])`. */
   invokeMany<Tasks extends ChildTasks>(
     name: string,
     children: MixedChildren<Tasks>,
+    options?: RenameOptions,
   ): Promise<{ readonly [Index in keyof Tasks]: DependencyResult<Received<ChildResult<Tasks[Index]>>> }>;
   /**
    * Loads the state and result of each job in `dependsOn`, in that order and without duplicates. The list is empty if

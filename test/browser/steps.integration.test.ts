@@ -7,6 +7,7 @@ import { equal, is, match } from "uvu/assert";
 import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 import { NonRetriableError, type RunContext } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
+import { addLateStep } from "../handler/steps/order-handler.ts";
 import { defineAlbum } from "../support/album-task.ts";
 import { defineRefund, untilWaiting } from "../support/refund-task.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
@@ -224,6 +225,19 @@ test("a held job says why and what to do, until its code does that", async () =>
   is((await kron.jobs.finished("a")).state, "completed");
   await rig.waitForText(/Completed at/);
   is(await rig.page.getByText("Held").count(), 0);
+});
+
+test("a held job can be released", async () => {
+  await using shop = await openShop();
+  const { kron, rig } = shop;
+  await kron.task("late", addLateStep).enqueue(null, { id: "a" });
+
+  await shop.open("job/a");
+  await rig.waitForText('Held at "added"');
+  await rig.button("Release…").click();
+  await rig.confirm("Release job");
+  is((await kron.jobs.finished("a")).state, "completed");
+  equal(rig.errors, []);
 });
 
 test("the waterfall shows what jobs.steps does, live and finished, with results as text", async () => {

@@ -12,10 +12,11 @@ import { kron as appKron } from "../../src/index.ts";
 import { createTestKron, type TestKron } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 import { parsePage } from "./markdown.ts";
-import { calls } from "./pages/guide-steps.ts";
+import { calls, inbox, shop } from "./pages/guide-steps.ts";
 
 interface Recipes {
   reorder(jobId: string, orderId: string): Promise<void>;
+  receive(chatId: string, text: string): Promise<void>;
   review(jobId: string, turn: number, isApproved: boolean): Promise<void>;
   streamJob(id: string, response: ServerResponse): Promise<void>;
 }
@@ -68,6 +69,29 @@ test("the guarded text starts with the month that a customer is in", async () =>
   equal(calls, ["charge", "charge", "charge", "charge", "charge", "text 5"]);
 });
 
+test("the endless loop outlasts an outage", async () => {
+  const { charge } = shop;
+  using _ = { [Symbol.dispose]: () => void Object.assign(shop, { charge }) };
+  shop.charge = () => Promise.reject(new Error("503"));
+  await kron.enqueue("membership", "ada");
+  await kron.clock.advance("10m");
+
+  shop.charge = charge;
+  await kron.clock.advance("31d");
+  equal(calls, ["charge", "charge"]);
+});
+
+test("a chat answers every message once, including those that arrive during an answer", async () => {
+  inbox.onAnswer = async (id) => {
+    if (id === "one") for (const text of ["two", "three"]) await recipes.receive("7", text);
+  };
+  await recipes.receive("7", "one");
+  await kron.runJobs();
+  await recipes.receive("7", "four");
+  await kron.runJobs();
+  equal(calls, ["one", "two", "three", "four"]);
+});
+
 test("the agent only runs an approved tool, and repeats no call", async () => {
   const job = await kron.enqueue("agent", "Tidy up");
   for (const turn of [1, 2]) {
@@ -111,7 +135,7 @@ test("progress is streamed until the job finishes, or the browser leaves", async
 function importRecipes(): Promise<Recipes> {
   const path = "docs/guide/steps.md";
   const { blocks } = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
-  const imports = `import { kron } from "kron-scheduler"; import { agent, shop } from "${import.meta.resolve("./pages/guide-steps.js")}";`;
+  const imports = `import { kron } from "kron-scheduler"; import { agent, inbox, shop } from "${import.meta.resolve("./pages/guide-steps.js")}";`;
 
   // The examples that start Kron are whole programs, which the test of every page runs.
   const recipes = blocks.map(({ text }) => text).filter((text) => !text.includes("kron.start("));

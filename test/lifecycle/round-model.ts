@@ -1,9 +1,10 @@
-/** "Loop in rounds" and "Deploy a change" in docs/guide/steps.md, as code. It shares nothing with Kron. */
+/** "Loop in rounds", "Deploy a change", and "Release a held job" in docs/guide/steps.md, as code. It shares nothing with Kron. */
 
 /** One line of a handler. Each round runs them all, and then calls `nextRound`. */
 export interface Line {
   readonly kind: "step" | "sleep" | "waitFor" | "removed";
   readonly name: string;
+  readonly formerly?: string | undefined;
   /** `isPast` skips it for a job that's past it, and `allowChange` runs it anyway. */
   readonly guard?: "isPast" | "allowChange" | undefined;
 }
@@ -24,6 +25,10 @@ export class RoundModel {
   readonly #signals = new Set<string>();
   #wait: Line | undefined;
   #heldBy: string | undefined;
+  /** How many calls had finished at this round's last release. */
+  #releasedCount = 0;
+  /** The names that `isPast` has to be false for. */
+  readonly #present = new Set<string>();
 
   get observed(): Observed {
     return { round: this.#round, effects: [...this.#effects], waitingFor: this.#wait?.name, heldBy: this.#heldBy };
@@ -48,6 +53,16 @@ export class RoundModel {
     return true;
   }
 
+  /** Returns whether the job was held. */
+  release(code: readonly Line[]): boolean {
+    if (this.#heldBy === undefined) return false;
+
+    this.#releasedCount = this.#finished.length;
+    this.#present.add(this.#heldBy);
+    this.#run(code);
+    return true;
+  }
+
   #wake(code: readonly Line[]): void {
     this.#finished.push(this.#wait as Line);
     this.#wait = undefined;
@@ -59,6 +74,8 @@ export class RoundModel {
     while (this.#runRound(code)) {
       for (const { name } of this.#finished) this.#signals.delete(name);
       this.#finished = [];
+      this.#releasedCount = 0;
+      this.#present.clear();
       this.#round += 1;
     }
   }
@@ -66,32 +83,46 @@ export class RoundModel {
   /** Returns whether the handler has got to `nextRound`. */
   #runRound(code: readonly Line[]): boolean {
     const stored = [...this.#finished];
-    // A job only stops in a wait or a hold, so any step after its last wait ran late.
-    const ahead = new Set(stored.filter(({ kind }) => kind !== "step").map(({ name }) => name));
+    // Kron sees the same code in every release, so only waits can hold the job.
+    const unreached = new Set(stored.keys().filter((at) => stored[at]?.kind !== "step"));
+    let furthest = 0;
     let skipped: string | undefined;
+    const isHeld = (): boolean => unreached.values().some((at) => at >= this.#releasedCount);
+    const isPast = (): boolean => unreached.values().some((at) => at >= Math.min(this.#releasedCount, furthest));
 
     for (const line of code) {
-      const { kind, name, guard } = line;
-      if (stored.some((call) => call.name === name)) {
-        ahead.delete(name);
+      const { kind, name, formerly, guard } = line;
+      const own = stored.findIndex((call) => call.name === name);
+      const at = own === -1 ? stored.findIndex((call) => call.name === formerly) : own;
+      if (at !== -1) {
+        unreached.delete(at);
+        furthest = Math.max(furthest, at + 1);
         skipped = undefined;
-      } else if (kind === "removed") {
-        // This job never made it.
-      } else if (ahead.size > 0 && guard === "isPast") {
+        continue;
+      }
+      // This job never made it.
+      if (kind === "removed") continue;
+
+      if (guard === "isPast" && !this.#present.has(name) && isPast()) {
         skipped ??= name;
-      } else if (ahead.size > 0 && guard === undefined) {
+        continue;
+      }
+      if (guard === "isPast") this.#present.add(name);
+
+      if (guard !== "allowChange" && isHeld()) {
         this.#heldBy = name;
         return false;
-      } else if (kind === "step" || this.#signals.has(name)) {
-        this.#finished.push(line);
-        if (kind === "step") this.#effects.push(`${this.#round} ${name}`);
-      } else {
+      }
+      if (kind !== "step" && !this.#signals.has(name)) {
         this.#wait = line;
         return false;
       }
+      this.#finished.push(line);
+      if (kind === "step") this.#effects.push(`${this.#round} ${name}`);
     }
 
-    this.#heldBy = ahead.size > 0 ? skipped : undefined;
+    if (isPast() && skipped !== undefined) this.#heldBy = skipped;
+    else if (isHeld()) this.#heldBy = "nextRound";
     return this.#heldBy === undefined;
   }
 }

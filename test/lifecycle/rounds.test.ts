@@ -1,4 +1,4 @@
-/** Follows a loop through random deploys, rollbacks, signals, and snapshots, beside `RoundModel`. */
+/** Follows a loop through random deploys, renames, rollbacks, releases, signals, and snapshots, beside `RoundModel`. */
 
 import { deepEqual, strictEqual } from "node:assert/strict";
 import { Kron, type RunContext } from "../../src/index.ts";
@@ -24,6 +24,8 @@ const firstRelease: readonly Line[] = [
 function changeCode(random: Seeded, code: readonly Line[], name: string): readonly Line[] {
   const at = random.int(0, code.length - 1);
   const line = code[at] as Line;
+  const canRename = (line.kind === "step" || line.kind === "sleep") && (line.guard ?? line.formerly) === undefined;
+  if (canRename && random.chance(0.3)) return code.with(at, { ...line, name, formerly: line.name });
   if (at < code.length - 1 && random.chance(0.4))
     return random.chance(0.5) ? code.toSpliced(at, 1) : code.with(at, { kind: "removed", name: line.name });
 
@@ -33,12 +35,14 @@ function changeCode(random: Seeded, code: readonly Line[], name: string): readon
 
 async function follow(code: readonly Line[], context: RunContext, onStep: (effect: string, key: string) => void) {
   const { cursor: round = 1, step, sleep, waitFor, isPast, allowChange, nextRound } = context;
-  for (const { kind, name, guard } of code) {
+  for (const { kind, name, formerly, guard } of code) {
     if (kind === "removed" || guard === "allowChange") allowChange(name);
     if (guard === "isPast" && isPast(name)) continue;
 
-    if (kind === "step") await step(name, ({ idempotencyKey }) => onStep(`${round} ${name}`, idempotencyKey));
-    if (kind === "sleep") await sleep(name, new Date((Math.floor(context.startedAt.getTime() / hourMs) + 1) * hourMs));
+    if (kind === "step")
+      await step(name, ({ idempotencyKey }) => onStep(`${round} ${name}`, idempotencyKey), { formerly });
+    if (kind === "sleep")
+      await sleep(name, new Date((Math.floor(context.startedAt.getTime() / hourMs) + 1) * hourMs), { formerly });
     if (kind === "waitFor") await waitFor(name, { timeout: "1000d" });
   }
   return nextRound(Number(round) + 1);
@@ -71,12 +75,15 @@ async function checkRounds(seed: number, length: number): Promise<void> {
       await clock.advance("6s");
       deepEqual(await observe(), model.observed, `KRON_SEED=${seed}, turn ${turn}: ${JSON.stringify(code)}`);
 
-      const op = random.pick(["tick", "tick", "tick", "signal", "signal", "deploy", "rollback"] as const);
+      const op = random.pick(["tick", "tick", "tick", "signal", "signal", "deploy", "rollback", "release"] as const);
       if (op === "tick") {
         await clock.advance(hourMs - (clock.nowMs() % hourMs));
         model.tick(code);
       } else if (op === "signal") {
         strictEqual((await kron.jobs.signal("job", "approval")).changed, model.signal(code, "approval"));
+      } else if (op === "release") {
+        const { changedCount } = await kron.jobs.retryMany({ task: "loop" }, { keepProgress: true });
+        strictEqual(changedCount === 1, model.release(code));
       } else {
         if (random.chance(0.5)) await kron.checkpoint();
         await kron.shutdown();

@@ -248,7 +248,8 @@ export const scripts: Readonly<Record<string, Script>> = {
     const job = await writer.enqueue("refund", createOrder(1));
     await note("waiting", reach(job, "scheduled"));
     await note("signal", kron.jobs.signal(job.id, "approval", [at, 5n]));
-    await note("repeat", kron.jobs.signal(job.id, "approval", "ignored"));
+    await note("repeat", kron.jobs.signal(job.id, "approval", [at, 5n]));
+    await note("another value", kron.jobs.signal(job.id, "approval", "rejected"));
 
     await note("sleeping", reach(job, "scheduled"));
     await note("promote", kron.jobs.promote(job.id));

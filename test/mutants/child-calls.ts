@@ -97,7 +97,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "a call in a job's past isn't held",
     file: calls,
-    from: "waits.arrive(name, stored)",
+    from: 'waits.arrive("children", name, stored)',
     killedBy: handler("adds in a job's past"),
   },
   {
@@ -145,7 +145,7 @@ export const childCalls: readonly Mutant[] = [
   {
     bug: "options for every child are ignored",
     file: list,
-    from: "args.length > 2",
+    from: "childNames.has(name)",
     to: "false",
     killedBy: handler("options for every child"),
   },

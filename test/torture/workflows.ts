@@ -1,4 +1,4 @@
-/** Jobs with steps, waits, rounds, holds, restarts, and children, for the campaigns' apps. `workflow-checker.ts` checks what they report. */
+/** Jobs with steps, waits, rounds, renames, holds, releases, restarts, and children, for the campaigns' apps. `workflow-checker.ts` checks what they report. */
 
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
@@ -100,8 +100,15 @@ export class Workflows {
 
   async #listUnfinished(): Promise<string[]> {
     const { items } = await this.#tenant.jobs.list({ state: ["scheduled", "waiting", "running", "retrying"] });
-    if (items.some(({ hold }) => hold !== undefined)) this.#deploy();
+    const held = items.find(({ hold }) => hold !== undefined);
+    if (held !== undefined && this.#random.chance(0.5)) await this.#release(held.id).catch(ignoreExpected);
+    else if (held !== undefined) this.#deploy();
     return items.map(({ id }) => id);
+  }
+
+  async #release(id: string): Promise<void> {
+    this.#report(id, { type: "releasing" });
+    await this.#tenant.jobs.retry(id, { keepProgress: true });
   }
 
   async #signal(id: string, value: string): Promise<void> {
@@ -131,8 +138,11 @@ export class Workflows {
     const pass = (point: string, value: unknown) =>
       this.#report(jobId, { type: "passed", point, ...attempt, value: `${value}` });
     const work = async (point: string, options: { readonly timeout?: number } = {}): Promise<string> => {
+      // Each attempt acts like a release that may have renamed the laps' step.
+      const laps = this.#random.chance(0.5) ? ["lap", "circuit"] : ["circuit", "lap"];
+      const [name = point, formerly] = point.startsWith("lap") ? laps : [];
       const result = await step(
-        point.startsWith("lap") ? "lap" : point,
+        name,
         async ({ idempotencyKey: key, signal }) => {
           this.#report(jobId, { type: "ran", point, ...attempt, key });
           const hangs = options.timeout !== undefined && this.#random.chance(0.25);
@@ -143,16 +153,16 @@ export class Workflows {
           if (this.#random.chance(0.1)) throw new Error("boom");
           return token;
         },
-        options,
+        { ...options, formerly },
       );
       pass(point, result);
       return point;
     };
 
     // This attempt acts like a bad release.
-    if (this.#random.chance(0.1) && isPast("intruder")) {
+    if (this.#random.chance(0.1) && isPast(`intruder-${token}`)) {
       this.#report(jobId, { type: "intruding" });
-      await sleep("intruder", 0);
+      await sleep(`intruder-${token}`, 0);
       this.#report(jobId, { type: "intruded" });
     }
 

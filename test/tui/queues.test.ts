@@ -291,6 +291,15 @@ test("a waiting job shows its steps, takes a signal, and asks before it's timed 
   equal(actionsOf(sleeping, ..."s:signal 1", "enter", "y"), []);
 });
 
+test("r releases a held job, once that's confirmed", () => {
+  const job = { ...jobAt(0, "scheduled"), hold: { step: "tips", message: "It's new", sinceMs: nowMs } };
+  const model = after(listOf("scheduled"), ...keys("enter"), jobResponse(job));
+  equal(actionsOf(model, "r"), []);
+  equal(actionsOf(model, "r", "y"), [
+    { kind: "job.change", action: "release", state: "scheduled", id: job.id, version: "seen" },
+  ]);
+});
+
 test("a long list of choices scrolls, and only a selected one can be confirmed", () => {
   const choices = Array.from({ length: 40 }, (_, at) => ({
     label: `Retry from page-${at}`,

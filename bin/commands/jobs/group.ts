@@ -72,7 +72,9 @@ export function addJobCommands(program: KronCommand): void {
     .command("signal <job> <name> [value]")
     .description("Send a signal to a job's waitFor")
     .option("--tenant <name>", "The job's tenant")
-    .note("The value is JSON, and defaults to true. An early signal is kept, and only the first of each name counts.")
+    .note(
+      "The value is JSON, and defaults to true. An early signal is kept, and a second value for a name is rejected.",
+    )
     .example(`kron job signal refund:7 approval '{"by":"ada"}'`, "Approve a refund")
     .handler(loadJobs, "jobSignal");
 
@@ -84,9 +86,10 @@ export function addJobCommands(program: KronCommand): void {
       .example(`kron job ${action} ${filter}`, caption);
     if (action === "retry") {
       addRestartFlags(command)
-        .option("--keep-progress", "Retry a child even though its parent isn't waiting for it")
+        .option("--keep-progress", "Release a held job, or retry a child that its parent isn't waiting for")
         .note("A retry skips the steps that have finished. --from and --start-over repeat them, but undo nothing.")
-        .example("kron job retry order:7 --from label --dry-run", "See what a retry from a step would skip");
+        .example("kron job retry order:7 --from label --dry-run", "See what a retry from a step would skip")
+        .example("kron job retry order:7 --keep-progress", "Release a held job");
     }
     if (action === "cancel") command.option("--abort", "Also signal running attempts to stop");
     if (action === "prioritize")

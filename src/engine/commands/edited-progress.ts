@@ -2,6 +2,7 @@
 
 import type { Rejection } from "../../core/apply/applied.ts";
 import { formerTaskSinceFormat } from "../../core/apply/runs/former-task.ts";
+import { isHeldRun } from "../../core/apply/steps/apply-hold.ts";
 import {
   checkRestart,
   hasRunUnderWay,
@@ -22,7 +23,7 @@ import {
 } from "../../core/model/record.ts";
 import { timerUpdatedWith } from "../../core/model/record-builders.ts";
 import { failedStepOf } from "../../core/model/runs/ledger.ts";
-import { hasProgress, type Progress, type Restart, RestartMode } from "../../core/model/runs/restart.ts";
+import { hasProgress, isRewind, type Progress, type Restart, RestartMode } from "../../core/model/runs/restart.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { planRestart, restartHint } from "../../core/plan/restart-plans.ts";
 import { hasPayload } from "../../core/plan/schedule-plan.ts";
@@ -68,6 +69,9 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
   const canMakeProgress = isHandlerTarget(definition.target) || hasProgress(progress);
   const isNewWork = canMakeProgress && !(isSameTask && hasPayload(state, itemIndex, request));
   const chosen: Restart | undefined = request.restart ?? (isNewWork ? { mode: RestartMode.NO_PROGRESS } : undefined);
+  const staysHeld = run !== undefined && isHeldRun(run) && !isNewWork && !isRewind(chosen);
+  if (staysHeld && (isMove || chosen !== undefined)) throw stillHeldError(request);
+
   // A new payload may change the lists that its calls pass, and the caller has chosen to keep their outcomes.
   const keepsCalls = isNewWork && chosen?.mode === RestartMode.KEEP;
   const restart: Restart | undefined = keepsCalls
@@ -133,6 +137,11 @@ function withStoredPayload(
   );
 
   return toRecord(Kind.TIMER_UPDATED, { ...fieldsOf(change), payload: stored });
+}
+
+function stillHeldError({ id }: Registration): KronError {
+  const message = `Cannot update ${quote(splitScopedId(id).name)}: it's held, and this change wouldn't free it`;
+  return new KronError("KRON_TIMER_STATE", message, { hint: "To release it, retry it with keepProgress" });
 }
 
 function needsRestartError({ id, intent }: Registration, { error }: Progress, rejection: Rejection): KronError {

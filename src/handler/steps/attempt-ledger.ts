@@ -5,6 +5,7 @@
 
 import {
   decodeLedger,
+  EntryKind,
   hasLoopCursor,
   type Ledger,
   type LedgerEntry,
@@ -12,6 +13,7 @@ import {
   pathOf,
   type Save,
 } from "../../core/model/runs/ledger.ts";
+import { isOpenWaitEntry, type OpenWait, openWaitOf } from "../../core/model/runs/open-wait.ts";
 import { type EncodedValue, isEqualValue } from "../../core/values/encoded-value.ts";
 import { currentAttempt } from "../current-attempt.ts";
 import { encodeHandlerCursor, LedgerSaver } from "../ledger-saver.ts";
@@ -26,12 +28,14 @@ export class AttemptLedger {
   /** What earlier attempts stored. */
   readonly #stored: Ledger;
   readonly #path: readonly LedgerEntry[];
+  readonly #openWait: OpenWait | undefined;
   readonly #older: OlderSteps | undefined;
   readonly #output: ReplayedOutput;
   readonly #replay: Replay;
   #saver: LedgerSaver | undefined;
   #savedCursor: EncodedValue | undefined;
   #steps: Steps | undefined;
+  #isDelegated = false;
 
   constructor(ledger: EncodedValue | undefined, host: StepHost) {
     this.#host = host;
@@ -40,11 +44,20 @@ export class AttemptLedger {
     this.#path = pathOf(this.#stored.entries);
     this.#older = OlderSteps.of(this.#stored, () => this.#savedCursor);
 
+    // The job has got to the end of an open wait, as far as a replay is concerned.
+    const open = openWaitOf(this.#stored.entries);
+    const close = (entry: LedgerEntry): LedgerEntry =>
+      isOpenWaitEntry(entry) ? { ...entry, kind: EntryKind.TIMEOUT, value: null } : entry;
+    const entries = open === undefined ? this.#stored.entries : this.#stored.entries.map(close);
+    const path = open === undefined ? this.#path : pathOf(entries);
+    this.#openWait = open;
+
     // A loop from format 7 resumes at its cursor, past the waits that it still has.
-    const replayed = hasLoopCursor(this.#stored) ? [] : this.#path;
-    this.#output = new ReplayedOutput(replayed);
+    const isResumed = hasLoopCursor(this.#stored);
+    this.#output = new ReplayedOutput(isResumed ? [] : path);
     // Format 6 didn't record where in the path a signal was taken.
-    this.#replay = new Replay(this.#stored.entries, this.#older ? [] : replayed, host.clock);
+    const isChecked = !isResumed && this.#older === undefined;
+    this.#replay = new Replay(isChecked ? entries : [], isChecked ? path : [], host.clock);
   }
 
   /** How the handler ended, if it has, and it called a step or a wait. */
@@ -58,6 +71,7 @@ export class AttemptLedger {
       replay: this.#replay,
       output: this.#output,
       path: this.#path,
+      openWait: this.#openWait,
       save: (save) => this.save(save),
       hasMovedCursor: () => !isEqualValue(this.#savedCursor ?? this.#stored.cursor, this.#stored.cursor),
       older: this.#older,
@@ -66,9 +80,10 @@ export class AttemptLedger {
   }
 
   isPast(name: string): boolean {
-    const isPast = this.#replay.isPast(parseStepName(name));
+    const { isPast, note } = this.#replay.isPast(parseStepName(name), this.#host.identifyCode);
     // `Ending` checks the answer, even if the handler makes no call.
     if (isPast) this.openSteps();
+    else if (note !== undefined) this.openSteps().holdEntry(note);
     return isPast;
   }
 
@@ -103,14 +118,17 @@ export class AttemptLedger {
     else this.#output.add(write);
   }
 
-  /** Call once nothing more will be replayed here. */
-  endReplay(): void {
+  /** Call as the attempt passes to a module, whose own ledger replays it. */
+  onDelegated(): void {
+    this.#isDelegated = true;
     this.#output.end();
   }
 
   /** Call as the handler ends, and again as each layer around it does. Reports the outcome to pass on. */
   close(outcome: Outcome, done: (outcome: Outcome) => void): void {
-    this.endReplay();
+    this.#output.end();
+    // A handler may return before its first call.
+    if (outcome.kind === "returned" && !this.#isDelegated && this.#replay.holdForReturn()) this.openSteps();
     if (this.#steps === undefined) done(outcome);
     else void this.#steps.close(outcome).then(done);
   }

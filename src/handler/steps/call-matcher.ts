@@ -36,6 +36,7 @@ export interface Stored {
 }
 
 export interface WaitClaim {
+  /** For a signal that has arrived, it has the name that it was sent under. */
   readonly key: WaitKey;
   readonly isRepeat: boolean;
   readonly stored: Stored | undefined;
@@ -52,7 +53,9 @@ export interface ChildrenClaim {
 /** The largest copy of a call's outcomes that a `SEEN` entry holds. */
 const maxCopyBytes = 4 * 1024;
 /** More than a `StepValue` without a result takes. */
-const emptyValueBytes = 16;
+const emptyValueBytes = 21;
+
+const endedKinds = [EntryKind.STEP, EntryKind.FAILURE, EntryKind.CHILDREN];
 
 export class CallMatcher {
   readonly round: number;
@@ -64,6 +67,8 @@ export class CallMatcher {
   readonly #seenEntries = new Map<string, LedgerEntry>();
   readonly #digests = new Map<string, number>();
   readonly #receivedSignals = new Set<string>();
+  readonly #triedNames = new Set<string>();
+  readonly #storedLength: number;
   #length: number;
   #seen = 0;
   /** The entries that are stored, or have room reserved, as `isWithinLimits` counts them. */
@@ -78,6 +83,7 @@ export class CallMatcher {
     for (const entry of entries) {
       const { kind, name, value } = entry;
       if (kind === EntryKind.SIGNAL) this.#signals.set(name, value);
+      if (kind === EntryKind.STARTED || kind === EntryKind.REWIND) this.#triedNames.add(name);
       if (kind === EntryKind.SEEN) this.#seenEntries.set(name, entry);
       if (kind === EntryKind.DIGEST) this.#digests.set(name, decodeValue(value ?? undefined) as number);
     }
@@ -85,6 +91,7 @@ export class CallMatcher {
     this.#bytes = usageOf(entries).stepBytes;
     this.#count = path.length;
     this.#length = path.length;
+    this.#storedLength = path.length;
     this.round = roundOf(entries);
     this.#generations = generationsOf(entries);
   }
@@ -102,6 +109,19 @@ export class CallMatcher {
   keyMarkOf(name: string): string {
     const generation = generationOf(this.#generations, name);
     return `${this.round === 1 ? "" : `#${this.round}`}${generation === 0 ? "" : `~${generation}`}`;
+  }
+
+  /**
+   * Returns the name that this job knows a step or a call by. A crash can hide a try under the old name, so with `isRetry`,
+   * a step that the earlier attempt could have reached keeps it.
+   */
+  resolveName(name: string, formerly: string | undefined, isRetry = false): string {
+    if (formerly === undefined) return name;
+
+    const names = [name, formerly];
+    const isStored = (each: string): boolean => endedKinds.some((kind) => this.#find(kind, each));
+    const known = names.find(isStored) ?? names.find((each) => this.#triedNames.has(each));
+    return known ?? (isRetry && this.#seen <= this.#storedLength ? formerly : name);
   }
 
   /** Returns how the step ended in an earlier attempt, or undefined if it has to run. */
@@ -126,8 +146,9 @@ export class CallMatcher {
   }
 
   /** Waits run alone, so their order can tell apart the uses of a name. A signal answers the first that didn't time out. */
-  claimWait(kind: WaitKey["kind"], name: string): WaitClaim {
+  claimWait(kind: WaitKey["kind"], given: string, formerly?: string): WaitClaim {
     const isSleep = kind === EntryKind.SLEEP;
+    const name = formerly === undefined ? given : this.#resolveWait(kind, given, formerly);
     if (!isSleep && this.#receivedSignals.has(name)) throw receivedSignalError(name);
 
     const id = this.#nextId(kind, name);
@@ -170,19 +191,25 @@ export class CallMatcher {
   }
 
   /** Returns the entry to save for a step's result or error, and its position. */
-  createEntry(
-    kind: EntryKind,
-    name: string,
-    [value, seen]: StepValue,
-    durationMs: number,
-  ): readonly [LedgerEntry, number] {
-    this.#reserve(value?.length ?? 0, 0);
-    return [{ kind, name, value: encodeTrusted([value, seen]), atMs: 0, durationMs }, this.nextPosition()];
+  createEntry(kind: EntryKind, name: string, value: StepValue, durationMs: number): readonly [LedgerEntry, number] {
+    this.#reserve(value[0]?.length ?? 0, 0);
+    return [{ kind, name, value: encodeTrusted(value), atMs: 0, durationMs }, this.nextPosition()];
   }
 
   /** Takes the next place in the path, for an entry that this attempt adds. */
   nextPosition(): number {
     return this.#length++;
+  }
+
+  /** A loop's earlier waits have the old name, and its later ones the new. */
+  #resolveWait(kind: WaitKey["kind"], name: string, formerly: string): string {
+    const names = [formerly, name];
+    const nextIdOf = (each: string): string => numbered(each, (this.#useCounts[kind]?.get(each) ?? 0) + 1);
+    const ended = names.find((each) => this.#find(kind === EntryKind.SLEEP ? kind : EntryKind.TIMEOUT, nextIdOf(each)));
+    if (kind === EntryKind.SLEEP || ended !== undefined) return ended ?? name;
+
+    const received = names.find((each) => this.#find(EntryKind.RECEIVED, each));
+    return received ?? this.#signals.keys().find((each) => names.includes(each)) ?? name;
   }
 
   #find(kind: EntryKind, id: string): Stored | undefined {

@@ -6,6 +6,7 @@
 import { isNonRetriable, snoozeMsOf } from "../../core/model/items/retry.ts";
 import type { LedgerEntry } from "../../core/model/runs/ledger.ts";
 import { toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { currentAttempt } from "../current-attempt.ts";
 import type { Answers } from "./answers.ts";
 import type { CallGate } from "./call-gate.ts";
 import type { ErrorSources } from "./error-sources.ts";
@@ -36,6 +37,7 @@ interface EndingDeps {
 export class Ending {
   readonly #deps: EndingDeps;
   #outcome: Promise<Outcome> | undefined;
+  #hasSucceeded = false;
 
   constructor(deps: EndingDeps) {
     this.#deps = deps;
@@ -44,6 +46,11 @@ export class Ending {
   /** The handler's outcome, once `close` has been called. */
   get outcome(): Promise<Outcome> | undefined {
     return this.#outcome;
+  }
+
+  /** Whether the handler has returned, with nothing left to finish or to replay. */
+  get hasSucceeded(): boolean {
+    return this.#hasSucceeded && !currentAttempt.getStore()?.isMiddleware;
   }
 
   /** Call as the handler ends, and again as each layer around it does. Resolves to the outcome to pass on. */
@@ -102,6 +109,7 @@ export class Ending {
     }
 
     gate.moveTo("closed");
+    this.#hasSucceeded = true;
     return outcome;
   }
 

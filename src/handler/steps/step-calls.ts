@@ -1,18 +1,20 @@
 /** Takes a call to `step` to its outcome: the stored one, or else a new one, which is stored in turn. */
 
 import { types } from "node:util";
-import { EntryKind, maxStepBytes, parseStepName } from "../../core/model/runs/ledger.ts";
+import { EntryKind, maxStepBytes, parseFormerly, parseStepName, type StepValue } from "../../core/model/runs/ledger.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
-import { decodeValue, encodeValue } from "../../core/values/encoded-value.ts";
+import { decodeValue, type EncodedValue, encodeValue } from "../../core/values/encoded-value.ts";
 import { describe, quote } from "../../primitives/describe.ts";
+import { messageOf } from "../../primitives/errors.ts";
 import { maxWaitMs } from "../../system/system.ts";
+import type { CodeIdentity } from "../code-identity.ts";
 import type { CallGate } from "./call-gate.ts";
 import type { CallMatcher, Stored } from "./call-matcher.ts";
 import type { Ending } from "./ending.ts";
 import type { ErrorSources } from "./error-sources.ts";
 import type { OlderSteps } from "./older-steps.ts";
-import type { Replay } from "./replay.ts";
+import type { NewCall, Replay } from "./replay.ts";
 import type { ReplayedOutput } from "./replayed-output.ts";
 import { decodeStepError, encodeStepError, LateFailure, returnedGeneratorError } from "./step-errors.ts";
 import type { Outcome, Pending, StepHost } from "./step-host.ts";
@@ -37,17 +39,26 @@ interface StepCallsDeps {
   readonly older: OlderSteps | undefined;
 }
 
-interface StepCall extends StepSpec {
+interface StepCall extends StepSpec, NewCall {
   /** See `StepValue`. */
   readonly seen: number;
+  readonly isRenamed: boolean;
 }
 
-const optionNames: ReadonlySet<string> = new Set(["timeout"]);
+/** A step that has started. */
+interface StartedStep {
+  readonly name: string;
+  readonly toStored: (outcome: EncodedValue | null) => StepValue;
+}
+
+const optionNames: ReadonlySet<string> = new Set(["timeout", "formerly"]);
 
 export class StepCalls {
   readonly #deps: StepCallsDeps;
   /** The results that are on their way to the log, and then to the handler. */
   readonly #results = new InFlight();
+
+  #lastSite: { readonly key: string; readonly code: CodeIdentity } | undefined;
 
   constructor(deps: StepCallsDeps) {
     this.#deps = deps;
@@ -61,14 +72,46 @@ export class StepCalls {
     }
   }
 
+  /**
+   * Runs a step that a handler has succeeded without, as in `forEach(async …)`. No attempt will come back to it, or can save
+   * it. An error leaves it pending, since nothing is left to catch that.
+   */
+  async stray(rawName: unknown, work: unknown, options: unknown): Promise<unknown> {
+    const { host, matcher, runner } = this.#deps;
+    try {
+      const { timeoutMs, formerly } = parseOptions(options);
+      const name = matcher.resolveName(parseStepName(rawName), formerly);
+      host.context.log.warn(
+        `The step ${quote(name)} began after its handler had returned, so it won't be retried. Await it`,
+      );
+
+      const stored = matcher.claimStep(name);
+      if (stored?.kind === EntryKind.STEP) return decodeValue(stored.value);
+
+      const outcome = await runner.run({ name, work: parseWork(work), timeoutMs, idempotencyKey: this.#keyOf(name) });
+      if (outcome.kind === "returned") return outcome.value;
+      throw new LateFailure(name, outcome.error);
+    } catch (error) {
+      host.context.log.warn(messageOf(error));
+      return new Promise(() => undefined);
+    }
+  }
+
+  /** After a restart or a round, a service mustn't answer with what it remembers. */
+  #keyOf(name: string): string {
+    const { host, matcher, older } = this.#deps;
+    return `${host.context.idempotencyKey}${matcher.keyMarkOf(name)}:${older?.keySuffixOf(name) ?? name}`;
+  }
+
   #step(rawName: unknown, rawWork: unknown, options: unknown): Pending {
     const { host, gate, matcher, older, replay, turns, unansweredSteps } = this.#deps;
     gate.admitStep();
 
     const given = gate.check(() => parseStepName(rawName));
-    const name = older === undefined ? given : gate.check(() => older.nameStep(given), given);
-    const work = gate.check(() => parseWork(rawWork), name);
-    const timeoutMs = gate.check(() => parseTimeout(options), name);
+    const work = gate.check(() => parseWork(rawWork), given);
+    const { timeoutMs, formerly } = gate.check(() => parseOptions(options), given);
+    const known = matcher.resolveName(given, formerly, host.context.attempt > 1 || host.context.isManual);
+    const name = older === undefined ? known : gate.check(() => older.nameStep(known), known);
     const stored = gate.check(() => matcher.claimStep(name), name);
 
     if (stored !== undefined) {
@@ -77,9 +120,20 @@ export class StepCalls {
       return turns.replay(stored.position, () => this.#replay(name, stored));
     }
 
-    // After a restart or a round, a service mustn't answer with what it remembers.
-    const idempotencyKey = `${host.context.idempotencyKey}${matcher.keyMarkOf(name)}:${older?.keySuffixOf(name) ?? name}`;
-    return unansweredSteps.add(this.#run({ name, work, timeoutMs, idempotencyKey, seen: matcher.seen }));
+    const idempotencyKey = this.#keyOf(name);
+    const { seen } = matcher;
+    const code = this.#identify(name, work);
+    const isRenamed = formerly !== undefined;
+    return unansweredSteps.add(
+      this.#run({ kind: "step", name, work, timeoutMs, idempotencyKey, seen, code, isRenamed }),
+    );
+  }
+
+  /** Reading the stack would add a sixth to a step's cost, so a loop's steps share what the first one found. */
+  #identify(name: string, work: StepSpec["work"]): CodeIdentity {
+    const key = `${/^\p{L}*/u.exec(name)} ${work}`;
+    if (this.#lastSite?.key !== key) this.#lastSite = { key, code: this.#deps.host.identifyCode() };
+    return this.#lastSite.code;
   }
 
   #replay(name: string, { kind, position, value }: Stored): Outcome {
@@ -96,14 +150,19 @@ export class StepCalls {
 
   async #run(call: StepCall): Promise<Outcome> {
     const { host, gate, replay, output, runner, writer, reporter } = this.#deps;
-    const { name } = call;
+    const { name, seen } = call;
     const { signal } = host.context;
-    if (replay.holdForCall(name) !== undefined) {
+    if (replay.holdForCall(call) !== undefined) {
       await replay.awaitOtherBranches();
       gate.requireOpen();
-      gate.requireNoHold(replay.holdForCall(name));
+      gate.requireNoHold(replay.holdForCall(call));
     }
     output.onNewCall();
+    const code = replay.onCall(call);
+    const step: StartedStep = { name, toStored: (value) => (code === undefined ? [value, seen] : [value, seen, code]) };
+
+    // Every later attempt has to choose the same one of its names.
+    if (call.isRenamed) writer.hold({ kind: EntryKind.STARTED, name, value: null });
 
     // The step may be the handler's reaction to a failure, such as a refund, so that failure has to stand.
     const heldSaved = writer.saveHeld();
@@ -116,17 +175,17 @@ export class StepCalls {
 
     // An aborted step may have returned with its work undone.
     signal.throwIfAborted();
-    if (outcome.kind === "failed") return this.#fail(call, outcome.error, reporter.onFailure(name, outcome.error));
-    return this.#results.add(this.#succeed(call, outcome.value, reporter.onSuccess(name)));
+    if (outcome.kind === "failed") return this.#fail(step, outcome.error, reporter.onFailure(name, outcome.error));
+    return this.#results.add(this.#succeed(step, outcome.value, reporter.onSuccess(name)));
   }
 
-  async #succeed({ name, seen }: StepCall, result: unknown, durationMs: number): Promise<Outcome> {
+  async #succeed({ name, toStored }: StartedStep, result: unknown, durationMs: number): Promise<Outcome> {
     const { gate, matcher, writer, turns } = this.#deps;
     if (types.isGeneratorObject(result)) throw gate.mistake(returnedGeneratorError(`The step ${quote(name)}`), name);
 
     const value = gate.check(() => encodeValue(result, `result of step ${quote(name)}`, maxStepBytes), name);
     const [entry, position] = gate.check(
-      () => matcher.createEntry(EntryKind.STEP, name, [value ?? null, seen], durationMs),
+      () => matcher.createEntry(EntryKind.STEP, name, toStored(value ?? null), durationMs),
       name,
     );
 
@@ -139,7 +198,7 @@ export class StepCalls {
   }
 
   /** Halts the attempt if the step will be retried. Otherwise the handler gets a copy of the error. */
-  async #fail({ name, seen }: StepCall, thrown: unknown, durationMs: number): Promise<Outcome> {
+  async #fail({ name, toStored }: StartedStep, thrown: unknown, durationMs: number): Promise<Outcome> {
     const { host, gate, matcher, writer, sources, ending, turns } = this.#deps;
     gate.requireOpen();
     const isRetryAllowed = await host.allowsRetry(thrown);
@@ -152,7 +211,7 @@ export class StepCalls {
 
     const value = encodeStepError(thrown);
     const [entry, position] = gate.check(
-      () => matcher.createEntry(EntryKind.FAILURE, name, [value, seen], durationMs),
+      () => matcher.createEntry(EntryKind.FAILURE, name, toStored(value), durationMs),
       name,
     );
     writer.hold(entry);
@@ -169,9 +228,15 @@ function parseWork(work: unknown): StepSpec["work"] {
   throw optionError("step", `Expected a function after the step's name, got ${describe(work)}`);
 }
 
-function parseTimeout(options: unknown): number | undefined {
-  if (options === undefined || options === null) return undefined;
+function parseOptions(options: unknown): {
+  readonly timeoutMs?: number | undefined;
+  readonly formerly?: string | undefined;
+} {
+  if (options === undefined || options === null) return {};
 
-  const { timeout } = validateOptions(options, "the step() options", "", optionNames);
-  return timeout === undefined ? undefined : parseDuration(timeout, "timeout", { minMs: 1, maxMs: maxWaitMs });
+  const { timeout, formerly } = validateOptions(options, "the step() options", "", optionNames);
+  return {
+    timeoutMs: timeout === undefined ? undefined : parseDuration(timeout, "timeout", { minMs: 1, maxMs: maxWaitMs }),
+    formerly: parseFormerly(formerly),
+  };
 }

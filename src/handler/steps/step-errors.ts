@@ -176,39 +176,6 @@ export function emptyRoundCursorError(cursor: unknown): KronError {
   });
 }
 
-/** What a job has finished, but its handler hasn't reached. */
-export interface Finished {
-  readonly name: string;
-  readonly kind: "step" | "wait";
-}
-
-export function lateCallHold(step: string, finished: Finished): Hold {
-  const [added, old] = [quote(step), quote(finished.name)];
-  const change = `${added} is new, but the handler hasn't reached ${describeFinished(finished)}`;
-  const fix = `Skip it if isPast(${added}), or run it late after allowChange(${added})`;
-  const rename = `If it's a new name for ${old}, write isPast(${added}) ? ${old} : ${added}`;
-  return { step, message: `${change}. ${fix}. ${rename}. ${removalHint(finished)}` };
-}
-
-export function unconfirmedSkipHold(step: string, finished: Finished): Hold {
-  const change = `isPast(${quote(step)}) was true, but the handler never reached ${describeFinished(finished)}`;
-  return { step, message: `${change}. ${removalHint(finished)}` };
-}
-
-export function earlyRoundHold(finished: Finished): Hold {
-  const change = `nextRound() would forget ${describeFinished(finished)}, but the handler hasn't reached it`;
-  const fix = `Carry on in this round while isPast("nextRound")`;
-  return { step: "nextRound", message: `${change}. ${fix}. ${removalHint(finished)}` };
-}
-
-function describeFinished({ name, kind }: Finished): string {
-  return `${quote(name)}, a ${kind} that this job has finished`;
-}
-
-function removalHint({ name }: Finished): string {
-  return `If ${quote(name)} was removed, or depends on the time or a query, call allowChange(${quote(name)}) in its place`;
-}
-
 export function replayedFailureNote(name: string): string {
   return `The step ${quote(name)} didn't run, because its earlier failure is stored. To run it again, retry from it`;
 }

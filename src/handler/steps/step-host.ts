@@ -1,5 +1,6 @@
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { Clock, StepSpan } from "../../ports.ts";
+import type { CodeIdentity } from "../code-identity.ts";
 import type { EngineCall } from "../engine-calls.ts";
 
 /** How a handler, a step, or a wait ended. */
@@ -18,6 +19,7 @@ export interface StepHost {
     readonly runId: string;
     readonly attempt: number;
     readonly maxAttempts: number;
+    readonly isManual: boolean;
     readonly idempotencyKey: string;
     readonly signal: AbortSignal;
     readonly log: Record<"info" | "warn", (message: string) => void>;
@@ -27,6 +29,8 @@ export interface StepHost {
   readonly clock: Clock;
   /** Whether the task has `keepStepResults`. */
   keepsResults(): boolean;
+  /** Identifies the code that's on the stack. */
+  readonly identifyCode: () => CodeIdentity;
   /** Resolves once the save is durable. */
   readonly send: (save: EncodedValue) => Promise<void>;
   /** Waits out an outage. Resolves to undefined if the attempt isn't a task's. */

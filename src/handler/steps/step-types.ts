@@ -21,8 +21,17 @@ export interface StepContext {
   readonly signal: AbortSignal;
 }
 
+/** The options that every step and wait takes. */
+export interface RenameOptions {
+  /**
+   * The call's name before a deploy renamed it. A job that has finished it keeps its result, one that has tried it keeps
+   * its idempotency key, and a `waitFor` takes a signal with either name. Leave it in until those jobs have finished.
+   */
+  readonly formerly?: string | undefined;
+}
+
 /** Options for `step`. */
-export interface StepOptions {
+export interface StepOptions extends RenameOptions {
   /** Fails the step with `KRON_STEP_TIMEOUT` after this long. A function that ignores its `signal` is left running. */
   readonly timeout?: DurationInput | undefined;
 }

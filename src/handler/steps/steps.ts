@@ -19,6 +19,7 @@
  */
 
 import { type LedgerEntry, maxStepCount, type Save } from "../../core/model/runs/ledger.ts";
+import type { OpenWait } from "../../core/model/runs/open-wait.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { Answers, NoAnswer } from "./answers.ts";
 import { CallGate } from "./call-gate.ts";
@@ -43,6 +44,7 @@ export interface StepsDeps {
   readonly output: ReplayedOutput;
   /** The `pathOf` what's stored. */
   readonly path: readonly LedgerEntry[];
+  readonly openWait: OpenWait | undefined;
   /** Resolves once the save is durable, and rejects if the attempt should stop there. */
   readonly save: (save: Save) => Promise<void>;
   readonly hasMovedCursor: () => boolean;
@@ -112,6 +114,7 @@ export class Steps {
 
   step(name: unknown, work: unknown, options: unknown): Promise<unknown> {
     if (this.#noAnswer !== undefined) return this.#noAnswer;
+    if (this.#ending.hasSucceeded) return this.#steps.stray(name, work, options);
 
     // This call halts the attempt, but not the loop that it's in, which may have millions more.
     this.#stepCount += 1;
@@ -119,8 +122,8 @@ export class Steps {
     return this.#answers.promise("step", this.#steps.step(name, work, options));
   }
 
-  sleep(name: unknown, duration: unknown): Promise<unknown> {
-    return this.#answers.promise("wait", this.#waits.sleep(name, duration));
+  sleep(name: unknown, duration: unknown, options: unknown): Promise<unknown> {
+    return this.#answers.promise("wait", this.#waits.sleep(name, duration, options));
   }
 
   waitFor(name: unknown, options: unknown): Promise<unknown> {
@@ -137,6 +140,11 @@ export class Steps {
 
   nextRound(args: readonly unknown[]): Promise<unknown> {
     return this.#answers.promise("wait", this.#waits.nextRound(args));
+  }
+
+  /** Saves `entry` before the handler's next step or wait, if there is one. */
+  holdEntry(entry: LedgerEntry): void {
+    this.#writer.hold(entry);
   }
 
   /** Returns the entries to save along with a cursor. Saving one is carrying on, just as a step is. */

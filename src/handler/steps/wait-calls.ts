@@ -8,7 +8,15 @@
 
 import { parseRetryDelay } from "../../core/model/items/retry.ts";
 import { encodeCursor } from "../../core/model/runs/cursor.ts";
-import { EntryKind, parseStepName, type Save, type WaitKey } from "../../core/model/runs/ledger.ts";
+import {
+  EntryKind,
+  type LedgerEntry,
+  parseFormerly,
+  parseStepName,
+  type Save,
+  type WaitKey,
+} from "../../core/model/runs/ledger.ts";
+import type { OpenWait } from "../../core/model/runs/open-wait.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseDelay } from "../../core/time/duration.ts";
 import { isInstantObject } from "../../core/time/instant.ts";
@@ -16,15 +24,17 @@ import { decodeValue, type EncodedValue, encodeTrusted } from "../../core/values
 import type { CallGate } from "./call-gate.ts";
 import type { CallMatcher, Stored, WaitClaim } from "./call-matcher.ts";
 import type { Ending } from "./ending.ts";
+import type { CallKind } from "./holds.ts";
 import type { OlderSteps } from "./older-steps.ts";
 import type { Replay } from "./replay.ts";
 import type { ReplayedOutput } from "./replayed-output.ts";
 import { emptyRoundCursorError, nextRoundError, waitError } from "./step-errors.ts";
-import type { Outcome, Pending } from "./step-host.ts";
+import type { Outcome, Pending, StepHost } from "./step-host.ts";
 import type { StepWriter } from "./step-writer.ts";
 import type { InFlight, Turns } from "./turns.ts";
 
 interface WaitCallsDeps {
+  readonly host: StepHost;
   readonly gate: CallGate;
   readonly matcher: CallMatcher;
   readonly replay: Replay;
@@ -34,13 +44,21 @@ interface WaitCallsDeps {
   readonly turns: Turns;
   readonly unansweredSteps: InFlight;
   readonly save: (save: Save) => Promise<void>;
+  readonly path: readonly LedgerEntry[];
+  readonly openWait: OpenWait | undefined;
   readonly older: OlderSteps | undefined;
 }
 
 /** When a wait ends by itself, as the details of a snooze. */
 type Delay = Partial<Record<"snoozeMs" | "retryAtMs", number>>;
 
-const optionNames: ReadonlySet<string> = new Set(["timeout"]);
+interface WaitOptions {
+  readonly delay: Delay;
+  readonly formerly: string | undefined;
+}
+
+const sleepOptionNames: ReadonlySet<string> = new Set(["formerly"]);
+const signalOptionNames: ReadonlySet<string> = new Set(["timeout", "formerly"]);
 
 export class WaitCalls {
   readonly #deps: WaitCallsDeps;
@@ -49,21 +67,22 @@ export class WaitCalls {
     this.#deps = deps;
   }
 
-  sleep(name: unknown, duration: unknown): Pending {
-    return this.#wait(EntryKind.SLEEP, name, () => parseSnooze(duration, "duration"));
+  sleep(name: unknown, duration: unknown, options: unknown): Pending {
+    return this.#wait(EntryKind.SLEEP, name, () => parseSleep(duration, options));
   }
 
   waitFor(name: unknown, options: unknown): Pending {
-    return this.#wait(EntryKind.SIGNAL, name, () => parseTimeout(options));
+    return this.#wait(EntryKind.SIGNAL, name, () => parseWaitFor(options));
   }
 
   async nextRound(args: readonly unknown[]): Promise<Outcome> {
-    const { gate, matcher, replay, save } = this.#deps;
+    const { host, gate, matcher, replay, save } = this.#deps;
     gate.admitWait("round");
     const cursor = gate.check(() => parseRoundCursor(args));
+    const code = host.identifyCode();
 
     await this.#finishEarlierSteps();
-    gate.requireNoHold(replay.holdForRound());
+    gate.requireNoHold(replay.holdForRound(code));
 
     await save({
       cursor,
@@ -76,9 +95,13 @@ export class WaitCalls {
    * Call even if the wait is over. The path then doesn't depend on when a signal arrived, and a branch that carries on
    * beside the wait is found at once.
    */
-  arrive(name: string, stored: Stored | undefined): Promise<void> {
-    const { gate, replay } = this.#deps;
-    if (stored === undefined) gate.requireNoHold(replay.holdForCall(name));
+  arrive(kind: CallKind, name: string, stored: Stored | undefined): Promise<void> {
+    const { host, gate, replay } = this.#deps;
+    if (stored === undefined) {
+      const call = { kind, name, code: host.identifyCode() };
+      gate.requireNoHold(replay.holdForCall(call));
+      replay.onCall(call);
+    }
     return this.#finishEarlierSteps();
   }
 
@@ -106,34 +129,47 @@ export class WaitCalls {
     gate.requireOpen();
   }
 
-  #wait(kind: WaitKey["kind"], rawName: unknown, delayOf: () => Delay): Pending {
+  #wait(kind: WaitKey["kind"], rawName: unknown, parseOptions: () => WaitOptions): Pending {
     const { gate, matcher, older, writer, turns, unansweredSteps } = this.#deps;
     try {
       gate.admitWait("timed");
       const name = gate.check(() => parseStepName(rawName));
-      const delay = gate.check(delayOf);
-      const claim = gate.check(() => matcher.claimWait(kind, name));
+      const { delay, formerly } = gate.check(parseOptions);
+      const claim = gate.check(() => matcher.claimWait(kind, name, formerly));
       if (older !== undefined) gate.check(() => older.onWait(claim), name);
+
+      const isOpen = kind === EntryKind.SIGNAL && claim.stored === undefined;
+      const openDelay = isOpen ? this.#resume([name, formerly]) : undefined;
 
       // A replay usually has nothing to finish first.
       const isSettled = claim.stored !== undefined && unansweredSteps.isEmpty && !writer.hasHeld;
       return isSettled
         ? turns.replay(Number.POSITIVE_INFINITY, () => this.#pass(claim))
-        : this.#await(name, claim, delay);
+        : this.#await(name, claim, openDelay ?? delay);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
+  /** Returns the rest of the job's open wait, if it has one of these names. */
+  #resume(names: readonly (string | undefined)[]): Delay | undefined {
+    const { replay, output, path, openWait } = this.#deps;
+    if (openWait === undefined || !names.includes(openWait.name)) return undefined;
+
+    replay.reach(path.length);
+    output.onStoredCall(path.length);
+    return { retryAtMs: openWait.untilMs };
+  }
+
   async #await(name: string, claim: WaitClaim, delay: Delay): Promise<Outcome> {
     const { gate, writer } = this.#deps;
     const { key, stored, signal } = claim;
-    await this.arrive(name, stored);
+    await this.arrive(key.kind === EntryKind.SLEEP ? "sleep" : "signal", name, stored);
     if (stored === undefined && signal === undefined) throw gate.decide(waitError(key, delay));
 
     // The signal came early, so nothing says yet where in the path it was taken.
     if (stored === undefined)
-      await writer.save([{ kind: EntryKind.RECEIVED, name, value: null, atMs: 0, durationMs: 0 }]);
+      await writer.save([{ kind: EntryKind.RECEIVED, name: key.name, value: null, atMs: 0, durationMs: 0 }]);
     return this.#pass(claim);
   }
 
@@ -155,9 +191,14 @@ function parseRoundCursor(args: readonly unknown[]): EncodedValue | undefined {
   return encodeCursor(cursor);
 }
 
-function parseTimeout(options: unknown): Delay {
-  const { timeout } = validateOptions(options ?? {}, "the waitFor() options", "", optionNames);
-  if (timeout !== undefined) return parseSnooze(timeout, "timeout");
+function parseSleep(duration: unknown, options: unknown): WaitOptions {
+  const { formerly } = validateOptions(options ?? {}, "the sleep() options", "", sleepOptionNames);
+  return { delay: parseSnooze(duration, "duration"), formerly: parseFormerly(formerly) };
+}
+
+function parseWaitFor(options: unknown): WaitOptions {
+  const { timeout, formerly } = validateOptions(options ?? {}, "the waitFor() options", "", signalOptionNames);
+  if (timeout !== undefined) return { delay: parseSnooze(timeout, "timeout"), formerly: parseFormerly(formerly) };
   throw optionError("timeout", "waitFor() needs a timeout", 'For example: waitFor(name, { timeout: "7d" })');
 }
 

@@ -14,6 +14,7 @@ import {
   type JobAction,
   jobStateText,
   needsConfirmation,
+  primaryActionFor,
 } from "../../contract/text/job-text.ts";
 import {
   describePausing,
@@ -131,8 +132,8 @@ export function selectedJobActions(model: Model): {
   const job = selectedJob(model);
   if (job === undefined) return {};
 
-  const { primary, secondary } = jobStateText[job.state];
-  return { r: primary && appliesTo(job, primary) ? primary : undefined, x: secondary };
+  const primary = primaryActionFor(job.state, [job]);
+  return { r: primary && appliesTo(job, primary) ? primary : undefined, x: jobStateText[job.state].secondary };
 }
 
 function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
@@ -142,8 +143,8 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
 
   if (action === "retry") return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state });
 
-  // Running a job now ends whichever wait it's in by then.
-  const version = action === "runNow" && model.view === "job" && model.job?.data?.version;
+  // These end whichever wait or hold the job is in by then.
+  const version = (action === "runNow" || action === "release") && model.view === "job" && model.job?.data?.version;
   const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job), ...(version && { version }) };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !needsConfirmation(job, action)) return runAction(model, change);

@@ -1,4 +1,7 @@
 import { equal, is, match, not } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { isHeld } from "../../../src/contract/text/job-text.ts";
+import { addLateStep } from "../../handler/steps/order-handler.ts";
 import { defineAlbum } from "../../support/album-task.ts";
 import { defineOrder } from "../../support/order-task.ts";
 import { defineRefund, untilWaiting } from "../../support/refund-task.ts";
@@ -28,11 +31,9 @@ test("a tenant's waiting job is shown, signaled while Kron is stopped, and watch
     match((await job("signal", "a", "aproval")).stdout, /different signal, ".?approval/);
     await first.shutdown();
 
-    for (const [by, changed] of [
-      ["ada", true],
-      ["eve", false],
-    ])
-      is(JSON.parse((await job("signal", "a", "approval", JSON.stringify({ by }), "--json")).stdout).changed, changed);
+    const approve = (by: string) => job("signal", "a", "approval", JSON.stringify({ by }), "--json");
+    for (const changed of [true, false]) is(JSON.parse((await approve("ada")).stdout).changed, changed);
+    not.equal((await approve("eve")).exitCode, 0);
     await using second = createKron({ dataDir });
     defineRefund(second);
     await second.start();
@@ -47,6 +48,26 @@ test("a tenant's waiting job is shown, signaled while Kron is stopped, and watch
   } finally {
     watcher.child.kill();
   }
+});
+
+test("a held job is released by its ID, or by a filter", async () => {
+  await using shop = await startShop();
+  const { kron, cli } = shop;
+  kron.task("late", addLateStep);
+  const held = async (id: string): Promise<void> => {
+    await kron.enqueue("late", null, { id });
+    await until(async () => isHeld((await kron.jobs.get(id)) ?? { state: "waiting" }), "it's held");
+  };
+
+  await held("a");
+  match((await cli("job", "retry", "a")).stdout, /held/);
+  is((await cli("job", "retry", "a", "--keep-progress")).exitCode, 0);
+  is((await kron.jobs.finished("a")).state, "completed");
+
+  await held("b");
+  await kron.enqueue("late", null, { after: "1h" });
+  const { stdout } = await cli("job", "retry", "--task", "late", "--keep-progress", "--yes", "--json");
+  equal([JSON.parse(stdout).matchedCount, (await kron.jobs.finished("b")).state], [1, "completed"]);
 });
 
 async function startShop() {

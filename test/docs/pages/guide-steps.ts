@@ -33,4 +33,19 @@ export const agent = {
   runTool: (tool: string, _key: string): Promise<string> => record(tool),
 };
 
+const unanswered: string[] = [];
+
+/** A message's text is its ID. */
+export const inbox = {
+  /** Called while a message is being answered. */
+  onAnswer: async (_id: string): Promise<void> => undefined,
+  add: async (_chatId: string, text: string): Promise<number> => unanswered.push(text),
+  listUnanswered: async (_chatId: string): Promise<string[]> => [...unanswered],
+  async answer(id: string, _key: string): Promise<void> {
+    await inbox.onAnswer(id);
+    unanswered.splice(unanswered.indexOf(id), 1);
+    await record(id);
+  },
+};
+
 export const setup: PageSetup = {};

@@ -17,11 +17,11 @@ const send = ({ step }: RunContext, name: string) => step(name, () => void calls
 
 /** Runs `before` for two and a half days, and then deploys `after`. Only later calls are recorded. */
 async function deploy(before: Callback, after: Callback) {
-  let handler = before;
-  const job = await startJob((context) => handler(context));
+  // Every `flow` has the same source, so these tell the releases apart.
+  const job = await startJob((context) => before(context));
   await job.kron.clock.advance("60h");
 
-  handler = after;
+  job.redeploy((context) => after(context));
   calls = [];
   return job;
 }
@@ -90,7 +90,7 @@ for (const [change, after, expected, reason] of [
   ["adds a step", flow("welcome", "tips", "(trial)", ...rest), [], /"tips" is new.*"\(trial\)"/],
   ["adds a parallel step", flow(parallel("tips", "welcome"), "(trial)", ...rest), [], /"tips" is new/],
   ["adds a wait", flow("welcome", "(new)", "(trial)", ...rest), [], /"\(new\)" is new/],
-  ["renames a wait", flow("welcome", "(renamed)", ...rest), [], /isPast\("\(renamed\)"\) \? "\(trial\)" :/],
+  ["renames a wait", flow("welcome", "(renamed)", ...rest), [], /formerly: "\(trial\)"/],
   ["removes a wait", flow("welcome", ...rest), [], /allowChange\("\(trial\)"\)/],
   ["allows one of two steps", flow(allow("tips"), "tips", "more", "(trial)", ...rest), ["tips"], /"more" is new/],
   ["guards a step in place of the rest", flow("welcome", "(trial)", "offer", guarded("tips")), [], /isPast\("tips"\)/],

@@ -1,6 +1,7 @@
 /** Steps and children follow the same rules wherever their handler runs. */
 
-import { deepEqual, fail, match, ok } from "node:assert/strict";
+import { deepEqual, match, ok } from "node:assert/strict";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import type { Kron } from "../../../src/index.ts";
@@ -9,7 +10,7 @@ import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { deploy } from "../../support/modes.ts";
 import { createKron, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
-import { addLateStep, book, module, order, page, renderPage, ship } from "./order-handler.ts";
+import { book, module, order, page, renderPage, ship, sweep } from "./order-handler.ts";
 
 const test = suite("steps in each executor");
 const when = (error: unknown): boolean => Object(error).status !== 402;
@@ -52,9 +53,20 @@ async function checkBook(job: Promise<{ result(): Promise<unknown> }>): Promise<
   deepEqual(await (await job).result(), [["atlas", 1n], "E_PAGE", ["cover", 0n], "E_PAGE"]);
 }
 
-async function checkHold(jobs: Pick<Kron["jobs"], "watch">, job: Promise<{ readonly id: string }>): Promise<void> {
-  for await (const { hold } of jobs.watch((await job).id)) if (hold?.step === "added") return;
-  fail("The job wasn't held");
+/** The job is held for a late step, and then for its failed one. */
+async function checkHold(
+  jobs: Pick<Kron["jobs"], "get" | "retry" | "finished">,
+  enqueue: (options: object) => Promise<unknown>,
+) {
+  await enqueue({ id: "sweep", retry: { base: 1 } });
+  for (const step of ["added", "notify"]) {
+    await until(async () => {
+      const job = await jobs.get("sweep");
+      return job?.state === "scheduled" && job.hold?.step === step;
+    }, `it's held at ${step}`);
+    await jobs.retry("sweep", { keepProgress: true });
+  }
+  deepEqual((await jobs.finished("sweep")).result, ["c", "receipt", "late"]);
 }
 
 for (const isolate of ["thread", "process"] as const) {
@@ -63,7 +75,7 @@ for (const isolate of ["thread", "process"] as const) {
     kron.task("order", { module, export: "order", isolate, retry: { when }, keepStepResults: true });
     kron.task("ship", { module, export: "ship", isolate });
     kron.task("book", { module, export: "book", isolate });
-    kron.task("late", { module, export: "addLateStep", isolate });
+    kron.task("sweep", { module, export: "sweep", isolate });
     kron.task(page, renderPage);
     await kron.start();
     await kron.enqueue("order", null, options);
@@ -72,7 +84,7 @@ for (const isolate of ["thread", "process"] as const) {
     await kron.enqueue("ship", null, shipOptions);
     await checkShipment(kron.jobs);
     await checkBook(kron.enqueue("book"));
-    await checkHold(kron.jobs, kron.enqueue("late"));
+    await checkHold(kron.jobs, (options) => kron.enqueue("sweep", null, options));
   });
 }
 
@@ -87,7 +99,13 @@ test("in an attached app", async () => {
 
   kron.task(page, renderPage);
   await checkBook(kron.task("book", book).enqueue(null));
-  await checkHold(kron.jobs, kron.task("late", addLateStep).enqueue(null));
+  await checkHold(kron.jobs, (options) => kron.task("sweep", sweep).enqueue(null, options));
+});
+
+test("in a timer's callback on PostgreSQL", async () => {
+  const { kron, close } = await deploy("postgres follower");
+  await using _ = { [Symbol.asyncDispose]: close };
+  await checkHold(kron.jobs, () => kron.schedule("sweep", { after: 0, retry: { base: 1 } }, sweep));
 });
 
 test("on a Worker", async () => {
@@ -96,7 +114,7 @@ test("on a Worker", async () => {
   await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
   await using client = new Client(rig.address, { token: adminToken });
   await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
-  worker.task("ship", ship).task("book", book).task(page, renderPage).task("late", addLateStep);
+  worker.task("ship", ship).task("book", book).task(page, renderPage).task("sweep", sweep);
   void worker.task("order", { retry: { when }, keepStepResults: true }, order).run();
   await client.enqueue("order", null, options);
   await approve(client.jobs);
@@ -104,7 +122,7 @@ test("on a Worker", async () => {
   await client.enqueue("ship", null, shipOptions);
   await checkShipment(client.jobs);
   await checkBook(client.enqueue("book"));
-  await checkHold(client.jobs, client.enqueue("late"));
+  await checkHold(client.jobs, (options) => client.enqueue("sweep", null, options));
 });
 
 test("in a timer's module, on a virtual clock", async () => {

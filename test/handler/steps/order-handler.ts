@@ -71,3 +71,29 @@ export async function addLateStep({ step, sleep, snoozeCount }: RunContext): Pro
   if (snoozeCount > 0) await step("added", () => null);
   await sleep("rest", 1);
 }
+
+/** Its retry finds other rows. Then it acts as if a deploy renamed a step and added one, and a guard skipped a retry. */
+export async function sweep({ step, sleep, attempt, snoozeCount }: RunContext): Promise<unknown[]> {
+  const isDeployed = snoozeCount > 0;
+  const send = (row: string) =>
+    step(row, async () => (row === "b" && attempt === 1 ? Promise.reject(new Error("503")) : row));
+  const results = [];
+  for (const row of attempt === 1 ? "ab" : "cb") results.push(await send(row));
+
+  const receipt = isDeployed
+    ? await step("mail", () => "again", { formerly: "send" })
+    : await step("send", () => "receipt");
+  const added = isDeployed && (await step("added", () => "late"));
+  await sleep("rest", 1);
+
+  if (attempt === 2) await step("notify", () => Promise.reject(new Error("503")));
+  return [results[0], receipt, added];
+}
+
+/** Only its first call has its caller on the stack. It fails at "c" once. */
+export async function sweepInHelper({ step, attempt }: RunContext, pending: Set<string>): Promise<void> {
+  for (const row of [...pending])
+    await step(row, async () =>
+      row === "c" && attempt === 1 ? Promise.reject(new Error("503")) : pending.delete(row),
+    );
+}

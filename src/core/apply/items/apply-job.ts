@@ -17,6 +17,7 @@ import { hasOwnDelay } from "../../model/items/item-definition.ts";
 import { hasRetryDelay } from "../../model/items/retry.ts";
 import { noPayload } from "../../model/payload.ts";
 import type { CancelReason } from "../../model/record.ts";
+import { hasLedgerToKeep } from "../../model/runs/ledger-notes.ts";
 import { isFinishedStatus, Status } from "../../model/runs/outcome.ts";
 import { hasStarted, type Run } from "../../model/runs/run.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
@@ -140,7 +141,7 @@ export function addPendingRun(job: ItemChange, dueMs: number, isCoalesced = fals
 
   pinPayload(state, itemIndex);
   const coalescedBy = isCoalesced && { coalescedBy: state.recordCount };
-  const superseded = runs.filter(({ metadata }) => metadata?.ledger === undefined);
+  const superseded = runs.filter(({ metadata }) => !hasLedgerToKeep(metadata?.ledger));
   return cancelRuns(state, atMs, superseded, { reason: "replaced", abort: false, ...coalescedBy }, applied);
 }
 

@@ -141,7 +141,7 @@ export function snoozeAttempt(state: State, atMs: number, record: RunSnoozed, ap
 
   // A signal or a promotion may have arrived after the handler last looked.
   const isWoken =
-    waitKey === undefined ? run.metadata?.isPromoted : !beginWait(state, atMs, run, decodeWaitKey(waitKey));
+    waitKey === undefined ? run.metadata?.isPromoted : !beginWait(state, atMs, run, decodeWaitKey(waitKey), untilMs);
   if (waitKey !== undefined) keepItemPayload(state, run);
   settleHold(state, run, waitKey === undefined);
   if (waitKey !== undefined || isExcusedSnooze(state, run, untilMs - atMs)) run.triedSinceMs = 0;

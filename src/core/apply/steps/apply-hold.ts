@@ -21,3 +21,8 @@ export function settleHold(state: State, run: Run, isSnooze: boolean): void {
   const { isRenewed, ...kept } = hold;
   state.runs.update(run, { metadata: isRenewed && isSnooze ? { ...metadata, hold: kept } : metadata });
 }
+
+/** Whether a run is held, and isn't being tried again right now. */
+export function isHeldRun(run: Run): boolean {
+  return run.state === "retrying" && run.metadata?.hold !== undefined;
+}

@@ -3,6 +3,7 @@
 import { noPayload } from "../../model/payload.ts";
 import { acceptAnyList } from "../../model/runs/children.ts";
 import { decodeLedger, isWithinLimits } from "../../model/runs/ledger.ts";
+import { excuseTries, notesSinceFormat } from "../../model/runs/ledger-notes.ts";
 import { outcomeOf } from "../../model/runs/outcome.ts";
 import {
   hasProgress,
@@ -18,6 +19,7 @@ import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
 import { type ItemChange, type Rejection, rejected } from "../applied.ts";
+import { isHeldRun } from "./apply-hold.ts";
 import { traceLedger } from "./apply-trace.ts";
 import { abandonForgottenChildren, endChildren } from "./end-children.ts";
 
@@ -82,7 +84,8 @@ export function checkRewind(ledger: EncodedValue | undefined, restart: Restart |
 /** Call once `checkRestart` has passed. */
 export function restartJob(job: ItemChange, restart: Restart | undefined): void {
   if (isRewind(restart)) rewindJob(job, restart);
-  else if (restart?.mode === RestartMode.KEEP_ANY_LIST) acceptChangedLists(job);
+  else if (restart?.mode === RestartMode.KEEP_ANY_LIST) acceptNewWork(job, acceptAnyList);
+  else if (restart?.mode === RestartMode.NO_PROGRESS) acceptNewWork(job);
 }
 
 /** Returns the ledger that a recurring timer's job is retried with. */
@@ -101,14 +104,23 @@ function forget(state: State, atMs: number, ledger: EncodedValue | undefined, re
   return rewound;
 }
 
-function acceptChangedLists({ state, itemIndex }: ItemChange): void {
+/** Prepares the job's ledger for another payload or task, with which a held job may be able to carry on. */
+function acceptNewWork({ state, atMs, itemIndex, applied }: ItemChange, change?: typeof acceptAnyList): void {
   const run = ownRunOf(state, itemIndex);
-  const ledger = acceptAnyList(progressOfJob(state, itemIndex).ledger);
-  if (ledger === undefined) return;
+  const hasNotes = state.format >= notesSinceFormat;
+  const before = progressOfJob(state, itemIndex).ledger;
+  const changed = change === undefined ? before : change(before);
+  const ledger = hasNotes ? excuseTries(changed) : changed;
+  if (ledger === undefined || (change === undefined && ledger === before)) return;
 
   state.changes.touch(itemIndex, run);
   if (run === undefined) state.items.setReopenLedger(itemIndex, ledger);
   else state.runs.update(run, { metadata: { ...run.metadata, ledger } });
+
+  if (hasNotes && run !== undefined && isHeldRun(run)) {
+    run.retryAtMs = Math.max(1, Math.min(atMs, run.retryAtMs));
+    applied.runs.push(run);
+  }
 }
 
 function rewindJob({ state, atMs, itemIndex, applied }: ItemChange, rewind: Rewind): void {
@@ -124,9 +136,15 @@ function rewindJob({ state, atMs, itemIndex, applied }: ItemChange, rewind: Rewi
   if (rewind.mode === RestartMode.START_OVER) items.reopenKeyRun.set(itemIndex, state.recordCount);
 }
 
-/** Ends the run's wait or backoff, and gives it a fresh set of attempts. */
+/** Ends the run's wait or backoff, and gives it a fresh set of attempts. A release only ends its hold. */
 export function restartRun(state: State, atMs: number, run: Run, rewind: Rewind): void {
   state.changes.touch(run.itemIndex, run);
+  if (rewind.mode === RestartMode.RELEASE) {
+    const { hold, ...metadata } = run.metadata ?? {};
+    state.runs.update(run, { metadata: { ...metadata, ledger: rewindLedger(metadata.ledger, rewind, atMs) } });
+    return;
+  }
+
   // The call is about to be forgotten, so nothing would ever cancel its children.
   endChildren(state, atMs, run);
 

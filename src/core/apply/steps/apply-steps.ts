@@ -18,6 +18,7 @@ import {
   hasSteps,
   isEntryName,
   isSignal,
+  isWithinLimits,
   type LedgerEntry,
   maxAwaitedSignalBytes,
   maxSignalBytes,
@@ -27,6 +28,8 @@ import {
   type WaitKey,
   withSave,
 } from "../../model/runs/ledger.ts";
+import { notesSinceFormat } from "../../model/runs/ledger-notes.ts";
+import { isOpenWaitEntry, type OpenWait, openWaitEntry, openWaitOf } from "../../model/runs/open-wait.ts";
 import { isValidValue } from "../../model/runs/parse-ledger.ts";
 import { excusedCountsOf, hasStarted, type Run } from "../../model/runs/run.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
@@ -123,34 +126,73 @@ export function applySignal(change: ItemChange, record: RecordOf<"TIMER_SIGNALED
   state.changes.touch(itemIndex, run);
   state.runs.update(run, { metadata: { ...run.metadata, ledger: withEntries(ledger, [entry], atMs) } });
   keepIfReplaced(state, run);
-  if (isWaitingForSignal(run, name) && run.retryAtMs > atMs) {
+  if (wouldTimeOut(run, atMs) && (isWaitingForSignal(run, name) || leaveWaitOpen(state, atMs, run, run.retryAtMs))) {
     run.retryAtMs = Math.max(1, atMs);
     applied.runs.push(run);
   }
   return { kind: "item", itemIndex };
 }
 
+/** Lets a run that's in a `waitFor` wake without ending it. Returns false if it can't. See `open-wait.ts`. */
+function leaveWaitOpen(state: State, atMs: number, run: Run, untilMs: number): boolean {
+  const name = run.metadata?.waitKey?.name;
+  if (name === undefined || state.format < notesSinceFormat) return false;
+
+  const note = openWaitEntry({ name, sinceMs: run.progressAtMs, untilMs });
+  const ledger = withEntries(run.metadata?.ledger, [note], atMs);
+  if (!isWithinLimits(decodeLedger(ledger).entries)) return false;
+
+  state.runs.update(run, { metadata: { ...run.metadata, ledger } });
+  return true;
+}
+
+/** Removes the note that `leaveWaitOpen` added, and returns the wait if it was still open. */
+function takeOpenWait(state: State, run: Run): OpenWait | undefined {
+  const { cursor, entries } = decodeLedger(run.metadata?.ledger);
+  if (state.format < notesSinceFormat || !entries.some(isOpenWaitEntry)) return undefined;
+
+  const ledger = storeLedger({ cursor, entries: entries.filter((entry) => !isOpenWaitEntry(entry)) });
+  state.runs.update(run, { metadata: { ...run.metadata, ledger } });
+  return openWaitOf(entries);
+}
+
+/** Whether a run that's due was only woken to look at a signal with another name. */
+export function isWaitOpen({ metadata }: Run, nowMs: number): boolean {
+  return (openWaitOf(decodeLedger(metadata?.ledger).entries)?.untilMs ?? 0) > nowMs;
+}
+
 /** Call as a running attempt snoozes with a key. Returns false if the signal arrived, or the children finished, during that attempt. */
-export function beginWait(state: State, atMs: number, run: Run, waitKey: WaitKey): boolean {
+export function beginWait(state: State, atMs: number, run: Run, waitKey: WaitKey, untilMs: number): boolean {
+  const open = takeOpenWait(state, run);
   // Even an empty ledger keeps a later request from replacing the run.
   const ledger = withEntries(run.metadata?.ledger, [], atMs);
 
   // Reaching a wait is progress, like finishing a step.
   state.runs.update(run, { metadata: { ...run.metadata, ledger, waitKey, ...excusedCountsOf(run) } });
-  run.progressAtMs = atMs;
+  run.progressAtMs = open !== undefined && waitKey.kind === EntryKind.SIGNAL ? open.sinceMs : atMs;
   if (waitKey.kind === EntryKind.CHILDREN) return run.metadata?.children !== undefined;
-  return findEntry(decodeLedger(ledger).entries, waitKey.kind, waitKey.name) === undefined;
+
+  const { entries } = decodeLedger(ledger);
+  if (findEntry(entries, waitKey.kind, waitKey.name) !== undefined) return false;
+
+  // The handler hasn't seen the signals since its attempt began. If the wait was open, one from that millisecond woke it.
+  const unseenFromMs = run.startedAtMs + Number(open !== undefined);
+  const isUnseen = ({ kind, name, atMs = 0 }: LedgerEntry): boolean =>
+    kind === EntryKind.SIGNAL && atMs >= unseenFromMs && !findEntry(entries, EntryKind.RECEIVED, name);
+  return !(waitKey.kind === EntryKind.SIGNAL && entries.some(isUnseen) && leaveWaitOpen(state, atMs, run, untilMs));
 }
 
-/** Call as an attempt starts. Whatever made the run due has ended its wait. */
+/** Call as an attempt starts. Whatever made the run due has ended its wait, unless that was left open. */
 export function endWait(state: State, atMs: number, run: Run): void {
   if (run.metadata?.waitKey === undefined) return;
 
   const { waitKey, ...metadata } = run.metadata;
   // Only a worker that saves steps as it begins a wait can leave no room.
   const hasRoom = hasRoomForWait(metadata.ledger, waitKey, state.format) || hasOldRule(state, "ledgerHasNoCounts");
-  const ends = (hasRoom ? endOf(metadata.ledger, waitKey) : []).filter(
-    ({ kind }) => !(kind === EntryKind.RECEIVED && hasOldRule(state, "noReceivedEntries")),
+  const ends = (hasRoom ? endOf(metadata.ledger, waitKey) : []).filter(({ kind }) =>
+    kind === EntryKind.TIMEOUT
+      ? !isWaitOpen(run, atMs)
+      : !(kind === EntryKind.RECEIVED && hasOldRule(state, "noReceivedEntries")),
   );
 
   // `beginWait` set this time, unless an older export left it out.

@@ -13,6 +13,7 @@ import {
   roundOf,
   withSave,
 } from "../../model/runs/ledger.ts";
+import { notesSinceFormat, type TryMark, withTryMarks } from "../../model/runs/ledger-notes.ts";
 import { currentRowsOf, maxRoundResultBytes, rowsOfLedger } from "../../model/runs/ledger-rows.ts";
 import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
 import { type Run, workedUsOf } from "../../model/runs/run.ts";
@@ -156,13 +157,17 @@ function copyRestarts(state: State, run: Run): void {
   state.runs.update(run, { metadata: { ...run.metadata, trace: { ...copied, copiedCount } } });
 }
 
-/** Lets the next attempt tell these steps from ones that a deploy has put before the stored steps. */
+/** Lets the next attempt tell these steps from new ones, and notice if it doesn't come back to them. */
 function markTried(state: State, atMs: number, run: Run, tries: readonly TraceRow[]): void {
   const before = decodeLedger(run.metadata?.ledger);
   const entries = tries.map(({ name }): LedgerEntry => ({ kind: EntryKind.STARTED, name, value: null }));
-  const after = withSave(before, { cursor: undefined, entries }, atMs);
-  if (before.entries.some(isOnPath) && isWithinLimits(after.entries))
-    state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger(after) } });
+  const { cursor, entries: added } = withSave(before, { cursor: undefined, entries }, atMs);
+
+  const hasMarks = state.format >= notesSinceFormat;
+  const marks = new Map<string, TryMark>(tries.flatMap(({ type, name }) => (type === "try" ? [[name, "failed"]] : [])));
+  const after = hasMarks ? withTryMarks(added, marks) : added;
+  if ((hasMarks || before.entries.some(isOnPath)) && isWithinLimits(after))
+    state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger({ cursor, entries: after }) } });
 }
 
 /** An attempt that's aborted, or in an older version, only names one step. A mistake's may never have run. */

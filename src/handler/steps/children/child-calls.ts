@@ -82,15 +82,16 @@ export class ChildCalls {
     const { gate, matcher, waits, writer } = this.#deps;
     gate.admitWait("children");
 
-    const name = gate.check(() => parseStepName(rawName));
-    const list = gate.check(parseList, name);
+    const given = gate.check(() => parseStepName(rawName));
+    const list = gate.check(parseList, given);
+    const name = matcher.resolveName(given, list.formerly);
 
     const { stored, seen } = gate.check(() => matcher.claimChildren(name, list.children.length), name);
     // `keepProgress` only vouches for this list, even if its length is wrong. A later one could give an item another's outcome.
     if (stored?.children.digest === anyList) await this.#saveDigest(name, list);
     gate.check(() => this.#requireSameList(name, list, stored), name);
 
-    await waits.arrive(name, stored);
+    await waits.arrive("children", name, stored);
     if (stored === undefined) throw await this.#start(name, list);
 
     waits.reach(stored);

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import { encodePayload } from "../../../core/model/payload.ts";
 import { anyList } from "../../../core/model/runs/children.ts";
+import { parseFormerly } from "../../../core/model/runs/ledger.ts";
 import { BatchSize, requireBatchLength } from "../../../core/options/batch-size.ts";
 import { nameOf, rejectForChild, requirePayload } from "../../../core/options/job-options.ts";
 import { optionError, validateOptions } from "../../../core/options/option-parser.ts";
@@ -16,6 +17,7 @@ export interface ChildList {
   readonly method: "invoke" | "invokeMany";
   readonly children: readonly RawOptions[];
   readonly digest: number;
+  readonly formerly: string | undefined;
 }
 
 /** Kron sets `isValidated` itself. */
@@ -23,21 +25,25 @@ const childNames: ReadonlySet<string> = new Set(
   ["task", ...Object.keys(jobOptions)].filter((name) => name !== "isValidated"),
 );
 const optionNames: ReadonlySet<string> = new Set(
-  [...childNames].filter((name) => name !== "task" && name !== "payload"),
+  [...childNames, "formerly"].filter((name) => name !== "task" && name !== "payload"),
 );
+const listOptionNames: ReadonlySet<string> = new Set(["formerly"]);
 
 /** Parses the arguments of `invoke`. */
 export function parseChild(task: unknown, payload: unknown, options: unknown = {}): ChildList {
-  const child = { ...validateChild(options, "the invoke() options", optionNames), task: validateTask(task), payload };
-  return { method: "invoke", children: [child], digest: digestOf([child]) };
+  const { formerly, ...childOptions } = validateChild(options, "the invoke() options", optionNames);
+  const child = { ...childOptions, task: validateTask(task), payload };
+  return { method: "invoke", children: [child], digest: digestOf([child]), formerly: parseFormerly(formerly) };
 }
 
-/** Parses what follows the name in `invokeMany`. Only their number says whether the children choose their own tasks. */
+/** Parses what follows the name in `invokeMany`. */
 export function parseChildren(args: readonly unknown[]): ChildList {
-  const hasOwnTasks = args.length === 1;
-  const [task, list] = hasOwnTasks ? [undefined, args[0]] : [validateTask(args[0]), args[1]];
+  const hasOwnTasks = args.length === 1 || (Array.isArray(args[0]) && !Array.isArray(args[1]));
+  const [task, list, options = {}] = hasOwnTasks ? [undefined, ...args] : [validateTask(args[0]), ...args.slice(1)];
   if (!Array.isArray(list)) throw optionError("jobs", `Expected an array of children, got ${describe(list)}`);
-  if (args.length > 2) throw optionError("jobs", "invokeMany() takes no options", "Give each child its own");
+  if (Object.keys(Object(options)).some((name) => childNames.has(name)))
+    throw optionError("jobs", "invokeMany() takes no options for its children", "Give each child its own");
+  const { formerly } = validateOptions(options, "the invokeMany() options", "", listOptionNames);
   requireBatchLength(list);
 
   const children = Array.from(list, (item) => {
@@ -46,7 +52,7 @@ export function parseChildren(args: readonly unknown[]): ChildList {
     if (child.task === undefined) return { ...requirePayload(child), task };
     throw optionError("task", "A child can't have a task if its call has one", "Write invokeMany(name, children)");
   });
-  return { method: "invokeMany", children, digest: digestOf(children) };
+  return { method: "invokeMany", children, digest: digestOf(children), formerly: parseFormerly(formerly) };
 }
 
 function validateChild(child: unknown, label: string, names: ReadonlySet<string>): RawOptions {

@@ -1,5 +1,6 @@
 import type { JobOptions } from "../../../core/options/job-options.ts";
 import type { Checked } from "../../../core/options/storable.ts";
+import type { RenameOptions } from "../step-types.ts";
 
 /** A child's options. Kron chooses its ID, and it belongs to one call, so nothing can merge with it or hold it back. */
 export type ChildOptions = Omit<JobOptions, "id" | "unique" | "debounce" | "throttle" | "dependsOn">;
@@ -13,8 +14,8 @@ export interface ChildTask<Payload = unknown, Result = unknown> {
 
 /** The payload and options of `invoke`. The payload is optional if the task accepts `undefined`. */
 export type InvokeArguments<Payload> = undefined extends Payload
-  ? [payload?: Checked<Payload>, options?: ChildOptions | undefined]
-  : [payload: Checked<Payload>, options?: ChildOptions | undefined];
+  ? [payload?: Checked<Payload>, options?: (ChildOptions & RenameOptions) | undefined]
+  : [payload: Checked<Payload>, options?: (ChildOptions & RenameOptions) | undefined];
 
 /** One child in an `invokeMany` that names the task. */
 export type ChildInput<Payload> = ChildOptions & { readonly payload: Checked<Payload>; readonly task?: undefined };

@@ -1,0 +1,54 @@
+/** The steps that earlier attempts began and didn't finish, until the handler comes back to them. */
+
+import { EntryKind, isOnPath, type LedgerEntry } from "../../core/model/runs/ledger.ts";
+import { tryMarkOf } from "../../core/model/runs/ledger-notes.ts";
+import { endedNamesOf } from "../../core/model/runs/tries.ts";
+
+export interface TriedStep {
+  readonly entry: LedgerEntry;
+  /** Otherwise it was cut off. */
+  readonly hasFailed: boolean;
+  /** How much of the path came before it. */
+  readonly after: number;
+}
+
+export class TriedSteps {
+  readonly #owed = new Map<string, TriedStep>();
+  #hasMadeNewCall = false;
+
+  constructor(entries: readonly LedgerEntry[]) {
+    let after = 0;
+    let ended: ReadonlySet<string> | undefined;
+    for (const entry of entries) {
+      if (isOnPath(entry)) after += 1;
+      else if (entry.kind === EntryKind.STARTED) {
+        ended ??= endedNamesOf(entries);
+        const mark = tryMarkOf(entry);
+        if (mark !== "excused" && !ended.has(entry.name))
+          this.#owed.set(entry.name, { entry, hasFailed: mark === "failed", after });
+      }
+    }
+  }
+
+  /** Whether the handler has gone on to a call that the job had never tried. */
+  get hasMadeNewCall(): boolean {
+    return this.#hasMadeNewCall;
+  }
+
+  /** Call as a step or a wait without an outcome starts. */
+  onCall(name: string): void {
+    if (!this.#owed.delete(name)) this.#hasMadeNewCall = true;
+  }
+
+  excuse(name: string): void {
+    this.#owed.delete(name);
+  }
+
+  /**
+   * Returns a step that the handler still has to come back to, given how much of the path it has reached. One that was
+   * cut off may have taken effect, as when a sweep no longer finds its row, so it only counts until the handler carries on.
+   */
+  findOwed(furthest: number): TriedStep | undefined {
+    return this.#owed.values().find(({ hasFailed, after }) => hasFailed || !(this.#hasMadeNewCall || furthest > after));
+  }
+}
