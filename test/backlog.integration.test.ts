@@ -46,7 +46,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
 }
 
 // `deploy` can't pass options to a supervisor or server, which host the same engine.
-for (const mode of modes.filter((name) => name !== "supervised" && name !== "server")) {
+for (const mode of modes.filter((name) => !/supervised|server/.test(name))) {
   const test = suite(`a full backlog in ${mode} mode`);
   test.skipRest(skipReasonOf(mode));
 

@@ -112,6 +112,18 @@ for (const hasNeighbor of [true, false]) {
   });
 }
 
+test("kron dev serves its dashboard, and reloads on a change", async () => {
+  await using a = new Machine("a", newStore(stores.url));
+  a.write("app.js", appWith());
+  const dev = a.start(["dev", "app.js"]);
+  await dev.waitForStderr(/is ready/);
+  await dev.waitForStdout(/http:\/\/127\.0\.0\.1:\d+/);
+
+  a.write("app.js", appWith(`console.log("changed");`));
+  await dev.waitForStderr(/has replaced the previous process/);
+  await until(async () => (await instancesOf(a))[0]?.state === "ready", "the instance is on the store");
+});
+
 test("an app that sets KRON_STORE itself doesn't run from its supervisor's directory", async () => {
   await using a = new Machine("a", "");
   a.write("app.js", `process.env.KRON_STORE = "${stores.url}"; await (await import("kron-scheduler")).kron.start();`);
