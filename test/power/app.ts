@@ -68,8 +68,8 @@ async function lookUpJobs(): Promise<void> {
     note({ id, kind: "found", state: job.state });
     if (id.startsWith("due") && job.state !== "completed") unfinishedIds.push(id);
 
-    // Results are in the history, so pruning takes them.
-    const hasResult = job.state === "completed" && plan.options.history === undefined;
+    // Results are in the history, so pruning takes them. In a backlog, jobs return nothing.
+    const hasResult = job.state === "completed" && !plan.hasBacklog && plan.options.history === undefined;
     const values = hasResult ? [job.payload, job.result] : [job.payload];
     if (!values.every((value) => isDeepStrictEqual(value, orderOf(id)))) note({ id, kind: "corrupt" });
   }
