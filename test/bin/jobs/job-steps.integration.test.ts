@@ -66,7 +66,7 @@ test("a held job is released by its ID, or by a filter", async () => {
 
   await held("b");
   await kron.enqueue("late", null, { after: "1h" });
-  const { stdout } = await cli("job", "retry", "--task", "late", "--keep-progress", "--yes", "--json");
+  const { stdout } = await cli("job", "retry", "--task", "late", "--keep-progress", "--json");
   equal([JSON.parse(stdout).matchedCount, (await kron.jobs.finished("b")).state], [1, "completed"]);
 });
 
