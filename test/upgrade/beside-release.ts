@@ -91,10 +91,7 @@ class Apps {
       }),
     );
     await until(() => this.#tickCount > ticksBefore, "the timer fires");
-    // Nothing can be erased until every process has been upgraded.
-    const allowLeftovers = (error: { code?: unknown }) =>
-      error.code === "KRON_ERASURE_INCOMPLETE" ? undefined : Promise.reject(error);
-    if (round % 2 === 1) for (const kron of this.#running) await kron.checkpoint().catch(allowLeftovers);
+    if (round % 2 === 1) for (const kron of this.#running) await kron.checkpoint();
 
     assert.deepEqual(new Set(this.#stepCounts.values()), new Set([1]), "each step runs once");
   }

@@ -41,7 +41,6 @@ export class Eraser {
   progress: ErasureProgress | undefined;
   readonly #deps: EraserDeps;
   readonly #staleness: Staleness;
-  readonly #openedAtMs: number;
   /** Settles after the last pass that's running or waiting to. */
   #queue: Promise<unknown> = Promise.resolve();
   #queuedCount = 0;
@@ -57,7 +56,6 @@ export class Eraser {
   constructor(deps: EraserDeps) {
     this.#deps = deps;
     this.#staleness = deps.engine.state.staleness;
-    this.#openedAtMs = deps.clock.nowMs();
     if (deps.cluster !== undefined) serveErasure(deps.cluster, this);
   }
 
@@ -99,9 +97,8 @@ export class Eraser {
   /** Like `erase`, but resolves to undefined if there's nothing to erase. */
   async eraseIfStale(): Promise<Erasure | undefined> {
     const { engine, history, historyWriter, clock } = this.#deps;
-    // An older format can't be erased. That's only news to a caller who has seen something removed since the start.
-    if (engine.state.format < erasureFormat)
-      return this.#staleness.lastRemovedAtMs >= this.#openedAtMs ? this.erase() : undefined;
+    // A checkpoint mustn't start failing in the middle of an upgrade. The first pass after it covers everything.
+    if (engine.state.format < erasureFormat) return undefined;
 
     await historyWriter.loadStaleness();
     // A running pass has taken the times, and may yet fail.
