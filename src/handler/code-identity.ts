@@ -14,7 +14,7 @@ import { fileURLToPath } from "node:url";
 import { isMainThread } from "node:worker_threads";
 import { ignoreErrors } from "../primitives/errors.ts";
 import { packageFile } from "../system/process/package-files.ts";
-import { systemClock } from "../system/system.ts";
+import { processStartedAtMs, systemClock } from "../system/system.ts";
 
 /**
  * A call's fingerprints: with the innermost file on its stack, with the next one too, and so on. The last is its own.
@@ -34,7 +34,7 @@ const maxImportedFiles = 300;
 const importPattern = /\b(?:from|require\()\s*["']([^"'\s]+)["']/g;
 
 /** A module's thread loads Kron before the app's files. */
-const loadedAtMs = /* @__PURE__ */ (() => systemClock().nowMs() - (isMainThread ? process.uptime() * 1_000 : 0))();
+const loadedAtMs = /* @__PURE__ */ (() => (isMainThread ? processStartedAtMs() : systemClock().nowMs()))();
 
 const sourceFiles = new Map<string, SourceFile | undefined>();
 const roles = new Map<string, "kron" | "dependency" | "app" | undefined>();
