@@ -3,10 +3,12 @@
  * creates one for a run that has steps, or a handler that saves something, so other jobs pay nothing.
  */
 
+import { isStop } from "../../core/model/runs/abort-reasons.ts";
 import {
   decodeLedger,
   EntryKind,
   hasLoopCursor,
+  isStep,
   type Ledger,
   type LedgerEntry,
   parseStepName,
@@ -15,6 +17,7 @@ import {
 } from "../../core/model/runs/ledger.ts";
 import { isOpenWaitEntry, type OpenWait, openWaitOf } from "../../core/model/runs/open-wait.ts";
 import { type EncodedValue, isEqualValue } from "../../core/values/encoded-value.ts";
+import { systemClock } from "../../system/system.ts";
 import { currentAttempt } from "../current-attempt.ts";
 import { encodeHandlerCursor, LedgerSaver } from "../ledger-saver.ts";
 import { OlderSteps } from "./older-steps.ts";
@@ -22,6 +25,9 @@ import { Replay } from "./replay.ts";
 import { ReplayedOutput } from "./replayed-output.ts";
 import type { Outcome, StepHost } from "./step-host.ts";
 import { Steps } from "./steps.ts";
+
+/** How long a stopped attempt waits for a save. A disk takes real time, even under a virtual clock. */
+const stoppedSaveMs = 250;
 
 export class AttemptLedger {
   readonly #host: StepHost;
@@ -108,8 +114,12 @@ export class AttemptLedger {
 
     // A module's saves pass through here too, and only this context knows its task.
     const keepsResults = this.#host.keepsResults();
-    await this.#saver.save({ cursor, entries, report: keepsResults ? { ...report, keepsResults } : report });
-    signal.throwIfAborted();
+    const saved = this.#saver.save({ cursor, entries, report: keepsResults ? { ...report, keepsResults } : report });
+    if (isStop(signal.reason)) this.rejectSaves(signal.reason);
+    await saved;
+
+    // After a step, a stopped handler carries on as far as its next call. See `CallGate.admitStep`.
+    if (!isStop(signal.reason) || !entries.some(isStep)) signal.throwIfAborted();
   }
 
   /** Writes a log line or progress, unless an earlier attempt has. Only the handler's own code is replayed. */
@@ -137,8 +147,11 @@ export class AttemptLedger {
     return this.#steps?.stepOf(error);
   }
 
-  /** Call when the attempt is aborted. */
+  /** Call when the attempt is aborted. A stop usually comes just ahead of the answer to the save that it's stopping at. */
   rejectSaves(reason: Error): void {
-    this.#saver?.rejectWaiting(reason);
+    const saver = this.#saver;
+    const hasSteps = this.#steps !== undefined || this.#isDelegated;
+    if (hasSteps && isStop(reason)) systemClock().wakeAfter(stoppedSaveMs, () => saver?.rejectWaiting(reason), false);
+    else saver?.rejectWaiting(reason);
   }
 }

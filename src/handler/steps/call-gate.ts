@@ -11,6 +11,7 @@
  * finish, such as the losers of a race. It's a mistake to start or await one beside it, or to carry on without it.
  */
 
+import { isStop } from "../../core/model/runs/abort-reasons.ts";
 import type { Hold } from "../../core/model/runs/step-report.ts";
 import { currentAttempt } from "../current-attempt.ts";
 import type { ErrorSources } from "./error-sources.ts";
@@ -83,8 +84,11 @@ export class CallGate {
     return this.#verdict;
   }
 
+  /** A step is still admitted after a shutdown or a pause, so that the ledger can say which one was next. */
   admitStep(): void {
     this.#admit();
+    if (!this.isOpen || this.#verdict !== undefined || !isStop(this.#deps.host.context.signal.reason))
+      this.requireOpen();
     this.requireNoWait();
     this.#requireNoCursor();
     this.#hasNewStep = true;
@@ -92,6 +96,7 @@ export class CallGate {
 
   admitWait(kind: WaitKind): void {
     this.#admit();
+    this.requireOpen();
     if (this.#wait === "timed" && kind === "timed") throw this.mistake(overlappingWaitsError());
     if (this.#wait !== undefined) throw this.besideWaitMistake(kind === "timed" ? this.#wait : kind);
     if (this.#hasNewStep || this.hasReturned) throw this.besideWaitMistake(kind);
@@ -197,7 +202,5 @@ export class CallGate {
     // A call inside a step would be skipped once that step is stored.
     const outer = runner.callingStep();
     outer?.abandon(this.mistake(insideStepError(outer.name)));
-
-    this.requireOpen();
   }
 }

@@ -1,7 +1,9 @@
 /** Takes a call to `step` to its outcome: the stored one, or else a new one, which is stored in turn. */
 
 import { types } from "node:util";
+import { isStop } from "../../core/model/runs/abort-reasons.ts";
 import { EntryKind, maxStepBytes, parseFormerly, parseStepName, type StepValue } from "../../core/model/runs/ledger.ts";
+import { nextStepEntry } from "../../core/model/runs/ledger-notes.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { decodeValue, type EncodedValue, encodeValue } from "../../core/values/encoded-value.ts";
@@ -167,6 +169,9 @@ export class StepCalls {
     // The step may be the handler's reaction to a failure, such as a refund, so that failure has to stand.
     const heldSaved = writer.saveHeld();
     if (heldSaved !== undefined) await heldSaved;
+
+    // Otherwise a check at the top of the handler could end the next attempt, and nobody would know that work was left.
+    if (isStop(signal.reason)) await writer.save([nextStepEntry(name)]);
 
     signal.throwIfAborted();
     writer.onStart(name);

@@ -8,8 +8,8 @@ export interface TriedStep {
   readonly entry: LedgerEntry;
   /** Otherwise it was cut off. */
   readonly hasFailed: boolean;
-  /** How much of the path came before it. */
-  readonly after: number;
+  /** How much of the path a handler has to reach to show that it has gone past the step. */
+  readonly pastAt: number;
 }
 
 export class TriedSteps {
@@ -24,8 +24,10 @@ export class TriedSteps {
       else if (entry.kind === EntryKind.STARTED) {
         ended ??= endedNamesOf(entries);
         const mark = tryMarkOf(entry);
+        // A deploy may have removed a step that never ran, so it's enough to get to where it was.
+        const pastAt = mark === "next" ? after : after + 1;
         if (mark !== "excused" && !ended.has(entry.name))
-          this.#owed.set(entry.name, { entry, hasFailed: mark === "failed", after });
+          this.#owed.set(entry.name, { entry, hasFailed: mark === "failed", pastAt });
       }
     }
   }
@@ -49,6 +51,8 @@ export class TriedSteps {
    * cut off may have taken effect, as when a sweep no longer finds its row, so it only counts until the handler carries on.
    */
   findOwed(furthest: number): TriedStep | undefined {
-    return this.#owed.values().find(({ hasFailed, after }) => hasFailed || !(this.#hasMadeNewCall || furthest > after));
+    return this.#owed
+      .values()
+      .find(({ hasFailed, pastAt }) => hasFailed || !(this.#hasMadeNewCall || furthest >= pastAt));
   }
 }

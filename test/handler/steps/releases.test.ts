@@ -62,6 +62,45 @@ test("a sweep carries on although its later calls have lost a file from their st
   deepEqual([(await job.finish())[0], pending.size], ["completed", 0]);
 });
 
+for (const [isLast, state] of [
+  [false, "scheduled"],
+  [true, "completed"],
+] as const) {
+  test(`a job that's stopped after ${isLast ? "its last" : "a"} step, and then returns at a guard, is ${state}`, async () => {
+    let status = "pending";
+    const paused = Promise.withResolvers<void>();
+    await using job = await startJob(async (context) => {
+      if (status !== "pending") return;
+      await context.step("charge", () => paused.promise.then(() => (status = "paid")));
+      if (!isLast) await send(context, "ship");
+    });
+    await until(async () => (await job.kron.jobs.get("job"))?.state === "running", "the job to start");
+    await job.kron.pauseAll();
+    paused.resolve();
+    await job.runDue();
+    await job.kron.resumeAll();
+
+    match(await holdOf(job), isLast ? /isn't held/ : /without coming back to "ship"/);
+    deepEqual([(await job.kron.jobs.get("job"))?.state, calls], [state, []]);
+  });
+}
+
+test("a held job that keeps its timer waiting is reported as held", async () => {
+  await using kron = await createTestKron({ logger: false });
+  let runCount = 0;
+  await kron.schedule("sweep", { cron: "0 */3 * * *", maxAttempts: 1 }, async ({ step }) => {
+    if (++runCount === 1) await step("send", () => Promise.reject(new Error("Down")));
+  });
+  await kron.clock.advance("7h");
+  await kron.jobs.retryMany({ timer: "sweep" });
+  await kron.clock.advance("1d");
+
+  deepEqual(
+    (await kron.health()).issues.map((issue) => "cause" in issue && issue.cause),
+    ["held"],
+  );
+});
+
 test("unchanged code is held before a finished wait, and a release lets it carry on", async () => {
   const rows = ["b"];
   await using job = await startJob(async (context) => {

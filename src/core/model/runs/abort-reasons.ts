@@ -46,6 +46,11 @@ export function isDeliberateStop(reason: AbortReason | undefined): boolean {
   return reason === "shutdown" || reason === "paused";
 }
 
+/** Whether a `signal.reason` comes from a shutdown or a pause, which stop an attempt at its next save. */
+export function isStop(reason: (Error & { readonly code?: unknown }) | undefined): boolean {
+  return reason?.code === abortRules.shutdown.code;
+}
+
 /** Whether a `signal.reason` means that the attempt is to be repeated through no fault of its own. */
 export function isInterruption(reason: (Error & { readonly code?: unknown }) | undefined): boolean {
   return reason?.code === abortRules.shutdown.code || reason?.code === abortRules.lost.code;

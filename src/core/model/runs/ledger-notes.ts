@@ -12,9 +12,13 @@ export const notesSinceFormat = 9;
 
 /**
  * The value of a `STARTED` entry, which has none if the step was cut off. A step is `excused` by a release, or by
- * another payload, which may no longer lead to it.
+ * another payload, which may no longer lead to it. It's `next` if a shutdown or a pause came just before it.
  */
-export type TryMark = "failed" | "excused";
+export type TryMark = "failed" | "excused" | "next";
+
+export function nextStepEntry(name: string): LedgerEntry {
+  return { kind: EntryKind.STARTED, name, value: encodeTrusted("next" satisfies TryMark) };
+}
 
 /** The value of a `NOTE`. From its `presentFrom`th call, `isPast` is false for the note's name. */
 export type Note = { readonly presentFrom: number; readonly isRelease?: true };
@@ -74,7 +78,7 @@ export function hasLedgerToKeep(ledger: EncodedValue | undefined): boolean {
 /** Leaves out of a save what only `notesSinceFormat` has. */
 export function withoutNotes(save: Save): Save {
   const entries = save.entries.flatMap((entry) => {
-    if (noteOf(entry) !== undefined) return [];
+    if (noteOf(entry) !== undefined || (entry.kind === EntryKind.STARTED && tryMarkOf(entry) === "next")) return [];
     if (!isStep(entry) || codeOfStep(entry) === undefined) return entry;
     return { ...entry, value: encodeTrusted((decodeValue(entry.value ?? undefined) as unknown[]).slice(0, 2)) };
   });
