@@ -87,8 +87,7 @@ export class CallGate {
   /** A step is still admitted after a shutdown or a pause, so that the ledger can say which one was next. */
   admitStep(): void {
     this.#admit();
-    if (!this.isOpen || this.#verdict !== undefined || !isStop(this.#deps.host.context.signal.reason))
-      this.requireOpen();
+    if (!isStop(this.#deps.host.context.signal.reason)) this.requireOpen();
     this.requireNoWait();
     this.#requireNoCursor();
     this.#hasNewStep = true;
@@ -122,8 +121,7 @@ export class CallGate {
 
   /** Call again after each `await`, since the attempt may have ended in the meantime. */
   requireOpen(): void {
-    if (this.#verdict !== undefined) throw this.#verdict.error;
-    if (!this.isOpen) throw new Error("The handler has ended");
+    this.#requireNotEnded();
     this.#deps.host.context.signal.throwIfAborted();
   }
 
@@ -182,6 +180,11 @@ export class CallGate {
     else this.#failAfterReturn(error);
   }
 
+  #requireNotEnded(): void {
+    if (this.#verdict !== undefined) throw this.#verdict.error;
+    if (!this.isOpen) throw new Error("The handler has ended");
+  }
+
   #requireNoCursor(): void {
     if (this.#deps.older !== undefined) return;
     if (this.#deps.hasMovedCursor()) throw this.mistake(besideCursorError());
@@ -202,5 +205,7 @@ export class CallGate {
     // A call inside a step would be skipped once that step is stored.
     const outer = runner.callingStep();
     outer?.abandon(this.mistake(insideStepError(outer.name)));
+
+    this.#requireNotEnded();
   }
 }
