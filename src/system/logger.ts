@@ -184,10 +184,11 @@ function errorJson(value: unknown, seen: Set<Error>): unknown {
   if (seen.has(value) || seen.size === maxLinkedErrors) return value.message;
   seen.add(value);
 
-  const { message, stack, cause, errors } = value as AggregateError;
+  const { name, message, stack, cause, errors, suppressed, error } = value as AggregateError & SuppressedError;
   return Object.assign({ type: value.constructor.name, message, stack }, value, {
     cause: errorJson(cause, seen),
     ...(Array.isArray(errors) && { errors: errors.slice(0, maxLinkedErrors).map((inner) => errorJson(inner, seen)) }),
+    ...(name === "SuppressedError" && { suppressed: errorJson(suppressed, seen), error: errorJson(error, seen) }),
   });
 }
 

@@ -60,6 +60,14 @@ test("createDefaultLogger() writes an AggregateError's errors, and stops at a cy
   assert.equal([inner.message, inner.cause], ["refused", "all failed"]);
 });
 
+test("createDefaultLogger() writes both errors of a failed `using`", async () => {
+  const [line] = await linesOf(`
+    const err = new SuppressedError(new Error("unlock failed"), new Error("card declined"));
+    createDefaultLogger().warn({ err }, "late");`);
+  const { suppressed, error } = Object(line?.err);
+  assert.equal([suppressed?.message, error?.message], ["card declined", "unlock failed"]);
+});
+
 test("createDefaultLogger() falls back to a string for fields that JSON can't represent", async () => {
   const [line] = await linesOf(`const a = { b: 1 }; a.a = a; createDefaultLogger().warn(a, "circular");`);
   assert.equal([line?.msg, line?.fields], ["circular", "<ref *1> { b: 1, a: [Circular *1] }"]);

@@ -80,9 +80,12 @@ function withHintInMessage(thrown: unknown): unknown {
 }
 
 export function encodeStepError(thrown: unknown): EncodedValue {
-  // The logged message has the cause's appended, which a `catch` wouldn't expect.
+  // The logged message has the cause's appended, which a `catch` wouldn't expect. But a `SuppressedError`'s own
+  // message says nothing, and the copy won't have its two errors.
   const message = ignoreErrors(
-    () => isError(thrown) && { message: errorFields(toLoggedError(thrown.message)).message },
+    () =>
+      isError(thrown) &&
+      thrown.name !== "SuppressedError" && { message: errorFields(toLoggedError(thrown.message)).message },
   );
   return encodeTrusted([toLoggedError(thrown), { ...simplePropertiesOf(thrown), ...message }]);
 }
