@@ -21,6 +21,7 @@ import {
 } from "../primitives/errors.ts";
 import type { RawOptions } from "../primitives/guards.ts";
 import { ExchangeError, type HttpConnections, type HttpMessage, readResponse } from "../system/net/http-connections.ts";
+import { deniedFlagOf, permissionHint } from "../system/process/permission.ts";
 import { sleep } from "../system/waiting.ts";
 import { leaderAddress, type ServerAddress } from "./connection-options.ts";
 import {
@@ -464,6 +465,8 @@ const untrustedCertificateCodes: ReadonlySet<unknown> = new Set([
 /** Suggests a fix for a connection failure. */
 function hintFor({ message, cause }: ExchangeError, address: string): string {
   const code = codeOf(cause);
+  const deniedFlag = deniedFlagOf(cause);
+  if (deniedFlag !== undefined) return permissionHint(deniedFlag);
   if (/wrong.version.number/i.test(message)) return `The server doesn't use TLS. Connect to http://${address}`;
   if (code === "CERT_HAS_EXPIRED") return "The server's certificate has expired. Renew it on the server";
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID")

@@ -13,7 +13,7 @@ import type { Socket } from "node:net";
 import type { ModuleTarget } from "../../core/model/items/definition.ts";
 import { doubledMs } from "../../core/model/items/retry.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { KronError, messageOf } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import { checkExecutable } from "../../system/process/executable.ts";
 import { hasHeapFlag } from "../../system/process/heap-limit.ts";
@@ -404,7 +404,7 @@ class Host implements ExecutionPool {
     if (!this.#isClosed) this.#deps.logger.warn({ host: pid, exitCode, signal, err: cause }, "A module host exited");
 
     const exitReason = signal === null ? `exited with code ${exitCode}` : `was killed by ${signal}`;
-    const how = cause === undefined ? `${exitReason} (pid ${pid})` : "failed to start";
+    const how = cause === undefined ? `${exitReason} (pid ${pid})` : `failed to start (${messageOf(cause)})`;
     const message = this.isReady
       ? `The process running the attempt ${how}`
       : `The module's process never became ready: it ${how}`;

@@ -262,7 +262,8 @@ test("a host that fails to start is retried immediately, then with exponential b
     return clock.wakeAfter(0, wake);
   };
   const hosts = createHosts({ baseDir: join(files.directory, "none"), clock: { ...clock, wakeAfter } });
-  for (let n = 0; n < 8; n++) assert.match(await run(hosts, healthy), /^lost KRON_RUNNER_LOST: .* failed to start/);
+  for (let n = 0; n < 8; n++)
+    assert.match(await run(hosts, healthy), /^lost KRON_RUNNER_LOST: .* failed to start.*ENOENT/);
   assert.equal(waits, [0, 0, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000]);
 });
 
