@@ -1,6 +1,6 @@
 /** Parses a PostgreSQL URL, which people write for libpq, into one that means the same to the `pg` driver. */
 
-import { optionError } from "../core/options/option-parser.ts";
+import { optionError, parseChoice } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
 
 /** libpq's parameters that restrict which server it talks to. The driver would ignore them, and connect anyway. */
@@ -30,6 +30,9 @@ export function parsePostgresUrl(option: string, url: unknown): string {
     const message = `The URL in ${option} has ${name}, which the pg driver doesn't support`;
     throw optionError(option, message, "Remove it. To check the server's identity, use sslmode=verify-full");
   }
+
+  // Otherwise a misspelled `require` would turn it off.
+  parseChoice(parameters.get("channel_binding") ?? "prefer", "channel_binding", ["disable", "prefer", "require"]);
 
   return parameters.get("sslrootcert") === "system" ? withDefaultCertificates(url) : url;
 }

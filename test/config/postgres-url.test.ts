@@ -12,6 +12,7 @@ test("refuses what the driver can't do, by name and without quoting the password
     ["a/app?require_auth=scram-sha-256", "require_auth"],
     ["a/app?sslmode=verify-full&sslcrl=revoked.pem", "sslcrl"],
     ["a/app?gssencmode=require", "gssencmode"],
+    ["a/app?channel_binding=required", "channel_binding"],
   ] as const) {
     throws(
       () => parsePostgresUrl("store", `postgres://ada:hunter2@${rest}`),
