@@ -11,13 +11,13 @@ const maxTextChars = 16 * 1024;
 
 /**
  * Prepares a log line's fields for another thread. Anything cloneable, including errors, is preserved. Otherwise falls
- * back to a string.
+ * back to `plainFields`.
  */
 export function clonableFields(fields: object): object {
   try {
     return structuredClone(fields);
   } catch {
-    return { text: inspectFields(fields) };
+    return plainFields(fields) as object;
   }
 }
 

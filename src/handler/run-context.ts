@@ -4,6 +4,7 @@ import type { AttemptInfo } from "../core/model/runs/attempt-info.ts";
 import type { DependencyResult } from "../core/model/runs/dependency-result.ts";
 import type { Storable } from "../core/options/storable.ts";
 import type { DurationInput } from "../core/time/duration.ts";
+import type { InstantObject } from "../core/time/instant.ts";
 import type { ToDate } from "../ports.ts";
 import type { Received } from "./received.ts";
 import type {
@@ -139,24 +140,17 @@ export interface RunContext<Payload = unknown, Cursor = unknown> extends Attempt
    * In the attempt that it ends, its promise stays pending, so neither `catch` nor `finally` runs. Await it by itself: a
    * wait beside a step or another wait, as in `Promise.race` or `Promise.all`, makes the job dead.
    */
-  readonly sleep: (
-    name: string,
-    duration: DurationInput | ReturnType<ToDate>,
-    options?: RenameOptions,
-  ) => Promise<void>;
+  readonly sleep: (name: string, duration: DurationInput | InstantObject, options?: RenameOptions) => Promise<void>;
   /**
    * Like `sleep`, until `jobs.signal(id, name, value)`. Resolves to the value, even if it was sent earlier, or to
    * undefined after `timeout`. You can wait for a name again after a timeout, but once it has been received, only in the next round.
    */
   waitFor<Value = unknown>(
     name: SignalName<Value>,
-    options: RenameOptions & { readonly timeout: DurationInput | ReturnType<ToDate> },
+    options: RenameOptions & { readonly timeout: DurationInput | InstantObject },
   ): Promise<Received<Value> | undefined>;
   /** Waits for a signal whose value has no declared type. */
-  waitFor(
-    name: string,
-    options: RenameOptions & { readonly timeout: DurationInput | ReturnType<ToDate> },
-  ): Promise<unknown>;
+  waitFor(name: string, options: RenameOptions & { readonly timeout: DurationInput | InstantObject }): Promise<unknown>;
   /**
    * Runs a task as a child of this job, and resolves to its result. The child is an ordinary job, and it's created once,
    * however often this handler runs. Like `sleep`, the call ends the attempt, so this job holds no slot while it waits.

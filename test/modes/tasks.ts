@@ -44,7 +44,7 @@ export function defineTasks(kron: Kron): void {
   );
   kron.task("metered", { groupRate: "10/1d" }, fulfill);
 
-  const defaults = { maxAttempts: 7, priority: 4, tags: ["default"], expireAfter: "1h" };
+  const defaults = { maxAttempts: 7, priority: 4, tags: ["default"], expireAfter: Temporal.Duration.from("PT1H") };
   kron.task("context", defaults, ({ task, jobId, attempt, maxAttempts, group, isManual }) => {
     return { task, jobId, attempt, maxAttempts, group, isManual };
   });

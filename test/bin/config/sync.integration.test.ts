@@ -146,6 +146,20 @@ test("a timer that moves between the file and an app's code keeps running", asyn
   assert.equal(states(fixture), ["toCode scheduled", "toFile scheduled"]);
 });
 
+test("sends a running app the values that only a JavaScript file can hold", async () => {
+  const { dataDir, file: jsonFile } = createFixture({});
+  const file = jsonFile.replace(/json$/, "mjs");
+  const timer = `{ task: "mail", every: Temporal.Duration.from("PT1H"), payload: [new URL("https://example.org/")] }`;
+  writeFileSync(file, `export default { timers: { digest: ${timer} } };`);
+  await using kron = new Kron({ dataDir, logger: quiet });
+  await kron.start();
+
+  const result = await kronAsync(["sync", "--config", file, "--data-dir", dataDir]);
+  assert.is(result.exitCode, 0, result.stderr);
+  const { every, payload } = (await kron.timers.get("digest"))?.options ?? {};
+  assert.equal([every, payload], ["1h", ["https://example.org/"]]);
+});
+
 test("never changes an app's timers, or a directory whose runtime is unreachable", async () => {
   const fixture = createFixture({ timers: { mine: backup } });
   const runtime = new Kron({ dataDir: fixture.dataDir, logger: quiet, ipc: false });
