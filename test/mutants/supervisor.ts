@@ -21,7 +21,7 @@ export const supervisor: readonly Mutant[] = [
   {
     bug: "an app that doesn't use Kron is expected forever",
     file: "src/host/nodes/supervisor.ts",
-    after: "host.engine.readerFormats.push(() => (this.#wasReady",
+    after: "host?.engine.readerFormats.push(() => (this.#wasReady",
     from: "this.#wasReady",
     to: "false",
     killedBy: ["supervisor/phases.integration", "the engine expects the app"],

@@ -95,6 +95,7 @@ export const syncs: readonly Mutant[] = [
   {
     bug: "the history is pruned before the log is synced",
     file: "src/history/history-writer.ts",
+    after: "// as pruned.",
     from: "await syncLog()",
     killedBy: ["history/segment-files", "prunes nothing until the log is synced"],
   },
