@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "../../contract/results/dashboard-views.ts";
 import type { LostProcess, ProcessView } from "../../contract/results/results.ts";
-import { type InstanceView, nameOfInstance, stateOfProcess } from "../../contract/text/process-text.ts";
+import { nameOfInstance, stateOfProcess } from "../../contract/text/process-text.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
 import type { State } from "../../core/state/state.ts";
@@ -87,7 +87,7 @@ function lostRowOf(loss: LostProcess): ProcessRow {
 
 function localProcesses(context: DashboardContext): ProcessRow[] {
   const { engine, phase, startedAtMs, apps, hosts, taskProcesses, hasStore, cluster } = context;
-  const rowOf = (kind: ProcessRow["kind"], view: InstanceView): ProcessRow => ({
+  const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
     name:
       view.host === undefined ? (formatProcessName(view.process) ?? fallbackName(kind, view)) : nameOfInstance(view),

@@ -170,6 +170,8 @@ export interface ProcessView {
   readonly state: string;
   /** A supervised app's instance number. Hosts have `key` instead, which identifies what they execute. */
   readonly instance?: number | null;
+  /** On PostgreSQL, the machine of an instance's supervisor. */
+  readonly host?: string;
   readonly key?: string;
   readonly restarts?: number;
   /** An instance's crashes since it last stayed ready for a minute, or was reloaded or restarted by hand. */

@@ -10,14 +10,8 @@ export function formatProcessOnHost({ name, host }: ProcessName): string {
   return `${name} on ${host}`;
 }
 
-/** A process that may be a supervisor's instance. */
-export interface InstanceView extends ProcessView {
-  /** On PostgreSQL, its supervisor's machine. */
-  readonly host?: string;
-}
-
 /** Names a supervised instance: `app-0`, or on PostgreSQL, `app-0 on web-1`. */
-export function nameOfInstance({ instance, host }: Pick<InstanceView, "instance" | "host">): string {
+export function nameOfInstance({ instance, host }: Pick<ProcessView, "instance" | "host">): string {
   return host === undefined ? `app-${instance}` : `app-${instance} on ${host}`;
 }
 

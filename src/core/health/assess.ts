@@ -16,6 +16,7 @@ import {
 } from "./health.ts";
 import type { IssueReport } from "./issue-report.ts";
 import { rules } from "./rules.ts";
+import { findUnreportedInstances } from "./unreported-instances.ts";
 
 export interface TrackedIssue extends IssueReport {
   /** Set if `message` quotes a job's error, ID, or group. The log gets this instead, since it outlives the job. */
@@ -192,8 +193,9 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
   const findings: KeyedFinding[] = [];
   const checks = healthCheckNames.map((name): HealthCheck => {
     const result = rules[name](input);
+    const unreported = name === "runtime" ? findUnreportedInstances(facts, tracked.open) : [];
     // Two processes with the same name would otherwise share a key.
-    const byKey = new Map(result.findings.map((finding) => [keyOf(finding), finding]));
+    const byKey = new Map([...result.findings, ...unreported].map((finding) => [keyOf(finding), finding]));
     for (const [key, finding] of byKey) findings.push(continuing({ ...finding, key, check: name }, open.get(key)));
     if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
 

@@ -7,9 +7,9 @@
  */
 
 import type { ServedRuntime } from "../../api/shared/served-runtime.ts";
-import type { InstanceView } from "../../contract/text/process-text.ts";
+import type { ProcessView } from "../../contract/results/results.ts";
+import { thresholds } from "../../core/health/thresholds.ts";
 import type { ProcessName } from "../../core/model/runs/run-details.ts";
-import { hourMs } from "../../core/time/units.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
 import type { Link } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -24,18 +24,15 @@ export const alertMethod = "supervisor.alert";
 export interface SupervisorReport {
   /** Identifies the supervisor's machine and directory, so it's the same after a restart. */
   readonly id: string;
-  readonly instances: readonly InstanceView[];
+  readonly instances: readonly ProcessView[];
 }
 
 interface Supervisor {
-  readonly instances: readonly InstanceView[];
+  readonly instances: readonly ProcessView[];
   /** Undefined once it has gone. */
   readonly link: Link | undefined;
   readonly reportedAtMs: number;
 }
-
-/** A supervisor exits when it gives up on its app, which mustn't look like a recovery. But it may never be back. */
-const abandonedMs = hourMs;
 
 /** The supervisors that have reported to one term. */
 export class SupervisorLinks {
@@ -60,13 +57,14 @@ export class SupervisorLinks {
     ];
   }
 
-  get instances(): InstanceView[] {
+  get instances(): ProcessView[] {
     const nowMs = this.#service().realClock.monotonicMs();
     for (const [id, { link, instances, reportedAtMs }] of this.#supervisors) {
-      const isKept = link !== undefined || (instances.length > 0 && nowMs - reportedAtMs < abandonedMs);
-      if (!isKept) this.#supervisors.delete(id);
+      const isAbandoned = instances.length > 0 && nowMs - reportedAtMs < thresholds.abandonedInstanceMs;
+      if (link === undefined && !isAbandoned) this.#supervisors.delete(id);
     }
-    return [...this.#supervisors.values()].flatMap(({ instances }) => instances);
+    // Supervisors connect in any order, and again after every takeover.
+    return [...this.#supervisors].sort(([a], [b]) => a.localeCompare(b)).flatMap(([, { instances }]) => instances);
   }
 
   /** Has a process killed, if it's a supervisor's. */
@@ -103,7 +101,7 @@ export class SupervisorLinks {
 }
 
 /** Lists supervised instances, merged with their connection details, followed by any other attached apps. */
-export function mergeInstances(instances: readonly InstanceView[], attached: readonly InstanceView[]): InstanceView[] {
+export function mergeInstances(instances: readonly ProcessView[], attached: readonly ProcessView[]): ProcessView[] {
   const others = new Set(attached);
   const merged = instances.map((instance) => {
     const app = attached.find(

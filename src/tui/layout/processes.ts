@@ -4,7 +4,6 @@ import type { LostProcess, ProcessView, RuntimeStats, TaskView } from "../../con
 import {
   formatProcessOnHost,
   formatTaskProcesses,
-  type InstanceView,
   nameOfLost,
   stateOfProcess,
 } from "../../contract/text/process-text.ts";
@@ -165,7 +164,7 @@ const processColumns: readonly ProcessColumn[] = [
     ({ instance, key, process }, at) =>
       typeof instance === "number" ? `app-${instance}` : (key ?? process?.name ?? at + 1),
   ],
-  ["HOST", 4, ({ instance, host, process }: InstanceView) => (typeof instance === "number" ? host : process?.host)],
+  ["HOST", 4, ({ instance, host, process }) => (typeof instance === "number" ? host : process?.host)],
   ["PID", 8, ({ pid }) => pid],
   ["STATE", 9, stateOfProcess],
   ["RESTARTS", 8, ({ restarts }) => restarts],
