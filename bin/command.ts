@@ -1,6 +1,7 @@
 /** A commander `Command` with examples, notes and a handler that is loaded only when the command runs. */
 
 import { Command, Option } from "commander";
+import { redactText } from "../src/core/views/redact-text.ts";
 import { didYouMean } from "../src/primitives/suggest.ts";
 import { type CommandContext, createContext, type GlobalOptions, usesDefaultDirectory } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "./exit-codes.ts";
@@ -165,6 +166,8 @@ export class KronCommand extends Command {
   /** Runs `handler` and sets the process's exit code. Flushes buffered output even if `handler` throws. */
   async #run(handler: (context: CommandContext) => Promise<unknown>): Promise<void> {
     const flags = this.optsWithGlobals<GlobalOptions>();
+    if (flags.store !== undefined) hidePassword(flags.store);
+
     // Either flag overrides the environment.
     const defaultStore = flags.dataDir === undefined ? process.env.KRON_STORE || undefined : undefined;
     const given: GlobalOptions = { ...(defaultStore && { store: defaultStore }), ...flags };
@@ -192,13 +195,7 @@ export class KronCommand extends Command {
         throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`, hint);
       }
 
-      if (
-        store === undefined &&
-        !isLocal &&
-        process.env.KRON_STORE &&
-        this.name() !== "__complete" &&
-        !output.options.isJson
-      )
+      if (store === undefined && !isLocal && process.env.KRON_STORE && this.name() !== "__complete")
         output.message("note: KRON_STORE isn't used with --data-dir");
 
       const exitCode = await handler(context);
@@ -221,4 +218,11 @@ function parseChoice({ long }: Option, text: string, words: readonly string[]): 
 
   const message = `Expected ${long} to be one of ${words.join(", ")}, got "${truncateText(text, 60)}"`;
   throw new CommandError(ExitCode.USAGE, message, didYouMean(text, words));
+}
+
+/** Every user can list a process's arguments. Its title replaces them. */
+function hidePassword(url: string): void {
+  const redacted = redactText(url);
+  if (redacted === url) return;
+  process.title = [process.argv0, ...process.argv.slice(1)].map((arg) => arg.replace(url, () => redacted)).join(" ");
 }

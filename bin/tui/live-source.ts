@@ -45,7 +45,10 @@ import type {
   Source,
   TimerInfo,
 } from "../../src/tui/source.ts";
+import { withConnection } from "../connect/connect.ts";
+import { preferLocalService } from "../connect/local-service.ts";
 import type { CommandContext } from "../context.ts";
+import { CommandError, ExitCode } from "../exit-codes.ts";
 import { parsePayloadOption } from "../flags/payload-json.ts";
 import { describeClockChanges } from "../format/clock-change-text.ts";
 import { formatJson } from "../format/output.ts";
@@ -78,13 +81,15 @@ const eventWindow = 64;
 /** Reads from a runtime over its socket, or from the stored data if none is running. */
 export class LiveSource implements Source {
   readonly #client: OperationClient;
+  readonly #context: CommandContext;
   readonly #fetchers: Fetchers;
   readonly #zone: DisplayZone;
   /** The redacted store URL, shown instead of the leader's temporary directory. */
   readonly #store: string | undefined;
 
-  constructor(client: OperationClient, { store }: CommandContext, zone: DisplayZone) {
-    this.#store = store && String(redactValue(store));
+  constructor(client: OperationClient, context: CommandContext, zone: DisplayZone) {
+    this.#context = context;
+    this.#store = context.store && String(redactValue(context.store));
     this.#client = client;
     this.#zone = zone;
     this.#fetchers = createFetchers(client, zone);
@@ -158,8 +163,7 @@ export class LiveSource implements Source {
       case "journal.compact":
         return formatCompaction(await client.call(action.kind, null, { deadlineMs: longCallTimeoutMs }));
       case "supervisor.reload":
-        await client.call(action.kind, null, { deadlineMs: 0 });
-        return "App reloaded";
+        return this.#reload();
       default: {
         const by = "by" in operations[action.kind].input.fields && { by: userName() };
         const { changed } = await client.call(action.kind, { id: action.timerId, ...by });
@@ -174,6 +178,21 @@ export class LiveSource implements Source {
 
   close(): Promise<void> {
     return this.#client.close();
+  }
+
+  /** On a store, the connection is to the leader, but a reload is for this machine's supervisor. */
+  async #reload(): Promise<string> {
+    const reload = (client: OperationClient) => client.call("supervisor.reload", null, { deadlineMs: 0 });
+    if (this.#store === undefined) {
+      await reload(this.#client);
+      return "App reloaded";
+    }
+
+    const local = await preferLocalService(this.#context);
+    if (local.store !== undefined)
+      throw new CommandError(ExitCode.UNREACHABLE, "No supervisor is running here. Run `kron reload` on each machine");
+    await withConnection(local, "runtime", ({ client }) => reload(client));
+    return "App reloaded on this machine";
   }
 }
 

@@ -165,6 +165,9 @@ test("KRON_STORE stands in for --store, unless a flag overrides it", () => {
   is(JSON.parse(kron(["timer", "list", "--json"], withStore).stdout).dataDir, null);
   is(kron(["timer", "list", "--data-dir", join(scratch, "missing")], withStore).exitCode, NOT_FOUND);
   is(kron(["journal", "repair"], withStore).exitCode, USAGE);
+
+  const { stderr } = kron(["timer", "list", "--json", "--data-dir", join(scratch, "missing")], withStore);
+  is(/^note: KRON_STORE/m.test(stderr), true, stderr);
 });
 
 test("commands that don't support --store reject it", () => {

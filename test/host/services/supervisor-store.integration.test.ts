@@ -1,10 +1,13 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../../scripts/harness/postgres-server.ts";
-import type { InstanceView } from "../../../src/contract/text/process-text.ts";
+import type { ProcessView } from "../../../src/contract/results/results.ts";
 import { Stores } from "../../postgres/stores.ts";
 import { HookServer } from "../../support/hook-server.ts";
 import { suite } from "../../support/suite.ts";
+import { hasTmux, Terminal } from "../../tui/tmux.ts";
 import { Machine, newStore } from "./machines.ts";
 
 const test = suite("kron supervise on PostgreSQL", 120_000);
@@ -28,10 +31,10 @@ async function supervise(machine: Machine, source: string, ...flags: string[]) {
   return supervisor;
 }
 
-async function instancesOf(machine: Machine): Promise<InstanceView[]> {
+async function instancesOf(machine: Machine): Promise<ProcessView[]> {
   const { exitCode, stdout } = await machine.run(["runtime", "status", "--json"]);
-  const apps: InstanceView[] = exitCode === 0 ? JSON.parse(stdout).runtime.apps : [];
-  return apps.filter(({ host }) => host !== undefined).sort((a, b) => String(a.host).localeCompare(String(b.host)));
+  const apps: ProcessView[] = exitCode === 0 ? JSON.parse(stdout).runtime.apps : [];
+  return apps.filter(({ host }) => host !== undefined);
 }
 
 test("a reload and a shutdown affect one machine, and cost a job no attempt", async () => {
@@ -132,6 +135,17 @@ test("an app that sets KRON_STORE itself doesn't run from its supervisor's direc
   assert.match(stderr, /KRON_OPTION_INVALID/);
 });
 
+test("a password in --store doesn't stay in the supervisor's arguments", async () => {
+  await using a = new Machine("a", "");
+  a.write("app.js", "setInterval(() => {}, 1000);");
+  const supervisor = a.start(["supervise", "app.js", "--store", "postgres://app:hunter2@127.0.0.1:1/app"]);
+  await supervisor.waitForStderr(/supervising/);
+
+  const { stdout } = spawnSync("ps", ["-ww", "-o", "args=", "-p", String(supervisor.child.pid)], { encoding: "utf8" });
+  assert.match(stdout, /supervise app\.js/);
+  assert.doesNotMatch(stdout + supervisor.stderr, /hunter2/);
+});
+
 test("a unit has no password, and its service won't start without the URL", async () => {
   await using a = new Machine("a", "postgres://app:hunter2@127.0.0.1:1/app");
   a.write("app.js", "");
@@ -140,6 +154,25 @@ test("a unit has no password, and its service won't start without the URL", asyn
     assert.equal(exitCode, 0);
     assert.doesNotMatch(stdout, /hunter2|^ExecStart=.*--data-dir/m);
     assert.match(stdout, /^ExecStartPre=.*KRON_STORE.*^EnvironmentFile=/ms);
+  }
+});
+
+test.skipRest(hasTmux() ? undefined : "tmux is not installed");
+
+test("the terminal UI reloads this machine's app", async () => {
+  const store = newStore(stores.url);
+  await using a = new Machine("a", store);
+  const supervisor = await supervise(a, appWith());
+
+  const terminal = new Terminal(["tui"], { env: { KRON_STORE: store, KRON_HOME: join(a.directory, ".kron") } });
+  try {
+    await terminal.shows(/live/);
+    terminal.press("7");
+    await terminal.shows(/app-0 +a /);
+    terminal.press("L", "y");
+    await supervisor.waitForStderr(/has replaced the previous process/);
+  } finally {
+    terminal.close();
   }
 });
 
