@@ -18,6 +18,9 @@ import { printable } from "../format/printable.ts";
 /** The first line of every unit that we write starts with this. */
 export const unitHeader = "# Written by kron install-service.";
 
+/** Only a unit that's on a store has this line. Without the URL, its service would run from local files. */
+export const storeCheckLine = `ExecStartPre=/bin/sh -c 'test -n "$$KRON_STORE"'`;
+
 /** A service, as described by its unit file. */
 export interface InstalledService {
   readonly name: string;
@@ -25,6 +28,8 @@ export interface InstalledService {
   readonly workingDirectory: string;
   /** Undefined for a user service. */
   readonly user: string | undefined;
+  /** Whether its log is in PostgreSQL. */
+  readonly hasStore?: boolean;
 }
 
 /** Returns the directory for user units or system units. */
@@ -39,7 +44,7 @@ export function unitDirectory(isUser: boolean): string {
  */
 export function withConfiguredDirectory(context: CommandContext, { dataDir, layers }: Config): CommandContext {
   const isDefaultDirectory = !layers.has("dataDir") && context.store === undefined;
-  const configured = { ...context, dataDir, isDefaultDirectory };
+  const configured = { ...context, dataDir, isDefaultDirectory, hasStoreService: false };
   return isDefaultDirectory ? withServiceDirectory(configured) : configured;
 }
 
@@ -52,7 +57,9 @@ export function withServiceDirectory(context: CommandContext, { isQuiet = false 
   if (hasEndpoint(dataDir)) return context;
 
   const services = [true, false].flatMap(readServices);
-  if (services.length === 0 || services.some((candidate) => candidate.dataDir === dataDir)) return context;
+  if (services.length === 0) return context;
+  const own = services.find((candidate) => candidate.dataDir === dataDir);
+  if (own !== undefined) return { ...context, hasStoreService: own.hasStore };
 
   const service = chooseService(services, process.cwd(), existsSync(dataDir));
   const suggestions = services.map(
@@ -65,7 +72,8 @@ export function withServiceDirectory(context: CommandContext, { isQuiet = false 
   if (service === undefined) return context;
   // Resolve the path as the service's user, who may not be the current one.
   const owner = ownerOf(service);
-  return { ...context, dataDir: owner === undefined ? service.dataDir : dataDirectory(service.dataDir, owner) };
+  const resolved = owner === undefined ? service.dataDir : dataDirectory(service.dataDir, owner);
+  return { ...context, dataDir: resolved, hasStoreService: service.hasStore };
 }
 
 /**
@@ -132,7 +140,13 @@ function readService(directory: string, file: string, isUser: boolean): Installe
     const configured = value("WorkingDirectory") ?? "/";
     const workingDirectory = existsSync(configured) ? realpathSync(configured) : configured;
     const user = isUser ? undefined : (value("User") ?? "root");
-    return { name: file.slice(0, -".service".length), dataDir, workingDirectory, user };
+    return {
+      name: file.slice(0, -".service".length),
+      dataDir,
+      workingDirectory,
+      user,
+      hasStore: text.includes(storeCheckLine),
+    };
   } catch {
     // Skip units that we can't read.
     return undefined;

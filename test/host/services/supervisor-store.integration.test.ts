@@ -157,6 +157,15 @@ test("a unit has no password, and its service won't start without the URL", asyn
   }
 });
 
+test("while an installed service is stopped, a command doesn't write to its directory", async () => {
+  await using a = new Machine("a", "postgres://127.0.0.1:1/app");
+  assert.equal((await a.run(["install-service", "--user"], { HOME: a.directory, XDG_STATE_HOME: "" })).exitCode, 0);
+
+  const { exitCode, stderr } = await a.run(["enqueue", "work"], { KRON_STORE: "" });
+  assert.equal(exitCode, 2);
+  assert.match(stderr, /KRON_STORE/);
+});
+
 test.skipRest(hasTmux() ? undefined : "tmux is not installed");
 
 test("the terminal UI reloads this machine's app", async () => {
