@@ -33,3 +33,14 @@ if (process.arch === "riscv64" && /(\.test|test\/run)\.js$/.test(process.argv[1]
 
 // Children go through the script that loads this file, even if they're given their own environment.
 process.execPath = "/usr/local/bin/node";
+
+// Kron keeps preloads out of its own threads, but they need this one.
+const threads = process.getBuiltinModule("node:worker_threads");
+threads.Worker = class extends threads.Worker {
+  constructor(...[entry, options]: ConstructorParameters<typeof threads.Worker>) {
+    super(
+      entry,
+      options?.execArgv ? { ...options, execArgv: [...options.execArgv, "--require", __filename] } : options,
+    );
+  }
+};
