@@ -356,7 +356,10 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   /** Saves the steps of a module that the attempt was delegated to. */
   static saveSteps(runContext: RunContext, ledger: EncodedValue): Promise<void> {
-    return (runContext as CallbackContext)[unwrapped].#openLedger().save(decodeSave(ledger));
+    const opened = (runContext as CallbackContext)[unwrapped].#openLedger();
+    // In a job's first attempt, there was no ledger for `delegate` to tell.
+    opened.onDelegated();
+    return opened.save(decodeSave(ledger));
   }
 
   static specOf(runContext: RunContext): ContextSpec {

@@ -1,6 +1,8 @@
 /** Steps and children follow the same rules wherever their handler runs. */
 
 import { deepEqual, match, ok } from "node:assert/strict";
+import { existsSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
@@ -8,9 +10,9 @@ import type { Kron } from "../../../src/index.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { deploy } from "../../support/modes.ts";
-import { createKron, removeDirectories } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
-import { book, module, order, page, renderPage, ship, sweep } from "./order-handler.ts";
+import { book, guarded, module, order, page, renderPage, ship, sweep } from "./order-handler.ts";
 
 const test = suite("steps in each executor");
 const when = (error: unknown): boolean => Object(error).status !== 402;
@@ -69,6 +71,28 @@ async function checkHold(
   deepEqual((await jobs.finished("sweep")).result, ["c", "receipt", "late"]);
 }
 
+/** A pause stops the job between two steps, and its guard then skips the second. */
+async function checkStop(
+  app: Pick<Client, "pauseAll" | "resumeAll"> & { readonly jobs: Pick<Kron["jobs"], "get"> },
+  enqueue: (directory: string, options: object) => Promise<unknown>,
+) {
+  const directory = freshDirectory();
+  const get = () => app.jobs.get("guarded");
+  await enqueue(directory, { id: "guarded" });
+  await until(() => existsSync(directory), "its first step begins");
+
+  await app.pauseAll();
+  mkdirSync(join(directory, "go"));
+  await until(async () => (await get())?.state !== "running", "it stops");
+  await app.resumeAll();
+
+  await until(async () => {
+    const job = await get();
+    return job?.hold !== undefined || job?.state === "completed";
+  }, "it's tried again");
+  deepEqual([(await get())?.hold?.step, existsSync(join(directory, "shipped"))], ["ship", false]);
+}
+
 for (const isolate of ["thread", "process"] as const) {
   test(`in a module's ${isolate}`, async () => {
     await using kron = createKron();
@@ -76,6 +100,7 @@ for (const isolate of ["thread", "process"] as const) {
     kron.task("ship", { module, export: "ship", isolate });
     kron.task("book", { module, export: "book", isolate });
     kron.task("sweep", { module, export: "sweep", isolate });
+    kron.task("guarded", { module, export: "guarded", isolate });
     kron.task(page, renderPage);
     await kron.start();
     await kron.enqueue("order", null, options);
@@ -85,6 +110,7 @@ for (const isolate of ["thread", "process"] as const) {
     await checkShipment(kron.jobs);
     await checkBook(kron.enqueue("book"));
     await checkHold(kron.jobs, (options) => kron.enqueue("sweep", null, options));
+    await checkStop(kron, (directory, options) => kron.enqueue("guarded", directory, options));
   });
 }
 
@@ -100,12 +126,14 @@ test("in an attached app", async () => {
   kron.task(page, renderPage);
   await checkBook(kron.task("book", book).enqueue(null));
   await checkHold(kron.jobs, (options) => kron.task("sweep", sweep).enqueue(null, options));
+  await checkStop(kron, (directory, options) => kron.task("guarded", guarded).enqueue(directory, options));
 });
 
 test("in a timer's callback on PostgreSQL", async () => {
   const { kron, close } = await deploy("postgres follower");
   await using _ = { [Symbol.asyncDispose]: close };
   await checkHold(kron.jobs, () => kron.schedule("sweep", { after: 0, retry: { base: 1 } }, sweep));
+  await checkStop(kron, (payload) => kron.schedule("guarded", { after: 0, payload }, guarded));
 });
 
 test("on a Worker", async () => {
@@ -114,7 +142,7 @@ test("on a Worker", async () => {
   await using _ = { [Symbol.asyncDispose]: () => rig.dispose() };
   await using client = new Client(rig.address, { token: adminToken });
   await using worker = new Worker(rig.address, { token: adminToken, logger: quiet });
-  worker.task("ship", ship).task("book", book).task(page, renderPage).task("sweep", sweep);
+  worker.task("ship", ship).task("book", book).task(page, renderPage).task("sweep", sweep).task("guarded", guarded);
   void worker.task("order", { retry: { when }, keepStepResults: true }, order).run();
   await client.enqueue("order", null, options);
   await approve(client.jobs);
@@ -123,6 +151,13 @@ test("on a Worker", async () => {
   await checkShipment(client.jobs);
   await checkBook(client.enqueue("book"));
   await checkHold(client.jobs, (options) => client.enqueue("sweep", null, options));
+  await checkStop(client, (directory, options) => client.enqueue("guarded", directory, options));
+});
+
+test("a timer's module is stopped between steps", async () => {
+  await using kron = createKron();
+  await kron.start();
+  await checkStop(kron, (payload) => kron.schedule("guarded", { after: 0, payload, module, export: "guarded" }));
 });
 
 test("in a timer's module, on a virtual clock", async () => {

@@ -1,5 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { existsSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { defineTask, NonRetriableError, type RunContext } from "../../../src/index.ts";
 
 export const module = new URL(import.meta.url);
@@ -88,6 +91,18 @@ export async function sweep({ step, sleep, attempt, snoozeCount }: RunContext): 
 
   if (attempt === 2) await step("notify", () => Promise.reject(new Error("503")));
   return [results[0], receipt, added];
+}
+
+/** Its first step creates the directory that its guard looks for, and ends once that has a "go" in it. */
+export async function guarded({ payload, step }: RunContext): Promise<void> {
+  const directory = String(payload);
+  if (existsSync(directory)) return;
+
+  await step("charge", async () => {
+    mkdirSync(directory);
+    await until(() => existsSync(join(directory, "go")), "the test lets the step end");
+  });
+  await step("ship", () => mkdirSync(join(directory, "shipped")));
 }
 
 /** Only its first call has its caller on the stack. It fails at "c" once. */
