@@ -1,6 +1,6 @@
 /** `formerly`, and the answers of `isPast`. */
 
-import { deepEqual, strictEqual } from "node:assert/strict";
+import { deepEqual, rejects, strictEqual } from "node:assert/strict";
 import type { Callback, RunContext, StepContext } from "../../../src/index.ts";
 import { suite } from "../../support/suite.ts";
 import { startJob } from "./start-job.ts";
@@ -135,6 +135,20 @@ for (const isRetry of [false, true]) {
     await job.runDue();
     job.redeploy((context) => trial(context));
     deepEqual(await job.finish(), ["completed", 80]);
+  });
+}
+
+for (const state of ["scheduled", "completed"]) {
+  test(`a renamed task is told to enqueue a ${state} job's ID under its old name, which doesn't repeat it`, async () => {
+    let chargeCount = 0;
+    const handler: Callback = ({ step, sleep }) => step("charge", () => ++chargeCount).then(() => sleep("rest", "1h"));
+    await using job = await startJob(handler);
+    await (state === "completed" ? job.finish() : job.runDue());
+
+    const renamed = job.kron.task("renamed", handler);
+    await rejects(renamed.enqueue(null, { id: "job" }), { code: "KRON_ID_TAKEN", hint: /old name/ });
+    await job.kron.enqueue("flow", null, { id: "job" });
+    deepEqual([(await job.finish())[0], chargeCount], ["completed", 1]);
   });
 }
 
