@@ -17,7 +17,7 @@ export interface Gap {
 export type CallKind = "step" | "sleep" | "signal" | "children";
 
 const codeTexts: Readonly<Record<Gap["code"], string>> = {
-  same: "Its code hasn't changed, so its path may depend on a query or the time",
+  same: "Its code hasn't changed, so its path may depend on a query or the time, which belongs in a step",
   changed: "Its code has changed",
   unknown: "Kron can't tell whether its code has changed",
 };
@@ -68,6 +68,15 @@ export function unfinishedStepHold(step: string, hasFailed: boolean): Hold {
     `The handler returned without coming back to ${name}, a step that ${hasFailed ? "failed" : "was cut off"}`,
     "If a check skipped it by mistake, change the handler so that it gets there",
     `If it's no longer needed, ${release} to complete it, or call allowChange(${name}) before returning`,
+  ]);
+}
+
+export function cutOffHold(step: string): Hold {
+  const name = quote(step);
+  return holdAt(step, [
+    `An attempt was cut off after ${name}, and the handler has now returned without coming back to that step`,
+    "If a check skipped the steps after it by mistake, change the handler so that it gets there",
+    `If nothing is left to do, release the job to complete it, or call allowChange(${name}) before returning`,
   ]);
 }
 

@@ -94,7 +94,7 @@ export class StepCalls {
       if (outcome.kind === "returned") return outcome.value;
       throw new LateFailure(name, outcome.error);
     } catch (error) {
-      host.context.log.warn(messageOf(error));
+      host.context.log.error(messageOf(error));
       return new Promise(() => undefined);
     }
   }

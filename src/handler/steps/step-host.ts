@@ -22,7 +22,7 @@ export interface StepHost {
     readonly isManual: boolean;
     readonly idempotencyKey: string;
     readonly signal: AbortSignal;
-    readonly log: Record<"info" | "warn", (message: string) => void>;
+    readonly log: Record<"info" | "warn" | "error", (message: string) => void>;
   };
   /** The failures that stop counting toward `maxAttempts` once this attempt saves something. */
   readonly chargedFailures: number;

@@ -15,15 +15,21 @@ export interface TriedStep {
 export class TriedSteps {
   readonly #owed = new Map<string, TriedStep>();
   #hasMadeNewCall = false;
+  /** The end of the path, if an attempt was cut off there. */
+  #last: { readonly name: string; readonly pastAt: number } | undefined;
 
   constructor(entries: readonly LedgerEntry[]) {
     let after = 0;
     let ended: ReadonlySet<string> | undefined;
     for (const entry of entries) {
-      if (isOnPath(entry)) after += 1;
-      else if (entry.kind === EntryKind.STARTED) {
+      if (isOnPath(entry)) {
+        after += 1;
+        this.#last = undefined;
+      } else if (entry.kind === EntryKind.STARTED) {
         ended ??= endedNamesOf(entries);
         const mark = tryMarkOf(entry);
+        if (mark === "last") this.#last = { name: entry.name, pastAt: after };
+
         // A deploy may have removed a step that never ran, so it's enough to get to where it was.
         const pastAt = mark === "next" ? after : after + 1;
         if (mark !== "excused" && !ended.has(entry.name))
@@ -39,11 +45,17 @@ export class TriedSteps {
 
   /** Call as a step or a wait without an outcome starts. */
   onCall(name: string): void {
+    this.#last = undefined;
     if (!this.#owed.delete(name)) this.#hasMadeNewCall = true;
   }
 
   excuse(name: string): void {
     this.#owed.delete(name);
+  }
+
+  /** Returns the step after which an attempt was cut off, unless the handler has got back to it, or has carried on. */
+  findLast(furthest: number): string | undefined {
+    return this.#last !== undefined && furthest < this.#last.pastAt ? this.#last.name : undefined;
   }
 
   /**

@@ -2,8 +2,10 @@
 
 import { deepEqual, doesNotMatch, match, rejects, strictEqual } from "node:assert/strict";
 import { until } from "../../../scripts/harness/deadline.ts";
-import { type Callback, RetryAfterError, type RunContext } from "../../../src/index.ts";
+import { type Callback, type Kron, RetryAfterError, type RunContext } from "../../../src/index.ts";
 import { createTestKron } from "../../../src/testing.ts";
+import { copyDirectory } from "../../support/copy-directory.ts";
+import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { sweepInHelper } from "./order-handler.ts";
 import { startJob } from "./start-job.ts";
@@ -14,6 +16,7 @@ let calls: string[] = [];
 test.beforeEach(() => {
   calls = [];
 });
+test.after(removeDirectories);
 
 type Job = Awaited<ReturnType<typeof startJob>>;
 
@@ -82,6 +85,67 @@ for (const [isLast, state] of [
 
     match(await holdOf(job), isLast ? /isn't held/ : /without coming back to "ship"/);
     deepEqual([(await job.kron.jobs.get("job"))?.state, calls], [state, []]);
+  });
+}
+
+/** Runs a job, and then again from what a kill would have left when it called `kill`. Resolves once that's held or completed. */
+async function resumeAfterKill(handler: (context: RunContext, kill: () => void) => Promise<unknown>): Promise<Kron> {
+  const [dataDir, remains] = [freshDirectory(), freshDirectory()];
+  const killed = Promise.withResolvers<void>();
+  let kill = (): void => killed.resolve(copyDirectory(dataDir, remains));
+  const start = async (dataDir: string): Promise<Kron> => {
+    const kron = createKron({ dataDir });
+    kron.task("flow", { retry: { base: 1 } }, (context) => handler(context, kill));
+    await kron.start();
+    return kron;
+  };
+  {
+    await using first = await start(dataDir);
+    await (await first.enqueue("flow", null, { id: "job" })).result();
+    await killed.promise;
+  }
+
+  calls = [];
+  kill = () => undefined;
+  const kron = await start(remains);
+  await until(async () => {
+    const job = await kron.jobs.get("job");
+    return job?.state === "completed" || (job?.state === "scheduled" && job.hold !== undefined);
+  }, "the job is held or completed");
+  return kron;
+}
+
+test("a job that's killed as a step begins, and then returns at a guard, is held until it's released", async () => {
+  await using kron = await resumeAfterKill(async (context, kill) => {
+    if (context.attempt > 1) return;
+    await send(context, "charge");
+    await context.step("ship", kill);
+  });
+  match((await kron.jobs.get("job"))?.hold?.message ?? "It isn't held", /after "charge".*release the job/);
+
+  await kron.jobs.retry("job", { keepProgress: true });
+  deepEqual([(await kron.jobs.finished("job")).state, calls], ["completed", []]);
+});
+
+const afterKill = {
+  "gets back to its last step": [(context) => send(context, "a"), []],
+  "allows the change": [({ allowChange }) => allowChange("a"), []],
+  "finds other rows": [(context) => context.isPast("c") || send(context, "c"), ["c"]],
+  "ends its round": [({ cursor, nextRound }) => cursor ?? nextRound(2), []],
+  "carries on, and only returns at a guard after a wait": [
+    async (context) => context.snoozeCount > 0 || context.sleep("rest", 1),
+    [],
+  ],
+} as const satisfies Record<string, [Callback, string[]]>;
+
+for (const [description, [resume, expected]] of Object.entries(afterKill)) {
+  test(`a job that's killed as a step begins completes if it ${description}`, async () => {
+    await using kron = await resumeAfterKill(async (context, kill) => {
+      if (context.attempt > 1) return resume(context);
+      await send(context, "a");
+      return context.step("b", kill);
+    });
+    deepEqual([(await kron.jobs.get("job"))?.state, calls], ["completed", expected]);
   });
 }
 
@@ -304,8 +368,15 @@ test("steps in an unawaited forEach still run, and their errors are logged", asy
   });
   await job.runDue();
   query.resolve();
-  await until(() => job.lines.filter((line) => line.includes("Busy")).length === 2, "both errors are logged");
-  deepEqual(calls, ["a", "b"]);
+  const levels = () => job.lines.filter((line) => line.includes("Busy")).map((line) => line.split(" ")[0]);
+  await until(() => levels().length === 2, "both errors are logged");
+  deepEqual(
+    [calls, levels()],
+    [
+      ["a", "b"],
+      ["error", "error"],
+    ],
+  );
 });
 
 test("a signal with another value is rejected, and an equal one changes nothing", async () => {

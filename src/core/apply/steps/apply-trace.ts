@@ -13,7 +13,7 @@ import {
   roundOf,
   withSave,
 } from "../../model/runs/ledger.ts";
-import { notesSinceFormat, type TryMark, withTryMarks } from "../../model/runs/ledger-notes.ts";
+import { notesSinceFormat, type TryMark, withLastMark, withTryMarks } from "../../model/runs/ledger-notes.ts";
 import { currentRowsOf, maxRoundResultBytes, rowsOfLedger } from "../../model/runs/ledger-rows.ts";
 import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
 import { type Run, workedUsOf } from "../../model/runs/run.ts";
@@ -68,6 +68,7 @@ export function traceAttempt(state: State, atMs: number, run: Run, end: AttemptE
 
   traceTries(state, atMs, run, end);
   if (!isTraced(run)) return;
+  if (end.isLost) markLast(state, run);
 
   // A lost attempt worked at least until its last save.
   const durationUs = Math.max(0, end.durationUs, (run.progressAtMs - run.startedAtMs) * 1_000);
@@ -168,6 +169,16 @@ function markTried(state: State, atMs: number, run: Run, tries: readonly TraceRo
   const after = hasMarks ? withTryMarks(added, marks) : added;
   if ((hasMarks || before.entries.some(isOnPath)) && isWithinLimits(after))
     state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger({ cursor, entries: after }) } });
+}
+
+/** A step is only reported once it has run for a while, so a lost attempt may have begun one that nobody has heard of. */
+function markLast(state: State, run: Run): void {
+  if (state.format < notesSinceFormat) return;
+
+  const { cursor, entries: before } = decodeLedger(run.metadata?.ledger);
+  const entries = withLastMark(before, run.startedAtMs);
+  if (entries !== undefined && isWithinLimits(entries))
+    state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger({ cursor, entries }) } });
 }
 
 /** An attempt that's aborted, or in an older version, only names one step. A mistake's may never have run. */

@@ -6,18 +6,29 @@
  */
 
 import { decodeValue, type EncodedValue, encodeTrusted } from "../../values/encoded-value.ts";
-import { decodeLedger, EntryKind, encodeLedger, isStep, type LedgerEntry, type Save } from "./ledger.ts";
+import { decodeLedger, EntryKind, encodeLedger, isOnPath, isStep, type LedgerEntry, type Save } from "./ledger.ts";
 
 export const notesSinceFormat = 9;
 
 /**
  * The value of a `STARTED` entry, which has none if the step was cut off. A step is `excused` by a release, or by
- * another payload, which may no longer lead to it. It's `next` if a shutdown or a pause came just before it.
+ * another payload, which may no longer lead to it. It's `next` if a shutdown or a pause came just before it. A finished
+ * step is `last` if its attempt was cut off before it could say whether another followed.
  */
-export type TryMark = "failed" | "excused" | "next";
+export type TryMark = "failed" | "excused" | "next" | "last";
 
 export function nextStepEntry(name: string): LedgerEntry {
   return { kind: EntryKind.STARTED, name, value: encodeTrusted("next" satisfies TryMark) };
+}
+
+/** Marks the step that ends the path as `last`. Returns undefined if it's older than `sinceMs`, or another is known to follow. */
+export function withLastMark(entries: readonly LedgerEntry[], sinceMs: number): LedgerEntry[] | undefined {
+  const last = entries.findLast((entry) => isOnPath(entry) || entry.kind === EntryKind.STARTED);
+  if (last === undefined || !isStep(last) || (last.atMs ?? 0) < sinceMs) return undefined;
+
+  const isMark = (entry: LedgerEntry): boolean => entry.kind === EntryKind.STARTED && tryMarkOf(entry) === "last";
+  const mark = { kind: EntryKind.STARTED, name: last.name, value: encodeTrusted("last" satisfies TryMark) };
+  return [...entries.filter((entry) => !isMark(entry)), mark];
 }
 
 /** The value of a `NOTE`. From its `presentFrom`th call, `isPast` is false for the note's name. */
