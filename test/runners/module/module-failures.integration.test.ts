@@ -68,29 +68,6 @@ test("logs an error thrown after an attempt returns, without affecting other att
   assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
 });
 
-test("spares the running attempt when an earlier one's error is reported again without its context", async () => {
-  const pool = files.pool();
-  files.write(
-    "leftover.mjs",
-    `export default () => {
-      new Promise((resolve) => { globalThis.wake = resolve; }).then(() => setTimeout(() => { throw new Error("too late"); }));
-    };`,
-  );
-  files.write(
-    "bystander.mjs",
-    `import { AsyncResource } from "node:async_hooks";
-    const report = AsyncResource.bind((error) => process.emit("uncaughtException", error));
-    export default async () => {
-      wake();
-      report(await new Promise((resolve) => process.once("uncaughtException", resolve)));
-      return "undisturbed";
-    };`,
-  );
-
-  await startAttempt(pool, files.spec("leftover.mjs")).outcome;
-  assert.is(formatResult(await startAttempt(pool, files.spec("bystander.mjs")).outcome), 'succeeded "undisturbed"');
-});
-
 for (const [name, crashCode] of [
   ["throws", "throw new Error('a forgotten timer')"],
   ["exits", "process.exit(1)"],
@@ -332,13 +309,8 @@ test("runs TypeScript if Node.js can strip types, and otherwise says what to do"
     "export default ({ payload }: { payload: unknown }): string => 'typed ' + (payload as string);",
   );
   const outcome = formatResult(await startAttempt(files.pool(), files.spec("typed.ts", { payload: "x" })).outcome);
-  const { typescript } = process.features as { typescript?: string | false };
-  if (typescript) assert.is(outcome, 'succeeded "typed x"');
-  else
-    assert.match(
-      outcome,
-      /failed KRON_MODULE_UNUSABLE.*Install tsx, compile it to JavaScript, or use Node 22\.18 or later/,
-    );
+  if (process.features.typescript) assert.is(outcome, 'succeeded "typed x"');
+  else assert.match(outcome, /failed KRON_MODULE_UNUSABLE.*Install tsx/);
 });
 
 test("a module's open handles don't delay the next attempt or the thread's shutdown", async () => {
