@@ -29,6 +29,7 @@ test("the state", () => {
       "It describes the log": "format appliedIndex appliedTerm atMs",
       "It describes the source's processes": `workers requests sessions restarts lostNodes runningCount leasedCount
         runtimeId isRunning isUnsynced process`,
+      "It describes the source's files": "staleness",
       "It describes the source's clock": "clockHistory untrustedClock clockCorrections",
       "Notifications and health start over": "alerts tallies",
       "Rates' windows start over": "queueStarts",

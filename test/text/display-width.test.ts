@@ -13,7 +13,7 @@ test("displayWidth() counts columns", () => {
   assert.is(displayWidth("✓\ufe0e"), 1);
   assert.is(displayWidth("\u1112\u1161\u11ab"), 2);
   assert.is(displayWidth("\u00ad\u200b"), 1);
-  assert.is(displayWidth("\u1100한\uf900\ufe30\uff01\uffe0\u{20000}"), 14);
+  assert.is(displayWidth("한\u1100\uf900\ufe30\uff01\uffe0\u{20000}"), 14);
 });
 
 test("truncated text never exceeds the given width", () => {
