@@ -1,9 +1,10 @@
 /** What holds a job, and each way out that its hold suggests. */
 
 import { deepEqual, doesNotMatch, match, rejects, strictEqual } from "node:assert/strict";
+import { once } from "node:events";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { type Callback, type Kron, RetryAfterError, type RunContext } from "../../../src/index.ts";
-import { createTestKron } from "../../../src/testing.ts";
+import { createTestKron, VirtualClock } from "../../../src/testing.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -125,6 +126,21 @@ test("a job that's killed as a step begins, and then returns at a guard, is held
 
   await kron.jobs.retry("job", { keepProgress: true });
   deepEqual([(await kron.jobs.finished("job")).state, calls], ["completed", []]);
+});
+
+test("a job that times out between two steps, and then returns at a guard, is held", async () => {
+  await using job = await startJob(
+    async (context) => {
+      if (context.attempt > 1) return;
+      await send(context, "charge");
+      await once(context.signal, "abort");
+      await send(context, "ship");
+    },
+    { timeout: "1m" },
+    [],
+    new VirtualClock(undefined, { workTimeout: 50 }),
+  );
+  match(await holdOf(job), /cut off after "charge"/);
 });
 
 const afterKill = {

@@ -27,7 +27,7 @@ import { absorbCoalescedRun, inheritWait } from "../items/apply-job.ts";
 import { settleHold } from "../steps/apply-hold.ts";
 import { keepItemPayload } from "../steps/apply-restart.ts";
 import { beginWait, keepIfReplaced } from "../steps/apply-steps.ts";
-import { traceAttempt } from "../steps/apply-trace.ts";
+import { markLastStep, traceAttempt } from "../steps/apply-trace.ts";
 import { endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
 export function succeedAttempt(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Rejection {
@@ -100,7 +100,9 @@ export function failAttempt(state: State, atMs: number, record: RunFailed, appli
   state.runs.update(run, { failures });
   settleHold(state, run, false);
   const isInterrupted = outcome === "LOST";
-  traceAttempt(state, atMs, run, { durationUs, error, isInterrupted, isLost: isInterrupted && wasStopped === 0 });
+  const isLost = isInterrupted && wasStopped === 0;
+  traceAttempt(state, atMs, run, { durationUs, error, isInterrupted, isLost });
+  if (isLost || outcome === "TIMED_OUT") markLastStep(state, run);
 
   if (interrupted === 1 && run.interruptions === 0) run.triedSinceMs = 0;
   run.interruptions += interrupted;

@@ -68,11 +68,23 @@ export function traceAttempt(state: State, atMs: number, run: Run, end: AttemptE
 
   traceTries(state, atMs, run, end);
   if (!isTraced(run)) return;
-  if (end.isLost) markLast(state, run);
 
   // A lost attempt worked at least until its last save.
   const durationUs = Math.max(0, end.durationUs, (run.progressAtMs - run.startedAtMs) * 1_000);
   run.metadata = { ...run.metadata, workedUs: workedUsOf(run) + durationUs };
+}
+
+/**
+ * Call after `traceAttempt`, if the attempt was lost or timed out. Nobody knows whether it had more steps to run, and it may
+ * even have begun one, since a step is only reported after a while.
+ */
+export function markLastStep(state: State, run: Run): void {
+  if (state.format < notesSinceFormat || !hasSteps(run.metadata?.ledger)) return;
+
+  const { cursor, entries: before } = decodeLedger(run.metadata?.ledger);
+  const entries = withLastMark(before, run.startedAtMs);
+  if (entries !== undefined && isWithinLimits(entries))
+    state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger({ cursor, entries }) } });
 }
 
 /**
@@ -169,16 +181,6 @@ function markTried(state: State, atMs: number, run: Run, tries: readonly TraceRo
   const after = hasMarks ? withTryMarks(added, marks) : added;
   if ((hasMarks || before.entries.some(isOnPath)) && isWithinLimits(after))
     state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger({ cursor, entries: after }) } });
-}
-
-/** A step is only reported once it has run for a while, so a lost attempt may have begun one that nobody has heard of. */
-function markLast(state: State, run: Run): void {
-  if (state.format < notesSinceFormat) return;
-
-  const { cursor, entries: before } = decodeLedger(run.metadata?.ledger);
-  const entries = withLastMark(before, run.startedAtMs);
-  if (entries !== undefined && isWithinLimits(entries))
-    state.runs.update(run, { metadata: { ...run.metadata, ledger: encodeLedger({ cursor, entries }) } });
 }
 
 /** An attempt that's aborted, or in an older version, only names one step. A mistake's may never have run. */
