@@ -1,27 +1,33 @@
 /**
  * Keeps an app's lease with the leader of a data directory while a handler blocks the event loop, or keeps it too busy
  * to reconnect quickly. A thread creates a file every second for as long as that lasts, and the leader deletes it when
- * it checks on the app. The file lists the app's `TimedAttempts`, in JSON.
+ * it checks on the app. The file holds a `ThreadReport`, in JSON.
  */
 
 import { readFileSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
-import { parseThreadHeartbeat, type ThreadHeartbeat } from "../engine/apps/app.ts";
+import { parseThreadReport, type ThreadReport } from "../engine/apps/app.ts";
 import type { Logger } from "../ports.ts";
 import { ignoreErrors } from "../primitives/errors.ts";
 import { startOwnThread } from "../system/process/own-thread.ts";
+import type { BoardOwner } from "./attempt-board.ts";
 import { minMissedTicks, startTicking, tickMs } from "./event-loop-ticks.ts";
-import { TimedAttempts } from "./timed-attempts.ts";
 
 /**
- * The thread's code is inline, so that it survives bundling. It's `watchTicks`, without the imports. Its I/O is
- * synchronous, because the app may have filled libuv's thread pool too.
+ * The thread's code is inline, so that it survives bundling. It's `watchTicks` and `takeReport`, without the imports.
+ * Its I/O is synchronous, because the app may have filled libuv's thread pool too.
  */
 const threadSource = `
 const { rmSync, writeFileSync } = process.getBuiltinModule("node:fs");
-const { ticks, timed, path, tickMs, minMissedTicks } = process.getBuiltinModule("node:worker_threads").workerData;
+const { ticks, board, path, tickMs, minMissedTicks } = process.getBuiltinModule("node:worker_threads").workerData;
 let lastTick = 0;
 let missedTicks = 0;
+
+function takeReport({ timed, lastCalledToken, reportCount }) {
+  const timedTokens = [...timed].filter((token) => token !== 0);
+  if (timedTokens.length === 0) return { timedTokens };
+  return { timedTokens, number: Atomics.add(reportCount, 0, 1) + 1, lastCalledToken: lastCalledToken[0] };
+}
 
 setInterval(() => {
   const wasBlocked = missedTicks >= minMissedTicks;
@@ -30,7 +36,7 @@ setInterval(() => {
   lastTick = tick;
 
   try {
-    if (missedTicks >= minMissedTicks) writeFileSync(path, JSON.stringify([...timed].filter(Boolean)), { mode: 0o600 });
+    if (missedTicks >= minMissedTicks) writeFileSync(path, JSON.stringify(takeReport(board)), { mode: 0o600 });
     else if (wasBlocked) rmSync(path);
   } catch {}
 }, tickMs);
@@ -39,12 +45,12 @@ setInterval(() => {
 /** Starts the thread, which takes about 10 MB. Returns a function that stops it. See `startTicking` for `isCutOff`. */
 export function startDirectoryHeartbeat(
   dataDir: string,
-  appId: string,
+  { id: appId, board }: BoardOwner,
   logger: Logger,
   isCutOff?: () => boolean,
 ): () => void {
   const { ticks, stop } = startTicking(isCutOff);
-  const workerData = { ticks, timed: TimedAttempts.table, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
+  const workerData = { ticks, board: board.shared, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
 
   try {
     const thread = startOwnThread(threadSource, { eval: true, name: "kron-heartbeat", workerData });
@@ -61,12 +67,12 @@ export function startDirectoryHeartbeat(
 }
 
 /** See `ProcessProbe.takeHeartbeat`. */
-export function takeDirectoryHeartbeat(dataDir: string, appId: string): ThreadHeartbeat | false {
+export function takeDirectoryHeartbeat(dataDir: string, appId: string): ThreadReport | false {
   const path = pathOf(dataDir, appId);
   try {
     const text = ignoreErrors(() => readFileSync(path, "utf8"));
     unlinkSync(path);
-    return parseThreadHeartbeat(ignoreErrors(() => JSON.parse(text ?? "")));
+    return parseThreadReport(ignoreErrors(() => JSON.parse(text ?? "")));
   } catch {
     return false;
   }

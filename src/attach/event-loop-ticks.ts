@@ -2,7 +2,7 @@
 
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
-import { TimedAttempts } from "./timed-attempts.ts";
+import type { BoardOwner, SharedBoard } from "./attempt-board.ts";
 
 export const tickMs = 1_000;
 /** The event loop counts as blocked when it has missed this many ticks in a row. */
@@ -27,16 +27,18 @@ export function startTicking(isCutOff?: () => boolean): { readonly ticks: Int32A
 export interface TickingApp {
   readonly id: string;
   readonly ticks: Int32Array;
-  /** The app's `TimedAttempts.table`. */
-  readonly timed: Float64Array;
+  readonly board: SharedBoard;
 }
 
 /** Has this process's engine thread keep the app's lease alive. Returns a function that stops the heartbeat. */
-export function startEngineHeartbeat(id: string, setHeartbeat: (app?: TickingApp) => Promise<void>): () => void {
+export function startEngineHeartbeat(
+  { id, board }: BoardOwner,
+  setHeartbeat: (app?: TickingApp) => Promise<void>,
+): () => void {
   const { ticks, stop } = startTicking();
 
   // These only reject once the engine has stopped.
-  setHeartbeat({ id, ticks, timed: TimedAttempts.table }).catch(() => undefined);
+  setHeartbeat({ id, ticks, board: board.shared }).catch(() => undefined);
   return () => {
     stop();
     setHeartbeat().catch(() => undefined);

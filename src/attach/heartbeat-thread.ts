@@ -12,9 +12,9 @@ import { RenewalTime } from "../postgres/tables/leader-lease.ts";
 import { openThreadPool } from "../postgres/thread-pool.ts";
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
+import { takeReport } from "./attempt-board.ts";
 import { watchTicks } from "./event-loop-ticks.ts";
 import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat } from "./heartbeat.ts";
-import { timedTokensOf } from "./timed-attempts.ts";
 
 /** No runs start anywhere while the leader is blocked, so after this many lease periods we allow a failover. */
 const maxBlockedLeases = 30;
@@ -59,7 +59,7 @@ async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal):
   await database?.close();
 }
 
-async function keepAppLease({ appId, route, ticks, timed }: AppHeartbeat, signal: AbortSignal): Promise<void> {
+async function keepAppLease({ appId, route, ticks, board }: AppHeartbeat, signal: AbortSignal): Promise<void> {
   let client: IpcClient | undefined;
   const disconnect = async (): Promise<void> => {
     await client?.close();
@@ -70,7 +70,7 @@ async function keepAppLease({ appId, route, ticks, timed }: AppHeartbeat, signal
     if (!isBlocked) return disconnect();
     try {
       client ??= await connect(route);
-      await client.call("app.alive", { id: appId, timedTokens: timedTokensOf(timed) }, { deadlineMs });
+      await client.call("app.alive", { id: appId, report: takeReport(board) }, { deadlineMs });
     } catch {
       // Reconnect on the next tick. The main thread reports an unreachable runtime once it's free again.
       await disconnect();

@@ -20,9 +20,9 @@ import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.t
 import { startOwnThread } from "../system/process/own-thread.ts";
 import { bundledHint, leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
+import type { BoardOwner, SharedBoard } from "./attempt-board.ts";
 import { warnAboutMissingHeartbeat } from "./directory-heartbeat.ts";
 import { startTicking } from "./event-loop-ticks.ts";
-import { TimedAttempts } from "./timed-attempts.ts";
 
 /** Renews the lease directly in the database. */
 export interface LeaderHeartbeat extends SharedLease {
@@ -37,8 +37,7 @@ export interface AppHeartbeat {
   readonly route: LeaderRoute;
   /** See `startTicking`. */
   readonly ticks: Int32Array;
-  /** The app's `TimedAttempts.table`. */
-  readonly timed: Float64Array;
+  readonly board: SharedBoard;
 }
 
 /** Starts the heartbeat with this key, or stops it if `heartbeat` is absent. */
@@ -94,9 +93,9 @@ export function startLeaderHeartbeat(
  * Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that
  * stops the heartbeat.
  */
-export function startAppHeartbeat(appId: string, route: LeaderRoute, logger: Logger): () => void {
+export function startAppHeartbeat({ id: appId, board }: BoardOwner, route: LeaderRoute, logger: Logger): () => void {
   const { ticks, stop: stopTicking } = startTicking();
-  const stop = start({ kind: "app", appId, route, ticks, timed: TimedAttempts.table }, logger);
+  const stop = start({ kind: "app", appId, route, ticks, board: board.shared }, logger);
   return () => {
     stopTicking();
     stop();

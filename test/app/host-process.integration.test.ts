@@ -140,4 +140,24 @@ test("a Promise.all that fits in the heap isn't refused, however many calls it h
   assert.deepEqual(await runApp(app, "--max-old-space-size=256", leader), { resolved: 20_000 });
 });
 
+test("when a handler blocks an app past its timeout, the jobs that weren't called yet run once, with their only attempt", async () => {
+  const app = `${attach}
+    const calls = [];
+    kron.task("stuck", { timeout: "100ms", grace: "100ms", maxAttempts: 1 }, () => {
+      process.getBuiltinModule("node:child_process").execFileSync(process.execPath, ["wait.mjs"]);
+    });
+    kron.task("ping", { maxAttempts: 1 }, ({ jobId }) => void calls.push(jobId));
+    const ids = ["a", "b", "c"];
+    await kron.enqueueMany([{ task: "stuck", id: "stuck" }, ...ids.map((id) => ({ task: "ping", id }))]);
+    for (const id of ids) await kron.finished(id);
+    return [calls.sort(), await kron.jobs.count({ task: "ping", state: "completed" })];`;
+  const wait = `import { Kron } from "${library}";
+    const kron = new Kron({ dataDir: "data", logger: false });
+    await kron.start({ attach: true });
+    await kron.finished("stuck");
+    await kron.shutdown();`;
+
+  assert.deepEqual(await runApp(app, "", { ...leader, "wait.mjs": wait }), [["a", "b", "c"], 3]);
+});
+
 test.run();

@@ -66,7 +66,7 @@ export class DirectoryElection implements Election {
 
   readonly dial = async (): Promise<DialedLeader> => ({
     endpoint: this.location,
-    startHeartbeat: this.isLeading ? undefined : (appId, attempts) => this.#startHeartbeat(appId, attempts),
+    startHeartbeat: this.isLeading ? undefined : (_, attempts) => this.#startHeartbeat(attempts),
     key: this.isLeading ? this.#key : undefined,
     onAttached: async (client) => {
       this.#lastLeader = client.server;
@@ -81,9 +81,9 @@ export class DirectoryElection implements Election {
   });
 
   /** The heartbeat outlives the connection, because reconnecting takes many turns of an event loop that may be busy. */
-  #startHeartbeat(appId: string, attempts: AppAttempts): () => void {
+  #startHeartbeat(attempts: AppAttempts): () => void {
     const isCutOff = (): boolean => !this.#isAttached && attempts.tokens.length > 0;
-    this.#stopHeartbeat ??= startDirectoryHeartbeat(this.location, appId, this.#deps.settings.logger, isCutOff);
+    this.#stopHeartbeat ??= startDirectoryHeartbeat(this.location, attempts, this.#deps.settings.logger, isCutOff);
     return () => undefined;
   }
 

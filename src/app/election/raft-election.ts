@@ -129,8 +129,11 @@ class RaftElection implements Election {
             ? listen.replace(/^0\.0\.0\.0:/, "127.0.0.1:").replace("[::]", "[::1]")
             : leader.address;
           const { link } = await dial(target, { clock, random, credentials, signal }, hello);
-          const startHeartbeat = (appId: string) => startEngineHeartbeat(appId, this.thread.method("setHeartbeat"));
-          return { endpoint: link.release(), startHeartbeat };
+          const setHeartbeat = this.thread.method("setHeartbeat");
+          return {
+            endpoint: link.release(),
+            startHeartbeat: (_, attempts) => startEngineHeartbeat(attempts, setHeartbeat),
+          };
         } catch (err) {
           logger.debug({ err }, "Cannot attach to the leader yet");
         }

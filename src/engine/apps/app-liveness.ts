@@ -11,7 +11,7 @@
 import { appLeaseMs } from "../../core/state/worker-table.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
-import { type App, checkIntervalMs, type ThreadHeartbeat, unresponsiveAfterChecks } from "./app.ts";
+import { type App, checkIntervalMs, type ThreadReport, unresponsiveAfterChecks } from "./app.ts";
 import type { AppLeases } from "./app-leases.ts";
 import { FromApp, type Message } from "./app-protocol.ts";
 import type { AppRegistry } from "./app-registry.ts";
@@ -29,7 +29,7 @@ export interface ProcessProbe {
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
   /** Returns the heartbeat that the app's thread has left in the data directory since the last call, or false. */
-  takeHeartbeat(id: string): ThreadHeartbeat | false;
+  takeHeartbeat(id: string): ThreadReport | false;
   /**
    * Returns the final messages that an app spooled because it had no engine to send them to, or undefined if they can't
    * be read.

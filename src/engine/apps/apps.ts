@@ -19,7 +19,7 @@ import { Kind } from "../../core/model/record.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { attemptAgeMs } from "../execution/lease-table.ts";
-import { type App, parseThreadHeartbeat, unresponsiveAfterChecks } from "./app.ts";
+import { type App, parseThreadReport, unresponsiveAfterChecks } from "./app.ts";
 import { AppLeases, type AppLeasesDeps } from "./app-leases.ts";
 import { AppLiveness, type ProcessProbe } from "./app-liveness.ts";
 import { AppLosses, type AppLossesDeps } from "./app-losses.ts";
@@ -190,6 +190,7 @@ export class Apps {
         session.onPong();
         break;
       case FromApp.CONFIRM:
+        app.confirmedReport = parseIntegerField(message[1] ?? 0);
         session.send([ToApp.CONFIRMED]);
         break;
       case FromApp.ABANDONED: {
@@ -216,11 +217,12 @@ export class Apps {
     app.missedChecks = 0;
     app.heartbeatAtCheck = undefined;
     app.timedTokens = undefined;
+    app.lastCalledToken = Number.POSITIVE_INFINITY;
   }
 
   /** Handles a heartbeat from the app's thread. It renews the lease, but the app still can't start runs. */
-  onThreadHeartbeat(id: string, timedTokens?: unknown): void {
-    this.registry.byId(id)?.onThreadHeartbeat(parseThreadHeartbeat(timedTokens));
+  onThreadHeartbeat(id: string, report?: unknown): void {
+    this.registry.byId(id)?.onThreadHeartbeat(parseThreadReport(report));
   }
 
   /** Whether a ready app may be sent another run. Only call it when a run is waiting, since it starts watching the app. */

@@ -6,6 +6,7 @@ import { is, ok } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createAppId, createProcessProbe } from "../../../src/attach/app-processes.ts";
+import { AttemptBoard } from "../../../src/attach/attempt-board.ts";
 import { startDirectoryHeartbeat } from "../../../src/attach/directory-heartbeat.ts";
 import { freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -18,7 +19,7 @@ test("an app's thread heartbeats while its event loop is blocked and its thread 
   const dataDir = freshDirectory();
   mkdirSync(dataDir, { recursive: true });
   const [id, probe] = [createAppId(), createProcessProbe(dataDir, false)];
-  const stop = startDirectoryHeartbeat(dataDir, id, quiet);
+  const stop = startDirectoryHeartbeat(dataDir, { id, board: new AttemptBoard() }, quiet);
 
   // Opening a FIFO holds a pool thread until there's a writer.
   const fifo = join(dataDir, "fifo");
@@ -46,7 +47,7 @@ test("an app's thread heartbeats while the app is cut off, even though its event
   mkdirSync(dataDir, { recursive: true });
   const [id, probe] = [createAppId(), createProcessProbe(dataDir, false)];
 
-  const stop = startDirectoryHeartbeat(dataDir, id, quiet, () => true);
+  const stop = startDirectoryHeartbeat(dataDir, { id, board: new AttemptBoard() }, quiet, () => true);
   await until(() => probe.takeHeartbeat(id), "a heartbeat").finally(stop);
 });
 
