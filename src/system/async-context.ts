@@ -5,15 +5,10 @@
  */
 
 import { AsyncResource } from "node:async_hooks";
+import { isBun } from "./process/bun.ts";
 
 /** `AsyncLocalStorage.snapshot()` would be twice as slow. */
-const rootContext = new AsyncResource("Kron");
-// A module is evaluated in its importer's context, which may be a request's, and Node.js has no public way to leave every
-// store. It keeps them under these symbols, the second with `--no-async-context-frame`.
-for (const key of Object.getOwnPropertySymbols(rootContext)) {
-  if (key.description === "context_frame") Reflect.set(rootContext, key, undefined);
-  if (key.description === "kAsyncLocalStorageContext") Reflect.set(rootContext, key, Object.create(null));
-}
+let rootContext = createRootContext();
 
 /**
  * Single-use resources in that context. They're created in batches, because entering the context costs as much as the
@@ -21,6 +16,8 @@ for (const key of Object.getOwnPropertySymbols(rootContext)) {
  */
 const unused: AsyncResource[] = [];
 const batchSize = 32;
+
+if (isBun) void replaceRootContextOnBun();
 
 /**
  * Calls a function in a context that has no `AsyncLocalStorage` stores.
@@ -38,4 +35,38 @@ export function runInRootContext<Args extends unknown[], Result>(
 
 function createResources(): void {
   for (let count = 0; count < batchSize; count++) unused.push(new AsyncResource("Kron"));
+}
+
+/** A module is evaluated in its importer's context, which may be a request's, and there's no public way to leave every store. */
+function createRootContext(): AsyncResource {
+  const core = denoCore();
+  const importerContext = core?.getAsyncContext();
+  core?.setAsyncContext(undefined);
+  const resource = new AsyncResource("Kron");
+  core?.setAsyncContext(importerContext);
+
+  // Node.js keeps the stores under these symbols, the second with `--no-async-context-frame`.
+  for (const key of Object.getOwnPropertySymbols(resource)) {
+    if (key.description === "context_frame") Reflect.set(resource, key, undefined);
+    if (key.description === "kAsyncLocalStorageContext") Reflect.set(resource, key, Object.create(null));
+  }
+  return resource;
+}
+
+function denoCore(): { getAsyncContext(): unknown; setAsyncContext(context: unknown): void } | undefined {
+  const deno = Reflect.get(globalThis, "Deno");
+  const core = deno?.[deno.internal]?.core;
+  return core?.setAsyncContext === undefined ? undefined : core;
+}
+
+/** Bun's stores are out of reach, but unlike `require`, its `import()` evaluates a module without them. */
+async function replaceRootContextOnBun(): Promise<void> {
+  // An import that begins during a `require` is evaluated along with it.
+  await Promise.resolve();
+
+  const source = `export default new (process.getBuiltinModule("node:async_hooks").AsyncResource)("Kron")`;
+  // A bundler would rewrite an `import()` that it could see.
+  const load = new Function("url", "return import(url)");
+  rootContext = (await load(`data:text/javascript,${encodeURIComponent(source)}`)).default;
+  unused.length = 0;
 }

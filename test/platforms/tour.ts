@@ -176,6 +176,20 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
   assert.match(await kron("doctor", "--data-dir", join(directory, "my copy")), "no problems found");
 });
 
+test("a handler has no request's context, even if Kron is first loaded during a request", async () => {
+  const app = `
+    const user = new (require("node:async_hooks").AsyncLocalStorage)();
+    user.run("alice", async () => {
+      const kron = new (require("kron-scheduler").Kron)();
+      const whoAmI = kron.task("who-am-i", () => user.getStore() ?? "nobody");
+      await kron.start();
+      console.log("ran as", await (await whoAmI.enqueue()).result());
+      await kron.shutdown();
+    });
+  `;
+  assert.match(await new ScriptProcess(write("app.cjs", app)).succeeds(), "ran as nobody");
+});
+
 test("a kill during writes and checkpoints loses no acknowledged jobs", async () => {
   const app = `
     import { Kron } from "kron-scheduler";
