@@ -87,8 +87,7 @@ export const events: readonly Event[] = [
       await production.abandon();
 
       rmSync(production.dataDir, { recursive: true });
-      await restore(backup, production.dataDir);
-      rmSync(join(production.dataDir, "kron.origin"));
+      await restore(backup, production.dataDir, { isOriginal: true });
       // Kron only recognizes a copy on its own disk.
       production.options = { disk: undefined };
       await production.boot();
@@ -119,7 +118,7 @@ async function backUp({ directory, dataDir }: Production): Promise<string> {
   return path;
 }
 
-async function restore(path: string, dataDir: string): Promise<void> {
+async function restore(path: string, dataDir: string, options = { isOriginal: false }): Promise<void> {
   const backup = await openBackup(path, progress);
-  await restoreDirectory(backup, dataDir, progress).finally(() => backup.close());
+  await restoreDirectory(backup, dataDir, progress, options).finally(() => backup.close());
 }

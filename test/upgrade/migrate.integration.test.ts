@@ -98,7 +98,7 @@ for (const release of releases) {
 
   test(`restores a backup from ${release}`, async () => {
     const dataDir = freshDirectory();
-    await runCli("restore", pathOf(release, "backup.kron"), "--data-dir", dataDir);
+    await runCli("restore", pathOf(release, "backup.kron"), "--data-dir", dataDir, "--as-original");
     await checkMigrated({ dataDir }, shownPath);
   });
 
@@ -126,7 +126,7 @@ for (const release of ["format-1-early", "format-1"]) {
     const [scratch, dataDir] = [freshDirectory(), freshDirectory()];
     mkdirSync(scratch, { recursive: true });
     writeFileSync(join(scratch, "crowd.kron"), gunzipSync(readFileSync(pathOf(release, "crowd.kron.gz"))));
-    await runCli("restore", join(scratch, "crowd.kron"), "--data-dir", dataDir);
+    await runCli("restore", join(scratch, "crowd.kron"), "--data-dir", dataDir, "--as-original");
 
     const { state, snapshot } = await readDirectory(dataDir, nodeDisk, systemClock());
     await closeSnapshot(snapshot);

@@ -98,7 +98,7 @@ for (const format of formats) {
 
   test(`format ${format}: a backup`, async () => {
     const dataDir = freshDirectory();
-    await runCli("restore", pathOf(format, "backup.kron"), "--data-dir", dataDir);
+    await runCli("restore", pathOf(format, "backup.kron"), "--data-dir", dataDir, "--as-original");
 
     await check(format, [{ dataDir }], readShown(format, "directory"));
   });
@@ -115,7 +115,7 @@ test("format 3: this version's backup of data that it has yet to upgrade", async
   const [source, dataDir, backup] = [freshDirectory(), freshDirectory(), `${freshDirectory()}.kron`];
   loadDirectory(pathOf(3, "directory"), source);
   await runCli("backup", backup, "--data-dir", source);
-  await runCli("restore", backup, "--data-dir", dataDir);
+  await runCli("restore", backup, "--data-dir", dataDir, "--as-original");
 
   await check(3, [{ dataDir }], readShown(3, "directory"));
 });

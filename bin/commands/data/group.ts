@@ -33,6 +33,7 @@ export function addDataCommands(program: KronCommand): void {
   program
     .command("restore <file>")
     .description("Restore a backup into a new data directory or PostgreSQL schema")
+    .option("--as-original", "Replace the original: keep its command and HTTP timers, alerts, and heartbeats running")
     .example(
       "kron restore /mnt/backups/kron-2026-11-24.bak --data-dir ./restored",
       "Restore without touching the current data directory",

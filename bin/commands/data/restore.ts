@@ -13,7 +13,7 @@ import { createPreflightCheck } from "../../../src/runners/preflight.ts";
 import { findLostPayloads } from "../../../src/snapshot/payloads/move-payloads.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { warnOfLostPayloads } from "../../connect/notes.ts";
-import type { CommandContext } from "../../context.ts";
+import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
@@ -21,7 +21,11 @@ import { printLabeled } from "../../format/table.ts";
 import { displayZone, formatFullTime } from "../../format/times.ts";
 
 /** Restores the backup in `file` into the data directory or store, which must be empty or not exist yet. */
-export async function restore(context: CommandContext, file: string): Promise<void> {
+export async function restore(
+  context: CommandContext,
+  file: string,
+  { asOriginal = false }: Options<never, "asOriginal">,
+): Promise<void> {
   const { dataDir, store, output, nowMs, progress } = context;
   if (store === undefined) requireEmptyDirectory(dataDir);
 
@@ -35,7 +39,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
     warnOfLostPayloads(context, (await findLostPayloads(state)).length);
     const { uuid, kind, missingRows } =
       store === undefined
-        ? await restoreDirectory(backup, dataDir, progress)
+        ? await restoreDirectory(backup, dataDir, progress, { isOriginal: asOriginal })
         : await restoreStore(backup, store, progress);
 
     if (missingRows > 0)
@@ -60,18 +64,32 @@ export async function restore(context: CommandContext, file: string): Promise<vo
       output.message(
         "note: don't run this copy alongside the original, or every timer will run twice. Anything the original ran after the backup may run again",
       );
-      if (hasAlerts(state)) {
-        output.message(
-          store !== undefined
-            ? "note: this copy keeps the original's notification rules and heartbeats"
-            : "note: the first start removes any notification rules and heartbeats that it doesn't redeclare. To keep them, delete kron.origin from the restored directory",
-        );
-      }
+      if (!asOriginal) explainCopy(context, state);
       warnOfMissingTargets(context, state);
     });
   } finally {
     await backup.close();
   }
+}
+
+/** Says what happens to the parts of the backup that could reach the original's systems. */
+function explainCopy({ output, store }: CommandContext, state: State): void {
+  if (store !== undefined) {
+    if (hasAlerts(state)) output.message("note: this copy keeps the original's notification rules and heartbeats");
+    if (state.definitions.hasExternalTargets)
+      output.message("note: this copy will run the original's command and HTTP timers, with their stored secrets");
+    return;
+  }
+
+  const effects = [
+    ...(state.definitions.hasExternalTargets ? ["pauses any command and HTTP timers"] : []),
+    ...(hasAlerts(state) ? ["removes any notification rules and heartbeats"] : []),
+  ];
+  if (effects.length === 0) return;
+
+  const advice =
+    "If it replaces the original, restore with --as-original, or delete kron.origin from the restored directory";
+  output.message(`note: the first start ${effects.join(" and ")} that it doesn't redeclare. ${advice}`);
 }
 
 const maxMissingWarnings = 10;

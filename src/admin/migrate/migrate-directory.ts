@@ -75,7 +75,7 @@ async function migrateLocked(directory: string, swap: FileSwap, options: Migrati
 
     nodeDisk.createDirectory(swap.workPath);
     const backup = await convertToBackup(data, join(swap.workPath, "converted.kron"), progress);
-    await restoreDirectory(backup, swap.convertedPath, progress).finally(() => backup.close());
+    await restoreDirectory(backup, swap.convertedPath, progress, { isOriginal: true }).finally(() => backup.close());
     requireHealthy(await examine({ dataDir: swap.convertedPath, progress, nowMs }));
   } catch (error) {
     swap.settle();

@@ -1,18 +1,27 @@
 /**
  * Prevents a copy of the data, such as a backup restored on staging, from calling the original's webhooks and heartbeat
- * URLs.
+ * URLs, or running its commands and HTTP requests.
  *
- * The copy's first leader removes what it inherited, with ordinary records. Whatever the application or its
+ * The copy's first leader removes or pauses what it inherited, with ordinary records. Whatever the application or its
  * configuration declares on the copy then counts as new, so production gets its hooks back when it starts from a
  * backup.
  */
 
+import { hasAlerts } from "../../core/apply/alerts/apply-alerts.ts";
+import { isInCode } from "../../core/apply/items/define-item.ts";
 import { isEnvReference } from "../../core/model/items/definition.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/items/definition-codec.ts";
 import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../../core/model/record.ts";
-import { timerEdited } from "../../core/model/record-builders.ts";
-import { isFinishedStatus } from "../../core/model/runs/outcome.ts";
+import { runCancelRequested, timerEdited } from "../../core/model/record-builders.ts";
+import { isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
+import { hasEnded } from "../../core/plan/recurrence.ts";
+import { hasExternalTarget } from "../../core/state/items/definition-table.ts";
+import {
+  oneTimePausesSinceFormat,
+  pausedByCopy,
+  pauseHistorySinceFormat,
+} from "../../core/state/items/pause-history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
 import type { LogWriter, Settle } from "../log-writer.ts";
@@ -30,9 +39,16 @@ interface RemovalDeps {
   readonly notify?: { readonly source: string; readonly rules: readonly NotifyRule[] | undefined } | undefined;
   readonly logger: Logger;
   readonly recurrences: Recurrences;
+  /** See `Engine.readableFormat`. */
+  readonly readableFormat: number;
 }
 
 const maxLoggedTimers = 20;
+
+/** Whether a copy of this state could reach something that belongs to the original. */
+export function hasHooks(state: State): boolean {
+  return hasAlerts(state) || state.definitions.hasExternalTargets;
+}
 
 /**
  * Proposes the removals, and claims the data once all of them are durable. Call it before the leader starts any run.
@@ -40,7 +56,7 @@ const maxLoggedTimers = 20;
 export function removeInheritedHooks(
   logWriter: LogWriter,
   origin: DataOrigin,
-  { notify, logger, recurrences }: RemovalDeps,
+  { notify, logger, recurrences, readableFormat }: RemovalDeps,
 ): void {
   const { state } = logWriter;
   let pendingCount = 0;
@@ -55,6 +71,12 @@ export function removeInheritedHooks(
     logWriter.propose(record, settle, estimatedBytes);
   };
 
+  // In an older format, nothing would say why a one-time timer is paused, so it would get no health issue.
+  const toPause = [...externalItems(state)].filter((itemIndex) => needsPause(state, itemIndex));
+  const canRaise = state.format < oneTimePausesSinceFormat && readableFormat >= oneTimePausesSinceFormat;
+  if (canRaise && toPause.some((itemIndex) => state.isJob(itemIndex)))
+    propose([Kind.FORMAT_RAISED, oneTimePausesSinceFormat]);
+
   // Sharing the entry's timestamp keeps a notification from becoming due between the plan and its records.
   logWriter.writeSeparately(undefined, (nowMs) => {
     for (const source of ["application", "configuration"] as const) {
@@ -64,6 +86,7 @@ export function removeInheritedHooks(
     for (const itemIndex of inheritedNotifications(state, notify?.rules ?? [])) {
       for (const record of planCancel(false)({ state, recurrences, nowMs }, itemIndex)) propose(record);
     }
+    for (const record of targetStops(state, toPause)) propose(record);
   });
 
   const heartbeats = [...itemsWithHeartbeats(state)];
@@ -76,9 +99,35 @@ export function removeInheritedHooks(
 
   const timerIds = heartbeats.slice(0, maxLoggedTimers).map((itemIndex) => state.items.idOf(itemIndex));
   logger.warn(
-    { heartbeatCount: heartbeats.length, timerIds, hint: "Declare them again if this copy replaces the original" },
-    "This data directory is a copy, so the notification rules and heartbeats it inherited were removed",
+    { heartbeatCount: heartbeats.length, timerIds, hint: "Declare and resume them if this copy replaces the original" },
+    "This data directory is a copy, so the notification rules and heartbeats it inherited were removed, and its command and HTTP timers paused",
   );
+}
+
+function* externalItems(state: State): Generator<number> {
+  for (let itemIndex = 0; itemIndex < state.items.indexCount; itemIndex++)
+    if (state.items.has(itemIndex) && hasExternalTarget(state.definitionOf(itemIndex))) yield itemIndex;
+}
+
+/** A timer that a worker declared already waits for this copy's code to declare it. */
+function needsPause(state: State, itemIndex: number): boolean {
+  if (state.items.status.get(itemIndex) !== Status.ACTIVE) return false;
+  if (state.isJob(itemIndex) && state.runs.ofItem(itemIndex).length > 0) return true;
+  return !isInCode(state, itemIndex) && !hasEnded(state, itemIndex) && state.runsLeftOf(itemIndex) > 0;
+}
+
+/** A pause holds a one-time timer's run, but a recurring timer's would carry on, so those are cancelled. */
+function* targetStops(state: State, toPause: readonly number[]): Generator<LogRecord> {
+  for (const itemIndex of externalItems(state)) {
+    if (state.isJob(itemIndex)) continue;
+    for (const { id } of state.runs.ofItem(itemIndex))
+      yield runCancelRequested({ run: id, reason: "requested", abort: true });
+  }
+
+  for (const itemIndex of toPause) {
+    const item = state.items.reference(itemIndex);
+    yield state.format >= pauseHistorySinceFormat ? [Kind.TIMER_PAUSED, item, pausedByCopy] : [Kind.TIMER_PAUSED, item];
+  }
 }
 
 /** A reference such as `${env:URL}` can stay, because it resolves in the copy's own environment. */

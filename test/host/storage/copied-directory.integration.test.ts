@@ -1,8 +1,11 @@
 /** A copy of the data doesn't contact the original's webhooks and heartbeats. */
 
+import { once } from "node:events";
 import { cpSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
-import { equal, is } from "uvu/assert";
+import { equal, is, match } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { KronOptions } from "../../../src/index.ts";
@@ -154,6 +157,73 @@ test("a copy doesn't send a notification that became due while it was stopped", 
   await kron.start();
   const [notification] = await kron.list({ prefix: "kron:notify:" });
   equal([notification?.state, notification?.lastOutcome], ["cancelled", "CANCELLED"]);
+});
+
+/** Creates a directory with HTTP timers that are all overdue by the time of `later`. One has a job that's retrying. */
+async function createCaller() {
+  const root = scratchDirectory();
+  const paths: string[] = [];
+  const server = createServer(({ url = "" }, response) => {
+    paths.push(url.slice(1));
+    response.writeHead(paths.length === 1 ? 500 : 200).end();
+  });
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  const urlOf = (path: string): string => `http://127.0.0.1:${(server.address() as AddressInfo).port}/${path}`;
+
+  const original = join(root, "original");
+  await using kron = createKron({ dataDir: original, logger: quiet });
+  await kron.schedule("declared", { every: "1h", http: urlOf("declared") });
+  await kron.start();
+  await kron.schedule("once", { after: "1h", http: urlOf("once") });
+  await kron.schedule("retrying", { every: "30d", http: urlOf("retrying"), retry: { maxAttempts: 2, base: "10m" } });
+  await kron.timers.trigger("retrying");
+  await until(async () => (await kron.timers.get("retrying"))?.state === "retrying", "a failed request");
+  await kron.schedule("hourly", { every: "1h", http: urlOf("hourly") });
+
+  const later = { logger: quiet, clock: new VirtualClock(Date.now() + 90 * 60_000) };
+  return { root, original, later, urlOf, called: () => paths.slice(1).sort() };
+}
+
+test("a copy pauses the requests that it inherited, with a critical issue, and sends those that it declares", async () => {
+  const { root, original, later, urlOf, called } = await createCaller();
+  const dataDir = join(root, "copy");
+  cpSync(original, dataDir, { recursive: true });
+  await using first = createKron({ dataDir, ...later });
+  await first.schedule("declared", { every: "1h", http: urlOf("own") });
+  await first.start();
+  await later.clock.advance("1s");
+  await until(async () => (await first.timers.get("declared"))?.succeededCount === 1, "its own request");
+  await first.shutdown();
+  equal(called(), ["own"]);
+
+  await using kron = createKron({ dataDir, ...later });
+  await kron.start();
+  const critical = async () =>
+    (await kron.health()).issues.flatMap(({ severity, timerId }) => (severity === "critical" ? timerId : [])).sort();
+  equal(await critical(), ["hourly", "once", "retrying"]);
+
+  await kron.timers.resume("once");
+  await kron.timers.cancel("retrying");
+  await later.clock.advance("1m");
+  await until(async () => (await kron.timers.get("once"))?.state === "completed", "the resumed request");
+  equal([called(), await critical()], [["once", "own"], ["hourly"]]);
+});
+
+test("a restore says that it pauses them, and doesn't with --as-original", async () => {
+  const { root, original, later, called } = await createCaller();
+  const [backup, copy, recovered] = [join(root, "backup"), join(root, "copy"), join(root, "recovered")];
+  await kronAsync(["backup", backup, "--data-dir", original]);
+  match((await kronAsync(["restore", backup, "--data-dir", copy])).stderr, "--as-original");
+  await using paused = createKron({ dataDir: copy, ...later });
+  await paused.start();
+  is((await paused.timers.get("hourly"))?.state, "paused");
+
+  is((await kronAsync(["restore", backup, "--data-dir", recovered, "--as-original"])).exitCode, 0);
+  await using kron = createKron({ dataDir: recovered, ...later });
+  await kron.start();
+  await later.clock.advance("1s");
+  await until(() => called().length === 3, "the overdue requests");
+  equal(called(), ["hourly", "once", "retrying"]);
 });
 
 test.run();

@@ -51,6 +51,7 @@ export class DefinitionTable {
   /** How many definitions each task has. */
   readonly #countsByTask = new Map<string, number>();
   #alertCount = 0;
+  #externalCount = 0;
   #timerCount = 0;
   #keyChars = 0;
 
@@ -115,6 +116,7 @@ export class DefinitionTable {
     if (isReboot(entry.definition)) this.#rebootCount += 1;
     if (entry.definition.target.kind === "task") this.#countTask(entry.definition.target.task, 1);
     if (usesAlerts(entry.definition)) this.#alertCount += 1;
+    if (hasExternalTarget(entry.definition)) this.#externalCount += 1;
     return entry;
   }
 
@@ -133,6 +135,7 @@ export class DefinitionTable {
     if (isReboot(entry.definition)) this.#rebootCount -= 1;
     if (entry.definition.target.kind === "task") this.#countTask(entry.definition.target.task, -1);
     if (usesAlerts(entry.definition)) this.#alertCount -= 1;
+    if (hasExternalTarget(entry.definition)) this.#externalCount -= 1;
     if (!this.#added.delete(number) || number <= this.#lastTakenNumber) this.#removed.push(number);
   }
 
@@ -196,6 +199,11 @@ export class DefinitionTable {
     return this.#countsByTask.has(task);
   }
 
+  /** Whether any timer runs a command or sends a request. */
+  get hasExternalTargets(): boolean {
+    return this.#externalCount > 0;
+  }
+
   /** Whether any definition has `expect`, `heartbeat` or `onDead`. */
   get hasAlerts(): boolean {
     return this.#alertCount > 0;
@@ -229,6 +237,11 @@ export class DefinitionTable {
   get size(): number {
     return this.#byNumber.size;
   }
+}
+
+/** Whether it's a timer that can reach other systems without any of the app's code. */
+export function hasExternalTarget({ target, notification }: ItemDefinition): boolean {
+  return (target.kind === "command" || target.kind === "http") && notification === undefined;
 }
 
 function usesAlerts({ expectMs, heartbeat, onDead }: ItemDefinition): boolean {
