@@ -149,12 +149,12 @@ test("when a handler blocks an app past its timeout, the jobs that weren't calle
     kron.task("ping", { maxAttempts: 1 }, ({ jobId }) => void calls.push(jobId));
     const ids = ["a", "b", "c"];
     await kron.enqueueMany([{ task: "stuck", id: "stuck" }, ...ids.map((id) => ({ task: "ping", id }))]);
-    for (const id of ids) await kron.finished(id);
+    for (const id of ids) await kron.jobs.finished(id);
     return [calls.sort(), await kron.jobs.count({ task: "ping", state: "completed" })];`;
   const wait = `import { Kron } from "${library}";
     const kron = new Kron({ dataDir: "data", logger: false });
     await kron.start({ attach: true });
-    await kron.finished("stuck");
+    await kron.jobs.finished("stuck");
     await kron.shutdown();`;
 
   assert.deepEqual(await runApp(app, "", { ...leader, "wait.mjs": wait }), [["a", "b", "c"], 3]);
