@@ -54,6 +54,7 @@ export class RunLogs implements OutputFiles {
     this.#trustedNowMs = trustedNowMs;
     this.#logger = logger;
     this.#index = new RunLogIndex(this.#path, limits, (error) => this.#reportError(error));
+    this.#wakeWithin(sweepDelayMs);
   }
 
   fileFor(timerId: string, runId: string): OutputFile {

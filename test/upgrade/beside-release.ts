@@ -91,7 +91,12 @@ class Apps {
       }),
     );
     await until(() => this.#tickCount > ticksBefore, "the timer fires");
-    if (round % 2 === 1) for (const kron of this.#running) await kron.checkpoint();
+    // Each round removes a job, which can't be erased until every process has been upgraded.
+    const checkRejection = ({ details }: { readonly details?: unknown }): void => {
+      assert.deepEqual(details, { left: [{ kind: "format" }] });
+      assert.notStrictEqual(this.format, maxFormat);
+    };
+    if (round % 2 === 1) for (const kron of this.#running) await kron.checkpoint().catch(checkRejection);
 
     assert.deepEqual(new Set(this.#stepCounts.values()), new Set([1]), "each step runs once");
   }

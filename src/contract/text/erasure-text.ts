@@ -42,7 +42,7 @@ export function describeLeftover(left: Leftover): { readonly message: string; re
 }
 
 /** Throws `KRON_ERASURE_INCOMPLETE` if anything is left. */
-export function requireErased(erasure: Erasure | undefined): void {
+export function requireErased(erasure: Pick<Erasure, "left"> | undefined): void {
   const texts = erasure?.left.map(describeLeftover) ?? [];
   if (texts.length === 0) return;
 

@@ -3,7 +3,15 @@ import { retentionMsOf } from "../model/runs/history.ts";
 /** Each time is absent if there's nothing of its kind. */
 export type StoredStaleness = Partial<Record<(typeof timeNames)[number], number>>;
 
-const timeNames = ["removedAtMs", "expiresAtMs", "oldestSuccessMs", "oldestFailureMs"] as const;
+/** What a pass has to cover. */
+export interface StaleScope extends StoredStaleness {
+  /** The jobs and timers that have been removed, or undefined if any row may have been. */
+  readonly removedIds: ReadonlySet<string> | undefined;
+}
+
+const timeNames = ["removedAtMs", "expiresAtMs", "oldestSuccessMs", "oldestFailureMs", "oldestNotificationMs"] as const;
+/** Beyond this, it's about as cheap to read every row as to look each one up. */
+const maxRemovedIds = 256;
 const never = Number.POSITIVE_INFINITY;
 
 /**
@@ -17,7 +25,11 @@ export class Staleness {
   lastRemovedAtMs = 0;
   /** The number of the latest `ERASURE_STARTED` that this process has applied, or 0. */
   erasureRecord = 0;
+  /** The age of the youngest job whose removal this process has applied. It's 0 for anything that doesn't expire. */
+  youngestRemovedMs = never;
   #times = noTimes();
+  /** These are never stored, so a pass reads every row if its removals came before the last snapshot and a restart. */
+  #removedIds: Set<string> | undefined = new Set();
   #erasing: StoredStaleness = {};
 
   get hasRemoval(): boolean {
@@ -35,9 +47,18 @@ export class Staleness {
     );
   }
 
-  onRemoved(atMs: number): void {
+  /** `id` is the one that its rows have. `ageMs` is as in `youngestRemovedMs`. */
+  onRemoved(atMs: number, id?: string, ageMs = 0): void {
     this.lastRemovedAtMs = atMs;
-    this.add({ removedAtMs: atMs });
+    this.youngestRemovedMs = Math.min(this.youngestRemovedMs, ageMs);
+    this.#times.removedAtMs = Math.min(this.#times.removedAtMs, atMs);
+    if (id === undefined || this.#removedIds?.size === maxRemovedIds) this.suspectEveryRow();
+    else this.#removedIds?.add(id);
+  }
+
+  /** Makes the next pass read the whole history. */
+  suspectEveryRow(): void {
+    this.#removedIds = undefined;
   }
 
   /** Notes a history row that will expire. Without `schedulerAgeMs`, a failure may be taken to expire too early. */
@@ -51,6 +72,7 @@ export class Staleness {
 
   /** Keeps the earlier of each time. */
   add(times: StoredStaleness): void {
+    if (times.removedAtMs !== undefined) this.suspectEveryRow();
     for (const name of timeNames) {
       const atMs = times[name];
       if (typeof atMs === "number" && atMs < this.#times[name]) this.#times[name] = atMs;
@@ -58,9 +80,12 @@ export class Staleness {
   }
 
   /** Sets the times aside while an erasure runs. They're still stored, in case it crashes. */
-  beginErasure(): void {
+  beginErasure(): StaleScope {
+    const removedIds = this.#removedIds;
     this.#erasing = this.toStored();
     this.#times = noTimes();
+    this.#removedIds = new Set();
+    return { ...this.#erasing, removedIds };
   }
 
   endErasure({ isErased }: { readonly isErased: boolean }): void {
@@ -78,5 +103,11 @@ export class Staleness {
 }
 
 function noTimes(): Required<StoredStaleness> {
-  return { removedAtMs: never, expiresAtMs: never, oldestSuccessMs: never, oldestFailureMs: never };
+  return {
+    removedAtMs: never,
+    expiresAtMs: never,
+    oldestSuccessMs: never,
+    oldestFailureMs: never,
+    oldestNotificationMs: never,
+  };
 }

@@ -7,8 +7,10 @@
  */
 
 import type { Erasure, ErasureProgress, Leftover } from "../../contract/results/erasure-results.ts";
+import { requireErased } from "../../contract/text/erasure-text.ts";
 import { erasureFormat } from "../../core/model/format.ts";
 import { doubledMs } from "../../core/model/items/retry.ts";
+import { retentionMsOf } from "../../core/model/runs/history.ts";
 import type { Staleness } from "../../core/state/staleness.ts";
 import { hourMs, minuteMs } from "../../core/time/units.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
@@ -88,27 +90,43 @@ export class Eraser {
 
   /** Starts a pass in the background, and returns the number of the last record before it. A failure is reported. */
   start(): number {
-    this.#runPass().catch((cause: unknown) => {
-      if (!this.#isClosed && !isKronError(cause, "KRON_STOPPED")) this.#deps.report({ kind: "erasure-failed", cause });
-    });
+    const requireFiles = ({ left }: PassResult): void =>
+      requireErased({ left: left.filter(({ kind }) => kind === "files") });
+    this.#runPass()
+      .then(requireFiles)
+      .catch((cause: unknown) => {
+        if (!this.#isClosed && !isKronError(cause, "KRON_STOPPED"))
+          this.#deps.report({ kind: "erasure-failed", cause });
+      });
     return this.#deps.engine.state.recordCount;
   }
 
   /** Like `erase`, but resolves to undefined if there's nothing to erase. */
   async eraseIfStale(): Promise<Erasure | undefined> {
     const { engine, history, historyWriter, clock } = this.#deps;
-    // A checkpoint mustn't start failing in the middle of an upgrade. The first pass after it covers everything.
-    if (engine.state.format < erasureFormat) return undefined;
+    if (engine.state.format < erasureFormat) {
+      // An app that removes nothing mustn't start failing in the middle of an upgrade.
+      const hasRemoval = this.#staleness.youngestRemovedMs < retentionMsOf(true, undefined, history.retention.ageMs);
+      return hasRemoval ? this.#erase() : undefined;
+    }
 
     await historyWriter.loadStaleness();
     // A running pass has taken the times, and may yet fail.
     await this.#queue;
     const isStale = this.#staleness.hasRemoval || this.#staleness.sinceMs(history.retention.ageMs) < clock.nowMs();
-    return isStale ? this.erase() : undefined;
+    if (isStale) return this.#erase();
+
+    const left = await (await loadPass()).deleteExpiredOutput(this.#deps);
+    return left.length > 0 ? this.#erase() : undefined;
   }
 
-  /** Compacts and erases, on every node. Rejects with a disk or database error. */
-  async erase(): Promise<Erasure> {
+  /** Compacts and erases, on every node, and checks every row of this one's. Rejects with a disk or database error. */
+  erase(): Promise<Erasure> {
+    this.#staleness.suspectEveryRow();
+    return this.#erase();
+  }
+
+  async #erase(): Promise<Erasure> {
     const { clock } = this.#deps;
     const startedAtMs = clock.nowMs();
     const { left, repliesExpireAtMs } = await this.#eraseEverywhere();

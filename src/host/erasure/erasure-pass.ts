@@ -9,8 +9,10 @@
  * The stored staleness only rises after the last step, so a pass that fails or crashes is repeated.
  */
 
+import { relative } from "node:path";
 import { RemovedJobs } from "../../api/shared/removed-jobs.ts";
 import type { Leftover } from "../../contract/results/erasure-results.ts";
+import { notificationPrefix } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { sessionLimits } from "../../core/state/session-table.ts";
@@ -19,13 +21,15 @@ import { RowEraser } from "../../history/erasure.ts";
 import type { History } from "../../history/history.ts";
 import type { HistoryWriter } from "../../history/history-writer.ts";
 import { seriesNames } from "../../history/summary.ts";
-import type { Disk, Progress } from "../../ports.ts";
+import type { Disk, OutputLimits, Progress } from "../../ports.ts";
+import { assert } from "../../primitives/assert.ts";
 import type { CheckpointedJournal, Checkpointer } from "../../snapshot/checkpointer.ts";
 import { emptyFiles, maxMovedBytes } from "../../snapshot/payloads/move-payloads.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { deleteOutput, deleteSetAsideFiles, findOldFiles, listOutput } from "./stale-files.ts";
+import { deleteOutput, deleteSetAsideFiles, findOldFiles, listOutput, listOutputBefore } from "./stale-files.ts";
 import { countUnsentMentions, mentionsRemovedJob } from "./stale-notifications.ts";
+import { createStaleCheck, type SegmentScope } from "./stale-segments.ts";
 
 export interface PassDeps {
   readonly directory: string;
@@ -37,6 +41,8 @@ export interface PassDeps {
   readonly historyWriter: HistoryWriter;
   /** Whether this node may append to the log. */
   readonly isLeading: () => boolean;
+  /** The `output.age` that's in force. */
+  readonly outputLimits: Pick<OutputLimits, "ageMs">;
   readonly progress: Progress;
 }
 
@@ -77,6 +83,13 @@ export async function runPass(deps: PassDeps, onStarted: OnStarted): Promise<Pas
   return result;
 }
 
+/** This needs no pass, since nothing else has a copy. Resolves to the names of the files that are left. */
+export async function deleteExpiredOutput(deps: Omit<PassDeps, "progress">): Promise<string[]> {
+  const { directory, engine, checkpointer, outputLimits } = deps;
+  const output = await listOutputBefore(directory, checkpointer.expiryTimeMs - outputLimits.ageMs);
+  return deleteOutput(directory, output, (run) => engine.state.runs.has(run));
+}
+
 /** Takes the jobs that have expired out of the state, and so out of the next snapshot. */
 async function evictExpired({ engine, checkpointer, isLeading }: PassDeps): Promise<void> {
   await checkpointer.prune();
@@ -95,7 +108,7 @@ async function eraseStorage(deps: PassDeps, onStarted: OnStarted, notificationId
   const { staleness } = state;
 
   // From here on, a removal waits for the next pass.
-  staleness.beginErasure();
+  const scope = staleness.beginErasure();
   let isErased = false;
   const { appliedIndex } = state;
   let { erasureRecord } = staleness;
@@ -120,10 +133,14 @@ async function eraseStorage(deps: PassDeps, onStarted: OnStarted, notificationId
     const payloadFileIds = await rewriteSnapshots(deps);
     const hasDroppedRows = (await journal.finishErasure?.()) ?? true;
 
-    const neededCount = await eraseHistory(deps, throughRow, (row) => {
+    const outputRuns = [...output.keys()];
+    const { neededRows, unreadablePaths } = await eraseHistory(deps, { ...scope, outputRuns }, throughRow, (row) => {
       output.delete(row.run);
+      if (row.timerId.startsWith(notificationPrefix)) staleness.add({ oldestNotificationMs: row.finishedAtMs });
       if (mentionsRemovedJob(state, row)) notificationIds.push(row.timerId);
     });
+    // We can't tell whose output has to stay.
+    if (unreadablePaths.size > 0) output.clear();
 
     // In a cluster, the old segment may have ended with entries that some node had yet to apply.
     const findOld = (): string[] => findOldFiles(directory, disk, appliedIndex, payloadFileIds);
@@ -131,7 +148,9 @@ async function eraseStorage(deps: PassDeps, onStarted: OnStarted, notificationId
 
     progress.begin("deleting files", "");
     const names = [
+      ...[...unreadablePaths].map((path) => relative(directory, path)),
       ...(await deleteOutput(directory, output, (run) => state.runs.has(run))),
+      ...(await deleteExpiredOutput(deps)),
       ...deleteSetAsideFiles(directory, disk),
       ...findOld(),
     ];
@@ -141,7 +160,7 @@ async function eraseStorage(deps: PassDeps, onStarted: OnStarted, notificationId
     if (hasReplies) staleness.add({ expiresAtMs: repliesExpireAtMs });
 
     const left: Leftover[] = [];
-    if (neededCount > 0) left.push({ kind: "results", count: neededCount });
+    if (neededRows.size > 0) left.push({ kind: "results", count: neededRows.size });
     if (unsentCount > 0) left.push({ kind: "notifications", count: unsentCount });
     if (names.length > 0) left.push({ kind: "files", names });
     if (!hasDroppedRows) left.push({ kind: "tables" });
@@ -176,15 +195,25 @@ async function rewriteSnapshots({ engine: { state }, checkpointer, progress }: P
   return [...files.keys()];
 }
 
-/** Resolves to the number of removed jobs whose results had to stay. */
-async function eraseHistory(deps: PassDeps, throughRow: number, onKept: (row: FinishedRun) => void): Promise<number> {
+/** Resolves to what had to stay. */
+async function eraseHistory(
+  deps: PassDeps,
+  scope: Omit<SegmentScope, "nowMs">,
+  throughRow: number,
+  onKept: (row: FinishedRun) => void,
+): Promise<Pick<RowEraser, "neededRows" | "unreadablePaths">> {
   const { engine, journal, checkpointer, history, historyWriter, progress } = deps;
   const removed = new RemovedJobs({ engine, history });
   const isRemoved = (row: FinishedRun): Promise<boolean> => removed.hasRow(row);
-  const eraser = new RowEraser({ history, nowMs: checkpointer.expiryTimeMs, throughRow, isRemoved, onKept });
+  const { archive } = history;
+  assert(archive !== undefined, "a history that is being written has an archive");
+  const nowMs = checkpointer.expiryTimeMs;
+  const mayBeStale = await createStaleCheck(history, archive, { ...scope, nowMs });
+  const eraser = new RowEraser({ history, nowMs, throughRow, isRemoved, mayBeStale, onKept });
   const syncLog = (): Promise<void> => journal.synced(engine.state.appliedIndex);
 
   progress.begin("erasing the history", "series", seriesNames.length);
+  await checkpointer.whenIdle(() => eraser.findUnlisted(archive));
   for (const series of seriesNames) {
     let row: number | undefined = 0;
     while (row !== undefined && row < throughRow) {
@@ -193,5 +222,5 @@ async function eraseHistory(deps: PassDeps, throughRow: number, onKept: (row: Fi
     }
     progress.add(1, "series");
   }
-  return eraser.neededRows.size;
+  return eraser;
 }

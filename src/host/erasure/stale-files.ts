@@ -1,6 +1,6 @@
 /** The files that an erasure deletes, or checks are gone. Functions return the names of those that are left. */
 
-import { readdir, rm, rmdir } from "node:fs/promises";
+import { readdir, rm, rmdir, stat } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { parseRunId } from "../../core/model/runs/run.ts";
 import { findSealed, removeIfExists } from "../../disk/files.ts";
@@ -25,6 +25,16 @@ export async function listOutput(directory: string, matches: (run: number) => bo
     if (run !== undefined && matches(run)) paths.getOrInsert(run, []).push(join(entry.parentPath, entry.name));
   }
   return paths;
+}
+
+/** Like `listOutput`, for the runs that last printed before `beforeMs`. */
+export async function listOutputBefore(directory: string, beforeMs: number): Promise<Map<number, string[]>> {
+  const output = await listOutput(directory, () => true);
+  for (const [run, paths] of output) {
+    const stats = await Promise.all(paths.map((path) => stat(path, { throwIfNoEntry: false })));
+    if (stats.some((each) => each !== undefined && each.mtimeMs >= beforeMs)) output.delete(run);
+  }
+  return output;
 }
 
 export async function deleteOutput(

@@ -1,7 +1,9 @@
-import { cpSync, existsSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { randomBytes } from "node:crypto";
+import { cpSync, existsSync, mkdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { equal, is, not, ok } from "uvu/assert";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";
+import { runLogPath } from "../../../src/output/run-log-paths.ts";
 import type { Disk } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -9,6 +11,8 @@ import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
 import type { Kron } from "../../support/shipped.ts";
 import { diskError } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
+import { loadDirectory } from "../../upgrade/frozen-files.ts";
+import { usedStatesPath } from "../../upgrade/used-state.ts";
 import { definePlantedTasks, findInFiles, plantedTasks } from "./markers.ts";
 
 const test = suite("erasure", 240_000);
@@ -68,6 +72,30 @@ const plantedJob = fc.record({
   isRemoved: fc.boolean(),
   isSaved: fc.boolean(),
 });
+
+/** A disk that calls back before it opens a file of the `jobs` series for reading, and after each read of one. */
+function watchJobHistory({ onOpen, onRead }: { onOpen?(): void; onRead(bytes: number): void }): Disk {
+  const files = new Set<unknown>();
+  return {
+    ...nodeDisk,
+    openRead(path) {
+      const isWatched = /history.jobs/.test(path);
+      if (isWatched) onOpen?.();
+      const file = nodeDisk.openRead(path);
+      if (isWatched) files.add(file);
+      return file;
+    },
+    read(file, ...rest) {
+      const bytes = nodeDisk.read(file, ...rest);
+      if (files.has(file)) onRead(bytes);
+      return bytes;
+    },
+    close(file) {
+      files.delete(file);
+      nodeDisk.close(file);
+    },
+  };
+}
 
 test.slow("no file has any field of a removed job, and the other jobs are unchanged", async () => {
   const property = fc.asyncProperty(
@@ -259,6 +287,72 @@ test("fails while a segment can't be deleted, and tries again by itself", async 
   })();
 });
 
+for (const [fault, isAtStart] of [
+  ["EIO", false],
+  ["EACCES", false],
+  ["EACCES", true],
+] as const) {
+  test(`keeps and reports a history file that gives ${fault}${isAtStart ? " from the start" : ""}`, async () => {
+    let isFailing = false;
+    const fail = (): void => {
+      if (isFailing) throw diskError(fault);
+    };
+
+    const options = { disk: watchJobHistory({ onRead: fail, ...(fault === "EACCES" && { onOpen: fail }) }) };
+    await scenario(options, async (app) => {
+      await app.plant();
+      await app.kron.jobs.removeMany({ group: marker });
+      isFailing = true;
+      if (isAtStart) await app.open(options);
+      const error = await app.kron.checkpoint().catch((cause) => cause);
+      equal(error?.details, { left: [{ kind: "files", names: app.find() }] });
+
+      isFailing = false;
+      await app.clock.advance("2m");
+      equal(app.find(), []);
+      is((await app.kron.jobs.history("other")).length, 1);
+    })();
+  });
+}
+
+/** Leaves captured output for the job that stays, as if its run had printed the marker just now. */
+async function plantOutput(app: App): Promise<void> {
+  await app.kron.enqueue("echo", "someone else", { id: "other" });
+  await app.clock.advance("1s");
+  const [run] = await app.kron.jobs.history("other");
+  const path = runLogPath(app.dataDir, "other", `${run?.runId}`);
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, marker);
+  utimesSync(path, new Date(app.clock.nowMs()), new Date(app.clock.nowMs()));
+  await app.open();
+}
+
+test(
+  "deletes expired output after a restart, though nothing prints again",
+  scenario({}, async (app) => {
+    await plantOutput(app);
+    await app.clock.advance("6d");
+    not.equal(app.find(), []);
+    await app.clock.advance("2d");
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "a checkpoint deletes output that has just expired",
+  scenario({}, async (app) => {
+    await plantOutput(app);
+    await app.open({ output: { age: "10m" } });
+    await app.clock.advance("9m");
+    await app.kron.checkpoint();
+    not.equal(app.find(), []);
+
+    await app.clock.advance("2m");
+    await app.kron.checkpoint();
+    equal(app.find(), []);
+  }),
+);
+
 test.slow("a crash or a full disk before any rename loses nothing, and the pass is repeated", async () => {
   for (let failAt = 1, isDone = false; !isDone; failAt++) {
     const crashed = freshDirectory();
@@ -319,6 +413,82 @@ test.slow("moves payloads in batches, so that it needs little more disk", async 
     ok(peakBytes > before && peakBytes < 1.3 * before, `${peakBytes} bytes, from ${before}`);
     for (const n of [1, 77, 159]) ok((await app.kron.jobs.get(`${n}`))?.payload === payloadOf(n));
   })();
+});
+
+test.slow("a pass reads about as much of a history that's ten times the size", async () => {
+  const measure = async (dayCount: number): Promise<number> => {
+    let readBytes = 0;
+    const disk = watchJobHistory({ onRead: (bytes) => (readBytes += bytes) });
+
+    await scenario({ disk, history: { age: "365d" } }, async (app) => {
+      await app.plant();
+      for (let day = 0; day < dayCount; day += 4) {
+        await app.kron.enqueue("echo", randomBytes(50_000));
+        await app.clock.advance("4d");
+        await app.kron.checkpoint();
+      }
+
+      await app.kron.jobs.removeMany({ group: marker });
+      readBytes = 0;
+      await app.kron.checkpoint();
+      equal(app.find(), []);
+    })();
+    return readBytes;
+  };
+
+  const [small, large] = [await measure(8), await measure(80)];
+  ok(small > 0 && large < 1.5 * small, `${large} bytes, up from ${small}`);
+});
+
+test(
+  "a pass that skips a file still erases its rows when they expire",
+  scenario({}, async (app) => {
+    app.kron.task("brief", { history: { age: "10d" } }, () => undefined);
+    await app.kron.enqueue("brief", "zq7brief");
+    await app.plant();
+    await app.clock.advance("5d");
+    await app.kron.enqueue("echo", "zq7late", { id: "late" });
+    await app.clock.advance("1s");
+    await app.kron.jobs.remove("late");
+    await app.kron.checkpoint();
+    equal(app.find("zq7late"), []);
+
+    await app.clock.advance("6d");
+    equal(app.find("zq7brief"), []);
+    not.equal(app.find(), []);
+    await app.clock.advance("20d");
+    equal(app.find(), []);
+  }),
+);
+
+test("before format 9, a checkpoint rejects after a removal, but not after an expiry", async () => {
+  const app = new App();
+  loadDirectory(join(usedStatesPath, "format-8", "directory"), app.dataDir);
+  await app.clock.advance("30d");
+  await app.open();
+  try {
+    app.kron.task("brief", { history: { age: "1m" } }, () => undefined);
+    await app.kron.enqueue("brief", null, { id: "brief" });
+    await app.kron.enqueue("echo", marker, { id: "removed" });
+    await app.clock.advance("1s");
+    await app.kron.checkpoint().catch(() => undefined);
+
+    // Kron would upgrade the format after leading for a minute.
+    await app.close();
+    await app.clock.advance("1h");
+    await app.open();
+    await app.clock.advance("1s");
+    is(await app.kron.jobs.get("brief"), undefined);
+    await app.kron.checkpoint();
+
+    await app.kron.jobs.remove("removed");
+    equal((await app.kron.checkpoint().catch((cause) => cause))?.details, { left: [{ kind: "format" }] });
+    await app.clock.advance("2m");
+    await app.kron.checkpoint();
+    equal(app.find(), []);
+  } finally {
+    await app.close();
+  }
 });
 
 test("on the edge profile, a small app's pass writes under 256 KiB", async () => {

@@ -5,6 +5,7 @@ import { isGeneratedId } from "../../model/generated-id.ts";
 import { reservedPrefix, splitScopedId } from "../../model/ids.ts";
 import type { ItemDefinition } from "../../model/items/item-definition.ts";
 import { fieldsOf, type RecordOf, type TimerRestored } from "../../model/record.ts";
+import { Status } from "../../model/runs/outcome.ts";
 import { missedOccurrencesKeyOf } from "../../model/runs/timer-job-id.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import { isOneShot } from "../../plan/recurrence.ts";
@@ -216,3 +217,18 @@ const restoredColumns = [
   "reopenScheduledAtMs",
   "reopenKeyRun",
 ] as const;
+
+/**
+ * Returns how long ago a job succeeded, to compare with the scheduler's `history.age`, since an expiry is logged as a
+ * removal. That's Infinity once it's past an age of its own, and 0 until then, or if it hasn't succeeded.
+ */
+export function successAgeMsOf(state: State, id: string, atMs: number): number {
+  const { items } = state;
+  const itemIndex = items.indexOf(id);
+  if (itemIndex === undefined || items.status.get(itemIndex) !== Status.COMPLETED) return 0;
+
+  const ageMs = atMs - items.lastFinishedAtMs.get(itemIndex);
+  const ownAgeMs = state.definitionOf(itemIndex).history?.ageMs;
+  if (ownAgeMs === undefined) return ageMs;
+  return ageMs > ownAgeMs ? Number.POSITIVE_INFINITY : 0;
+}
