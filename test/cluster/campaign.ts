@@ -58,7 +58,7 @@ console.log(`${summary}, in ${Math.round(performance.now() / 1_000)} s`);
 console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
 
-/** Injects a round's faults while the nodes keep checkpointing, and counts the payload files that came and went. */
+/** Injects a round's faults while the nodes keep checkpointing, and counts the erasures and payload files. */
 async function injectFaults(nodes: readonly { readonly dataDir: string }[], injectOne: () => Promise<void>) {
   const directories = nodes.map(({ dataDir }) => dataDir);
   const watch = new PayloadFileWatch();
@@ -70,7 +70,11 @@ async function injectFaults(nodes: readonly { readonly dataDir: string }[], inje
   });
 
   const { payloadFilesWritten, payloadFilesDeleted } = watch.counts;
-  return { "payload files written": payloadFilesWritten, "payload files deleted": payloadFilesDeleted };
+  return {
+    "payload files written": payloadFilesWritten,
+    "payload files deleted": payloadFilesDeleted,
+    erasures: watch.erasureCount,
+  };
 }
 
 /** Like `runRound`, for an embedded cluster. */

@@ -112,7 +112,7 @@ export class ClusterLab {
   /** Adds a backlog of large payloads to the workload. */
   async startPayloadLoad(): Promise<void> {
     await addPayloads(this.client);
-    this.#churn = churnPayloads(this.client, { pauseMs: 100 }, () => !this.#isStopping);
+    this.#churn = churnPayloads(this.client, { pauseMs: 100, isRemoving: true }, () => !this.#isStopping);
     // `stopAndVerify` rethrows any error.
     this.#churn.catch(noop);
   }

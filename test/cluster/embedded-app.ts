@@ -94,7 +94,7 @@ const methods = {
     if (racer !== undefined)
       churn ??= churnPayloads(
         kron.tenant(payloadTenant),
-        { from: Number(raceSeed), pauseMs: 400 },
+        { from: Number(raceSeed), pauseMs: 400, isRemoving: true },
         () => isLoading && kron.state === "running",
       );
     workflowLoad ??= workflows?.run(400, () => isLoading && kron.state === "running");

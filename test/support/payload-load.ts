@@ -54,10 +54,10 @@ export async function seedPayloads(options: KronOptions): Promise<void> {
   await kron.checkpoint();
 }
 
-/** Checks and replaces payloads, starting with job number `from`. Rejects if one is wrong. */
+/** Checks and replaces payloads, starting with job number `from`. Rejects if one is wrong. With `isRemoving`, it also gives checkpoints something to erase. */
 export async function churnPayloads(
   target: Target,
-  { from = 0, pauseMs = 200 },
+  { from = 0, pauseMs = 200, isRemoving = false },
   isRunning: () => boolean,
 ): Promise<void> {
   for (let turn = from; isRunning(); turn++) {
@@ -65,6 +65,10 @@ export async function churnPayloads(
     try {
       const version = await checkPayload(target, id);
       if (turn % stragglerInterval !== 0) await target.jobs.update(id, { payload: payloadOf(id, version + 1) });
+      else if (isRemoving) {
+        await target.enqueue("filed", null, { id: erasedId, after: "365d" });
+        await target.jobs.removeMany({ ids: [erasedId] });
+      }
     } catch (error) {
       if (!faultCodes.includes(codeOf(error))) throw error;
     }
@@ -102,6 +106,8 @@ export function payloadFilesIn(directory: string): string[] {
 /** Counts the payload files that have appeared and disappeared since its first look. */
 export class PayloadFileWatch {
   readonly counts = { payloadFilesWritten: 0, payloadFilesDeleted: 0 };
+  /** The compactions that erased every node. */
+  erasureCount = 0;
   #last: readonly string[] | undefined;
 
   get hasSeenBoth(): boolean {
@@ -110,12 +116,16 @@ export class PayloadFileWatch {
 
   /** Runs `work`, while making running nodes checkpoint far more often than their defaults would. */
   async whileCompacting(directories: readonly string[], work: () => Promise<void>): Promise<void> {
-    await Promise.all(directories.map(tryCompact));
+    const compact = async (directory: string): Promise<void> => {
+      if (await tryCompact(directory)) this.erasureCount += 1;
+    };
+    await Promise.all(directories.map(compact));
+    this.erasureCount = 0;
     await this.look(directories);
 
     let isWorking = true;
     const loops = directories.map(async (directory) => {
-      for (; isWorking; await sleep(compactionPauseMs)) await tryCompact(directory);
+      for (; isWorking; await sleep(compactionPauseMs)) await compact(directory);
     });
     try {
       await work();
@@ -137,11 +147,12 @@ export class PayloadFileWatch {
   }
 }
 
-/** Does nothing if a fault has hit the node. */
-async function tryCompact(directory: string): Promise<void> {
+/** Resolves to whether an erasure ran and left nothing. Does nothing if a fault has hit the node. */
+async function tryCompact(directory: string): Promise<boolean> {
   const client = await IpcClient.connect(directory, { clock: systemClock(), deadlineMs: 10_000 }).catch(
     () => undefined,
   );
-  await client?.call("journal.compact", { acceptMissingRows: false }).catch(() => undefined);
+  const result = await client?.call("journal.compact", { acceptMissingRows: false }).catch(() => undefined);
   await client?.close();
+  return Object(result).erasure?.left.length === 0;
 }

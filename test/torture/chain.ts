@@ -167,6 +167,7 @@ class Chain {
     addStats(this.stats, {
       ...(isFinal ? {} : { rounds: 1 }),
       kills: wasKilled ? 1 : 0,
+      erasures: facts.filter(({ kind }) => kind === "erased").length,
       fullDisks: facts.some((fact) => fact.kind === "disk" && fact.fault === "full") ? 1 : 0,
       failedSyncs: facts.some((fact) => fact.kind === "disk" && fact.fault === "sync") ? 1 : 0,
     });

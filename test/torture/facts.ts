@@ -75,7 +75,7 @@ export interface FoundRun {
 /** One line of the report. */
 export type Fact =
   | WorkflowFact
-  | { readonly kind: "loaded" | "open" | "settled" | "checkpointing" | "churned" | "closing" | "closed" }
+  | { readonly kind: "loaded" | "open" | "settled" | "checkpointing" | "erased" | "churned" | "closing" | "closed" }
   /** `syncsBeforeAck` is true if writes are synced before they're acknowledged. */
   | { readonly kind: "options"; readonly syncsBeforeAck: boolean }
   /** Kron failed to start, or failed later. */

@@ -322,6 +322,7 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     lost: 9,
   };
   assert.equal(findCoverageGaps(long), [
+    "no erasures",
     "no periods",
     "no payloadFilesWritten",
     "no payloadFilesDeleted",

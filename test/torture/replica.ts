@@ -174,7 +174,7 @@ async function repeat(step: () => Promise<void>): Promise<void> {
 /** Occasionally erases, or in a database, writes a snapshot, which replaces entries. */
 async function maybeCheckpoint(): Promise<void> {
   // This can fail in many ways while the database is down.
-  if (random.chance(0.005)) await erase(kron).catch(noop);
+  if (random.chance(0.005)) await erase(kron).then(() => reportFact({ kind: "erased" }), noop);
   else if (url !== undefined && random.chance(0.01)) await kron.checkpoint().catch(noop);
 }
 

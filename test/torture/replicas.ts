@@ -126,12 +126,12 @@ class Fleet {
       if (this.#server !== undefined) await until(() => this.stats.standbys > 0, "there is a standby");
 
       while (this.stats.rounds < rounds && problems.length === 0) await this.#round();
-      // A short series may end before any file has been emptied.
+      // A short series may end before any file has been emptied, or anything erased.
       this.#heal();
       await until(async () => {
         await this.#countPayloadFiles();
-        return problems.length > 0 || this.#payloadFiles.hasSeenBoth;
-      }, "payload files are written and deleted");
+        return problems.length > 0 || (this.#payloadFiles.hasSeenBoth && this.stats.erasures > 0);
+      }, "payload files are written and deleted, and an erasure finishes");
       if (problems.length === 0) await this.#drain();
     } catch (error) {
       problems.push(error instanceof Error ? error.message : String(error));
@@ -537,8 +537,12 @@ class Fleet {
     let hasReported = false;
     this.#starting.add(name);
     createInterface({ input: child.stdio[3] as Readable }).on("line", (line) => {
-      const fact = JSON.parse(line) as ReplicaFact | WorkflowFact;
+      const fact = JSON.parse(line) as ReplicaFact | WorkflowFact | { readonly kind: "erased" };
       this.#addToTrace({ name, ...fact });
+      if (fact.kind === "erased") {
+        this.stats.erasures += 1;
+        return;
+      }
       if (fact.kind === "log") {
         if (isStandbyMessage(fact.message)) this.stats.standbys += 1;
         if (fact.wasStandby === true) this.stats.keptStates += 1;

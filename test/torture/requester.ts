@@ -88,6 +88,7 @@ export class Requester {
     reportFact({ kind: "checkpointing" });
     await this.#request("checkpoint", "", {}, async () => {
       await (isErasing ? erase(this.#kron) : this.#kron.checkpoint());
+      if (isErasing) reportFact({ kind: "erased" });
       return { changed: true };
     });
   }

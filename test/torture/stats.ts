@@ -26,6 +26,8 @@ export interface TortureStats {
   /** Terms whose leader already had the state. */
   keptStates: number;
   checkpoints: number;
+  /** Passes that erased a removed timer, and left nothing. */
+  erasures: number;
   /** Payload files that appeared and disappeared during the faults. */
   payloadFilesWritten: number;
   payloadFilesDeleted: number;
@@ -72,6 +74,7 @@ export function emptyStats(): TortureStats {
     standbys: 0,
     keptStates: 0,
     checkpoints: 0,
+    erasures: 0,
     payloadFilesWritten: 0,
     payloadFilesDeleted: 0,
     facts: 0,
@@ -119,7 +122,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
     openTransactions,
   } = stats;
   const isLong = rounds >= fullCoverageRounds;
-  const { tears, fullDisks, checkpoints, lost, periods } = stats;
+  const { tears, fullDisks, checkpoints, erasures, lost, periods } = stats;
   const payloadFiles = {
     payloadFilesWritten: stats.payloadFilesWritten,
     payloadFilesDeleted: stats.payloadFilesDeleted,
@@ -131,6 +134,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   const replicaCounts = {
     ...workflows,
     ...payloadFiles,
+    erasures,
     racingCalls: stats.racingCalls,
     ...(shared === "store" && { orderedSteps: stats.orderedSteps, standbys: stats.standbys }),
     facts,
@@ -152,7 +156,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   const directoryCounts = {
     kills,
     facts,
-    ...(isLong && { tears, fullDisks, checkpoints, lost, periods, ...payloadFiles, ...workflows }),
+    ...(isLong && { tears, fullDisks, checkpoints, erasures, lost, periods, ...payloadFiles, ...workflows }),
   };
   const missing = Object.entries(shared === undefined ? directoryCounts : replicaCounts).filter(
     ([, count]) => count === 0,
@@ -180,6 +184,7 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   standbys: "standbys",
   keptStates: "takeovers with a kept state",
   checkpoints: "checkpoints",
+  erasures: "erasures",
   payloadFilesWritten: "payload files written",
   payloadFilesDeleted: "payload files deleted",
   facts: "facts checked",
