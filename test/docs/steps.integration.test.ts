@@ -90,6 +90,10 @@ test("a chat answers every message once, including those that arrive during an a
   await recipes.receive("7", "four");
   await kron.runJobs();
   equal(calls, ["one", "two", "three", "four"]);
+  equal(
+    inbox.keys,
+    calls.map((id) => `answer:${id}`),
+  );
 });
 
 test("the agent only runs an approved tool, and repeats no call", async () => {

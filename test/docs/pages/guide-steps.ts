@@ -41,7 +41,10 @@ export const inbox = {
   onAnswer: async (_id: string): Promise<void> => undefined,
   add: async (_chatId: string, text: string): Promise<number> => unanswered.push(text),
   listUnanswered: async (_chatId: string): Promise<string[]> => [...unanswered],
-  async answer(id: string, _key: string): Promise<void> {
+  /** The idempotency key of each answer. */
+  keys: [] as string[],
+  async answer(id: string, key: string): Promise<void> {
+    inbox.keys.push(key);
     await inbox.onAnswer(id);
     unanswered.splice(unanswered.indexOf(id), 1);
     await record(id);
