@@ -46,6 +46,8 @@ export class Eraser {
   /** Settles after the last pass that's running or waiting to. */
   #queue: Promise<unknown> = Promise.resolve();
   #queuedCount = 0;
+  /** The pass that has yet to start, which covers everyone who asks until then. */
+  #waitingPass: Promise<PassResult> | undefined;
   #last: PassResult = { erasureRecord: 0, left: [] };
   /** The latest `ERASURE_STARTED` that a pass has tried to cover. */
   #triedRecord = 0;
@@ -159,13 +161,19 @@ export class Eraser {
   }
 
   #runPass(): Promise<PassResult> {
+    if (this.#waitingPass !== undefined) return this.#waitingPass;
+
     this.#queuedCount += 1;
     const pass = this.#queue
-      .then(() => this.#pass())
+      .then(() => {
+        this.#waitingPass = undefined;
+        return this.#pass();
+      })
       .finally(() => {
         this.#queuedCount -= 1;
         this.schedule();
       });
+    this.#waitingPass = pass;
     this.#queue = pass.catch(() => undefined);
     return pass;
   }

@@ -491,6 +491,23 @@ test("before format 9, a checkpoint rejects after a removal, but not after an ex
   }
 });
 
+test("callers that are waiting share one pass", async () => {
+  let segmentCount = 0;
+  const remove: Disk["remove"] = (path) => {
+    if (/kron\.aof\.\d/.test(path)) segmentCount += 1;
+    nodeDisk.remove(path);
+  };
+
+  await scenario({ disk: { ...nodeDisk, remove } }, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    await Promise.all(Array.from({ length: 6 }, () => app.kron.checkpoint()));
+
+    equal(app.find(), []);
+    ok(segmentCount > 0 && segmentCount <= 2, `${segmentCount} passes`);
+  })();
+});
+
 test("on the edge profile, a small app's pass writes under 256 KiB", async () => {
   let writtenBytes = 0;
   const write: Disk["write"] = (file, bytes, position) => {
