@@ -25,7 +25,9 @@ export class Staleness {
   lastRemovedAtMs = 0;
   /** The number of the latest `ERASURE_STARTED` that this process has applied, or 0. */
   erasureRecord = 0;
-  /** The age of the youngest job whose removal this process has applied. It's 0 for anything that doesn't expire. */
+  /** When this process opened the data, once it has. */
+  openedAtMs = never;
+  /** The age of the youngest job that has been removed since `openedAtMs`. It's 0 for anything that doesn't expire. */
   youngestRemovedMs = never;
   #times = noTimes();
   /** These are never stored, so a pass reads every row if its removals came before the last snapshot and a restart. */
@@ -50,7 +52,7 @@ export class Staleness {
   /** `id` is the one that its rows have. `ageMs` is as in `youngestRemovedMs`. */
   onRemoved(atMs: number, id?: string, ageMs = 0): void {
     this.lastRemovedAtMs = atMs;
-    this.youngestRemovedMs = Math.min(this.youngestRemovedMs, ageMs);
+    if (atMs >= this.openedAtMs) this.youngestRemovedMs = Math.min(this.youngestRemovedMs, ageMs);
     this.#times.removedAtMs = Math.min(this.#times.removedAtMs, atMs);
     if (id === undefined || this.#removedIds?.size === maxRemovedIds) this.suspectEveryRow();
     else this.#removedIds?.add(id);

@@ -60,6 +60,7 @@ export class Eraser {
   constructor(deps: EraserDeps) {
     this.#deps = deps;
     this.#staleness = deps.engine.state.staleness;
+    this.#staleness.openedAtMs = deps.clock.nowMs();
     if (deps.cluster !== undefined) serveErasure(deps.cluster, this);
   }
 
