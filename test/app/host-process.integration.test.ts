@@ -50,6 +50,21 @@ test("a preload only runs in the app, so its timer and server can't hang or cras
   assert.deepEqual(await runApp(app, "--require ./telemetry.cjs", { "telemetry.cjs": telemetry }), [[1, 2], "x"]);
 });
 
+test("the check that finds a syntax error's line skips the preloads", async () => {
+  const app = `
+    const kron = new Kron({ dataDir: "data", logger: false });
+    const task = kron.task("broken", { module: "./broken.mjs", maxAttempts: 1 });
+    const error = await kron.start().then(async () => (await task.enqueue()).result()).catch((each) => each);
+    await kron.shutdown();
+    return /line \\d+/.exec(error.message)?.[0] ?? error.message;`;
+  const files = {
+    "preload.cjs": 'if (process.execArgv.includes("--check")) process.exit();',
+    "broken.mjs": "export default () => {\n  const = 1;\n};",
+  };
+
+  assert.equal(await runApp(app, "-r ./preload.cjs", files), "line 2");
+});
+
 test("a thread that shares the environment skips the preloads, but leaves them for the programs that it starts", async () => {
   const module = pathToFileURL(repositoryPath("dist/src/system/process/own-thread.js")).href;
   const app = `
