@@ -96,4 +96,21 @@ const seeded = program({
   deletion: { line: '"digest"', effects: ["send the digest"] },
 });
 
-export const timerPrograms = [housekeeping, launch, reports, seeded];
+const monitors = program({
+  name: "a customer's scheduled request",
+  hasHttpTimers: true,
+  async app({ kron, webhookUrl }) {
+    await kron.schedule("stats", { every: "6h" }, () => undefined);
+    await kron.start();
+
+    const http = { method: "POST", url: webhookUrl, headers: { authorization: "Bearer live" } } as const;
+    return (customer: string) => kron.schedule(`ping:${customer}`, { cron: "0 3 * * *", http });
+  },
+  requests: { "1m": (subscribe) => subscribe("acme") },
+  effects: ["webhook on March 1", "webhook on March 2"],
+  during: "webhook on March 1",
+  rename: [['"stats"', '"usage"']],
+  deletion: { line: '"stats"', effects: [] },
+});
+
+export const timerPrograms = [housekeeping, launch, reports, seeded, monitors];
