@@ -45,7 +45,7 @@ const bunTests = [
   "app/job-context.integration",
   "app/job-interfaces.integration",
   "app/queues.integration",
-  "module-hosts.integration",
+  "module-hosts.nightly",
   "app/drain.integration",
   "postgres/outbox.integration",
   "http/tls.integration",

@@ -1,4 +1,4 @@
-/** Calls that aren't awaited. `call-pairs.integration.test.ts` tries every pair in every mode. */
+/** Calls that aren't awaited. `call-pairs.nightly.test.ts` tries every pair in every mode. */
 
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";

@@ -1,4 +1,4 @@
-/** One of the apps in `tree-failover.integration.test.ts`. It appends each attempt's place in its tree to a file. */
+/** One of the apps in `tree-failover.nightly.test.ts`. It appends each attempt's place in its tree to a file. */
 
 import { appendFileSync } from "node:fs";
 import { Kron, type KronOptions } from "../support/shipped.ts";

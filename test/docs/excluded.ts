@@ -21,7 +21,7 @@ export const excluded: readonly Exclusion[] = [
   ...[
     { page: "docs/operations/troubleshooting.md", what: "kron " },
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
-  ].map((exclusion) => ({ ...exclusion, reason: "run in the block's scenario by scenarios.integration.test.ts" })),
+  ].map((exclusion) => ({ ...exclusion, reason: "run in the block's scenario by scenarios.nightly.test.ts" })),
   ...["kron job show order:7", "kron job retry order:7", "kron job update order:7"].map((what) => ({
     page: "docs/guide/cli.md",
     what,
@@ -40,7 +40,7 @@ export const excluded: readonly Exclusion[] = [
   {
     page: "docs/operations/cluster.md",
     what: "kron server start --peers",
-    reason: "needs three machines; test/cluster/embedded-node.integration.test.ts starts a server this way",
+    reason: "needs three machines; test/cluster/embedded-node.nightly.test.ts starts a server this way",
   },
   {
     page: "docs/migrate/crontab.md",
@@ -60,10 +60,10 @@ export const excluded: readonly Exclusion[] = [
   ...[
     {
       what: "kron.configure({ store",
-      reason: "requires a database; covered by test/postgres/store.integration.test.ts",
+      reason: "requires a database; covered by test/postgres/store.nightly.test.ts",
     },
     { what: "docker run", reason: "requires Docker" },
-    { what: "kron --store", reason: "requires a database; covered by test/postgres/commands.integration.test.ts" },
+    { what: "kron --store", reason: "requires a database; covered by test/postgres/commands.nightly.test.ts" },
   ].map((exclusion) => ({ ...exclusion, page: "docs/operations/postgres.md" })),
   {
     page: "docs/operations/two-machines.md",

@@ -1,4 +1,4 @@
-/** Random sequences in a history that keeps filling up. `model.integration.test.ts` runs them in the other modes. */
+/** Random sequences in a history that keeps filling up. `model.nightly.test.ts` runs them in the other modes. */
 
 import { roundsOf, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";

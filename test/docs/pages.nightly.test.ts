@@ -1,7 +1,7 @@
 /**
  * Runs the commands and snippets in README.md and docs/, except for generated pages, the framework guides, and those in
  * excluded.ts. See test/README.md for how to write a testable page.
- * To run only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
+ * To run only the pages with `guide` in their path, use `node dist/test/docs/pages.nightly.test.js guide`.
  */
 
 // The samples start servers on fixed ports.
