@@ -32,7 +32,7 @@ export const payloadCopies: readonly Mutant[] = [
   {
     bug: "fetched payload files' names aren't synced",
     file: "src/cluster/replace-state.ts",
-    after: "function fetchState",
+    after: "async function fetchOffer",
     from: "syncPayloads(directory, disk)",
     killedBy: ["cluster/payload-files.integration", "payload files are synced before each step"],
   },

@@ -61,7 +61,7 @@ export const syncs: readonly Mutant[] = [
   {
     bug: "a fetched history file's name isn't synced",
     file: "src/cluster/replace-state.ts",
-    after: "function fetchState",
+    after: "async function fetchOffer",
     from: "disk.syncDirectory(historyPath(directory))",
     killedBy: ["cluster/replace-state.integration", "a node that replaces its state syncs each step before the next"],
   },
