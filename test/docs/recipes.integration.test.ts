@@ -1,8 +1,11 @@
-/** Runs the recipes for holidays, request context, and encryption. */
+/** Runs the recipes for holidays, request context, encryption, and progress. */
 
 import { rejects } from "node:assert/strict";
 import type { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
 import { inspect } from "node:util";
 import { transformSync } from "esbuild";
 import { equal, is, ok } from "uvu/assert";
@@ -17,13 +20,14 @@ import { calls } from "./pages/guide-recipes.ts";
 interface Recipes {
   readonly scope: AsyncLocalStorage<{ requestId: string }>;
   scheduleBooks(kron: TestKron): Promise<void>;
+  streamJob(id: string, response: ServerResponse): Promise<void>;
   withMeta(payload: object): object;
   seal(payload: unknown, keyId?: string): { data: Buffer };
   sealed<Payload>(schema: z.ZodType<Payload>): z.ZodType<Payload>;
 }
 
 const test = suite("the recipes");
-const { scope, scheduleBooks, withMeta, seal, sealed } = await importRecipes();
+const { scope, scheduleBooks, withMeta, seal, sealed, streamJob } = await importRecipes();
 const letter = { to: "ada@example.org", dueAt: new Date("2027-03-01") };
 const schema = sealed(z.object({ to: z.email(), dueAt: z.date() }));
 let kron: TestKron;
@@ -138,6 +142,32 @@ test("a payload that's sealed again counts as a change", async () => {
   await rejects(email.enqueue(seal(letter), { id: "letter", unique: "waiting" }), { code: "KRON_JOB_STATE" });
 });
 
+test("progress is streamed until the job finishes, or the browser leaves", async () => {
+  const streams: Promise<void>[] = [];
+  await using server = createServer(({ url = "" }, response) => streams.push(streamJob(url.slice(1), response)));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const open = (id: string) => fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/${id}`);
+  const task = kron.task("export", ({ progress, sleep }) => {
+    progress(0.5);
+    return sleep("rest", "1s");
+  });
+  await task.enqueue(null, { id: "export" });
+  await kron.runJobs();
+
+  await (await open("export")).body?.cancel();
+  await Promise.all(streams);
+  is(await (await open("nobody")).text(), "event: done\ndata: not found\n\n");
+
+  const response = await open("export");
+  await kron.runJobs({ delayed: true });
+  const events = (await response.text()).trim().split("\n\n");
+  server.closeAllConnections();
+
+  is(events.pop(), "event: done\ndata: finished");
+  const jobs = events.map((event) => JSON.parse(event.replace("data: ", "")));
+  equal([jobs[0].state, jobs[0].progress, jobs.at(-1).state], ["scheduled", { fraction: 0.5 }, "completed"]);
+});
+
 function setKey(keyId: string): void {
   process.env[`PAYLOAD_KEY_${keyId}`] = Buffer.alloc(32, keyId).toString("base64");
 }
@@ -145,9 +175,9 @@ function setKey(keyId: string): void {
 function importRecipes(): Promise<Recipes> {
   const path = "docs/guide/recipes.md";
   const { blocks } = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
-  const imports = `import { books, isHoliday } from "${import.meta.resolve("./pages/guide-recipes.js")}";`;
+  const imports = `import { kron } from "kron-scheduler"; import { books, isHoliday } from "${import.meta.resolve("./pages/guide-recipes.js")}";`;
 
-  const recipes = blocks.map(({ text }) => text).filter((text) => /scheduleBooks|withMeta|sealed/.test(text));
+  const recipes = blocks.map(({ text }) => text).filter((text) => /scheduleBooks|withMeta|sealed|streamJob/.test(text));
   const source = [imports, ...recipes]
     .join("\n")
     .replaceAll('"kron-scheduler"', `"${import.meta.resolve("../../src/index.js")}"`)

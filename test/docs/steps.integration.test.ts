@@ -1,10 +1,7 @@
 /** Runs the recipes in "Steps, sleeps, and signals". */
 
 import { rejects } from "node:assert/strict";
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { createServer, type ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
 import { transformSync } from "esbuild";
 import { equal, is } from "uvu/assert";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
@@ -18,7 +15,6 @@ interface Recipes {
   reorder(jobId: string, orderId: string): Promise<void>;
   receive(chatId: string, text: string): Promise<void>;
   review(jobId: string, turn: number, isApproved: boolean): Promise<void>;
-  streamJob(id: string, response: ServerResponse): Promise<void>;
 }
 
 const test = suite("the guide to steps");
@@ -106,34 +102,6 @@ test("the agent only runs an approved tool, and repeats no call", async () => {
 
   is(await job.result(), "Not approved, tool 2, Not approved");
   equal(calls, ["think", "ask", "think", "ask", "tool 2", "think", "ask", "think"]);
-});
-
-test("progress is streamed until the job finishes, or the browser leaves", async () => {
-  const streams: Promise<void>[] = [];
-  await using server = createServer(({ url = "" }, response) =>
-    streams.push(recipes.streamJob(url.slice(1), response)),
-  );
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  const open = (id: string) => fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/${id}`);
-  const task = kron.task("export", ({ progress, sleep }) => {
-    progress(0.5);
-    return sleep("rest", "1s");
-  });
-  await task.enqueue(null, { id: "export" });
-  await kron.runJobs();
-
-  await (await open("export")).body?.cancel();
-  await Promise.all(streams);
-  is(await (await open("nobody")).text(), "event: done\ndata: not found\n\n");
-
-  const response = await open("export");
-  await kron.runJobs({ delayed: true });
-  const events = (await response.text()).trim().split("\n\n");
-  server.closeAllConnections();
-
-  is(events.pop(), "event: done\ndata: finished");
-  const jobs = events.map((event) => JSON.parse(event.replace("data: ", "")));
-  equal([jobs[0].state, jobs[0].progress, jobs.at(-1).state], ["scheduled", { fraction: 0.5 }, "completed"]);
 });
 
 function importRecipes(): Promise<Recipes> {
