@@ -25,8 +25,8 @@ export class Recorder {
   readonly runs: RunTracker;
   readonly #requests = new PendingRequests();
   readonly #timers = new Map<string, TimerTracker>();
-  /** The waiting manual runs that surveys have found. A trigger may return one whose creation was never reported. */
-  readonly #triggeredRuns = new Set<string>();
+  /** The unfinished runs that surveys have found. A trigger may return one whose creation was never reported. */
+  readonly #surveyedRuns = new Set<string>();
   readonly #historyRows: number;
   /** Whether a process has opened the directory, so that it can't be empty. */
   #wasOpened = false;
@@ -86,9 +86,10 @@ export class Recorder {
         break;
       case "unfinished":
         this.#timer(fact.timerId).recordRun(fact.scheduledMs, fact.dueMs, fact.runId);
+        this.#surveyedRuns.add(fact.runId);
         break;
       case "triggered":
-        this.#triggeredRuns.add(fact.runId);
+        this.#surveyedRuns.add(fact.runId);
         break;
       case "survey":
         this.#survey(fact.timers);
@@ -125,7 +126,7 @@ export class Recorder {
     const request = this.#requests.settle(requestNumber);
     if (request?.action === "schedule") this.#timer(request.id).scheduled(request, changed);
     if (request?.action === "checkpoint") this.checkpoints += 1;
-    if (runId !== undefined && !this.runs.has(runId) && !this.#triggeredRuns.has(runId))
+    if (runId !== undefined && !this.runs.has(runId) && !this.#surveyedRuns.has(runId))
       this.problems.push(`${request?.id}/${runId} was triggered but never created`);
   }
 
