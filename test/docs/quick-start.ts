@@ -10,12 +10,12 @@ export async function runQuickStart(page: string, directory: string): Promise<vo
   const [setUp = ""] = blocksOf(page, "sh");
   const [application = ""] = blocksOf(page, "js file=app.mjs");
   const steps = blocksOf(page, "console").flatMap(stepsOf);
-  assert.is(setUp, "npm init -y\nnpm install ../kron\n");
+  assert.is(setUp, "npm init -y --init-type=module\nnpm install ../kron\n");
   assert.match(page, /Save this as `app\.mjs`:\n\n```js file=app\.mjs\n/);
   assert.ok(steps.length >= 7);
   const shell = new ShellSession(directory, {});
   try {
-    await shell.type({ command: "npm init -y", output: ['"name": …'] });
+    await shell.type({ command: "npm init -y --init-type=module", output: ['"name": …'] });
     await shell.type({ command: "npm install ../kron", output: ["added 1 package …"] });
     assert.not.match(shell.text, /warn|error/i);
     writeFileSync(join(directory, "app.mjs"), application);
