@@ -44,7 +44,7 @@ test("a clock that jumps years ahead doesn't prune rows until it's trusted", asy
   const kron = await start(dataDir, { clock });
   await run(kron, "all", 1);
   await kron.checkpoint();
-  const [first = ""] = readdirSync(join(dataDir, "history"));
+  const [first = ""] = readdirSync(join(dataDir, "history")).filter((name) => name.endsWith(".seg"));
   clock.set("2036-01-01T00:00:00Z");
   await clock.advance("10s");
   await kron.timers.pause("own");

@@ -180,9 +180,12 @@ test("overlapping blocks don't hide a deleted one", async () => {
   const table = await freshLogTable(server);
   const first = await createLeader(table);
   await first.write(4, 10);
-  const { history, write } = await createLeader(table, first.epoch);
+  const { lab, archive, write } = await createLeader(table, first.epoch);
   await write(2, 30);
   await table.database.query(`delete from "${table.schema}".history where series = 'jobs' and last_seq = 10`);
+
+  // A history is verified once, and the writer's has been.
+  const history = new History({ state: lab.state, archive, retention: unlimitedRetention, clock: lab.clock });
   equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
   await table.database.close();
 });
