@@ -6,6 +6,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { defaultRetention } from "../../src/core/model/runs/history.ts";
 import { defaultLimits } from "../../src/core/policy/retention-limits.ts";
 import { isKronError, NonRetriableError, type RunContext } from "../../src/index.ts";
+import { allowNeededResults } from "../support/erasure-leftovers.ts";
 import { Seeded } from "../support/seeded.ts";
 import { withEviction } from "./check.ts";
 import type { Deployment } from "./deployments.ts";
@@ -148,7 +149,7 @@ class RetentionChecker implements Handlers {
     for (let round = 0; round < 3; round++) {
       await api.enqueueMany(Array.from({ length: 3 }, () => ({ task, payload: { kind: "filler", value: 0 } })));
       await this.#untilIdle();
-      if ("checkpoint" in api) await api.checkpoint();
+      if ("checkpoint" in api) await api.checkpoint().catch(allowNeededResults);
     }
   }
 

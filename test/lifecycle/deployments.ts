@@ -8,6 +8,7 @@ import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
+import { allowNeededResults } from "../support/erasure-leftovers.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
 import { type Api, task } from "./driver.ts";
@@ -101,7 +102,7 @@ export class Embedded implements Deployment {
 
   /** There's no other process to fail over to, so this tests recovery from a snapshot instead. */
   async failover(): Promise<Interruption> {
-    await this.#app?.kron.checkpoint();
+    await this.#app?.kron.checkpoint().catch(allowNeededResults);
     return this.crash();
   }
 
