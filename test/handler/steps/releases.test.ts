@@ -376,11 +376,12 @@ test("a job whose first step has only been tried can still be replaced", async (
 test("steps in an unawaited forEach still run, and their errors are logged", async () => {
   const query = Promise.withResolvers<void>();
   await using job = await startJob((context) => {
-    ["a", "b"].forEach(async (row) => {
+    const sendRow = async (row: string): Promise<void> => {
       await query.promise;
       await send(context, row);
       await context.step(`check-${row}`, busy);
-    });
+    };
+    for (const row of ["a", "b"]) void sendRow(row);
   });
   await job.runDue();
   query.resolve();
