@@ -27,11 +27,6 @@ export const excluded: readonly Exclusion[] = [
     what,
     reason: "needs a job that died in a step; covered by test/bin/jobs/job-steps.integration.test.ts",
   })),
-  ...["kron journal compact", "kron migrate"].map((what) => ({
-    page: "docs/operations/upgrading.md",
-    what,
-    reason: "needs data from before format 3; covered by test/upgrade/migrate.integration.test.ts",
-  })),
   {
     page: "docs/guide/three-boards.md",
     what: 'import { kron } from "kron-scheduler";',
