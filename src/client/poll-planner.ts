@@ -2,7 +2,7 @@
  * Decides when a worker polls, and for what. There are three kinds of poll:
  *
  * - A `long` one waits for a job to become due, so an idle worker costs one open request.
- * - A `brief` one shares a request with reports, so it can't wait for long. It may also bring prefetched jobs.
+ * - A `brief` one goes out with reports, and may also bring prefetched jobs. It can't be cancelled, so it hardly waits.
  * - A `prefetch` one is like that, but only asks for prefetched jobs, and doesn't wait. It sets no slots aside, so the
  *   worker keeps running the jobs that it has while the server writes the next ones.
  *

@@ -82,8 +82,8 @@ export class ScriptedServer implements WorkerTransport {
       if (this.failure !== undefined) reject(this.failure);
       else if (cachedResponse !== undefined) resolve(cachedResponse);
       else if (request.prefetch !== undefined && this.prefetchCount > 0) resolve(this.#prefetch(request));
-      // A poll that shares a request hardly waits.
-      else if (request.canShare && (this.#due.length === 0 || request.max === 0)) resolve([]);
+      // A brief poll hardly waits.
+      else if (request.waitMs <= 100 && (this.#due.length === 0 || request.max === 0)) resolve([]);
       else {
         const cancel = (): void => {
           const at = this.#waiting.indexOf(waiting);

@@ -75,8 +75,10 @@ test("passes the standard run context to a handler and reports its result", asyn
   assert.equal([context?.idempotencyKey, context?.fencingToken, context?.isManual], ["digest:1", 41, false]);
   assert.is(context?.scheduledAt.getTime(), Date.UTC(2026, 0, 1));
   assert.is(context?.dueAt.getTime(), Date.UTC(2026, 0, 1, 0, 0, 1));
+  const { duration_us } = reported[0] as { readonly duration_us: unknown };
+  assert.type(duration_us, "number");
   assert.equal(reported, [
-    { run_id: "run_0000000007", fencing_token: 41, outcome: "succeeded", result: { sent: "ada" } },
+    { run_id: "run_0000000007", fencing_token: 41, outcome: "succeeded", result: { sent: "ada" }, duration_us },
   ]);
   assert.equal(double.received[0]?.body, {
     worker_id: "w1",
