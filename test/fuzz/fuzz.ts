@@ -21,6 +21,7 @@ const targets: Readonly<Record<string, { readonly load: () => Promise<Round>; re
   },
   ipc: { load: async () => (await import("./ipc-fuzz.ts")).fuzzRound, minLabels: 4 },
   reads: { load: async () => startSandbox("reads").round, minLabels: 30 },
+  "value-reader": { load: async () => (await import("./value-reader-fuzz.ts")).fuzzRound, minLabels: 10 },
   values: { load: async () => startSandbox("values").round, minLabels: 3 },
 };
 
