@@ -1,5 +1,5 @@
 /**
- * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its chart, and the tables in the docs.
+ * `npm run bench`: measures every workload, and writes bench/RESULTS.md, bench/TABLES.md, and the tables in the docs.
  *
  *     npm run bench -- [--quick] [--row id …] [--render] [workload …]
  *
@@ -48,12 +48,14 @@ import { workload as restart } from "./workloads/restart.ts";
 import { workload as routes } from "./workloads/routes.ts";
 import { workload as slowDisk } from "./workloads/slow-disk.ts";
 import { workload as startup } from "./workloads/startup.ts";
+import { workload as steady } from "./workloads/steady.ts";
 import { workload as steps } from "./workloads/steps.ts";
 import { workload as takeover } from "./workloads/takeover.ts";
 import { workload as targets } from "./workloads/targets.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
 const workloads = [
+  steady,
   payloads2Kb,
   payloads10Kb,
   routes,
@@ -112,7 +114,7 @@ async function run(selected: readonly Workload[]): Promise<void> {
     const result = await (syncDelayMs === undefined ? start() : withSlowSyncs(syncDelayMs, start));
     console.log(`${name} took ${Math.round((performance.now() - startMs) / 1_000)} s`);
 
-    const results = { workloads: { ...loadResults(root)?.workloads, [name]: result } };
+    const results = { workloads: { ...loadResults(root).workloads, [name]: result } };
     saveResults(root, results);
     writeReport(root, workloads, results);
   }

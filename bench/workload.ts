@@ -6,7 +6,7 @@
 import { cpus } from "node:os";
 import { median } from "./stats.ts";
 
-/** Every published number is the median of at least this many. */
+/** A published number is the median of at least this many, unless it can only be measured once. */
 export const sampleCount = 3;
 
 /** One measurement of a row, keyed by column. */
@@ -14,10 +14,13 @@ export type Sample = Readonly<Record<string, number>>;
 
 export interface Column {
   readonly title: string;
-  /** Higher is better for `/s` and `jobs`, and lower for the rest. */
   readonly unit: "/s" | "jobs" | "ms" | "MB" | "%" | "";
   /** Splits a workload's columns into several tables, and names this one's. */
   readonly table?: string;
+}
+
+export function isHigherBetter({ unit }: Column): boolean {
+  return unit === "/s" || unit === "jobs";
 }
 
 /** The environment for one measurement. The directory, the database, and Redis start out empty. */

@@ -34,14 +34,14 @@ export async function openBullMqRoute({ redisPort }: Context, isolate?: "thread"
 
     return {
       enqueue: (order) => queue.add("job", order),
-      async drain(count) {
+      async drain(count, fill) {
         let leftCount = count;
         const drained = new Promise((resolve, reject) => {
           worker.on("completed", () => --leftCount === 0 && resolve(undefined));
           worker.on("failed", (_, error) => reject(error));
         });
         await queue.resume();
-        await drained;
+        await Promise.all([drained, fill?.()]);
         worker.removeAllListeners("completed").removeAllListeners("failed");
         await queue.pause();
       },

@@ -99,8 +99,9 @@ async function toRoute(kron: Kron | Client): Promise<Route> {
     };
     return {
       enqueue: (order) => kron.enqueue(task, order),
-      async drain() {
+      async drain(_count, fill) {
         await queue.resume();
+        await fill?.();
         while (!(await isDrained())) await sleep(pollMs);
         await queue.pause();
       },

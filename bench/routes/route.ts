@@ -8,8 +8,8 @@ import type { Order } from "./job.ts";
 /** Runs the jobs of one queue, which starts out paused. */
 export interface Lane {
   enqueue(order: Order): Promise<unknown>;
-  /** Resumes the queue until `count` jobs have completed. */
-  drain(count: number): Promise<void>;
+  /** Resumes the queue until `count` jobs have completed. Once it's running, `fill` can enqueue them. */
+  drain(count: number, fill?: () => Promise<void>): Promise<void>;
   /** Resumes the queue for good. Returns a function that enqueues a job, and resolves to its result. */
   open(): Promise<(order: Order) => Promise<unknown>>;
 }
@@ -30,17 +30,18 @@ const shapes = "Other jobs";
 const cpu = "CPU per 1,000 jobs of 2 KB";
 
 export const routeColumns = {
+  steady: { title: "Enqueue and run at once", unit: "/s", table: rates },
   enqueue: { title: "Enqueue", unit: "/s", table: rates },
-  drain: { title: "Process", unit: "/s", table: rates },
-  serial: { title: "Process, one at a time", unit: "/s", table: rates },
+  drain: { title: "Drain", unit: "/s", table: rates },
+  serial: { title: "Drain, one at a time", unit: "/s", table: rates },
   trip: { title: "Enqueue to result", unit: "/s", table: rates },
   tinyEnqueue: { title: "Enqueue, tiny", unit: "/s", table: shapes },
-  tinyDrain: { title: "Process, tiny", unit: "/s", table: shapes },
+  tinyDrain: { title: "Drain, tiny", unit: "/s", table: shapes },
   largeEnqueue: { title: "Enqueue, 10 KB", unit: "/s", table: shapes },
-  largeDrain: { title: "Process, 10 KB", unit: "/s", table: shapes },
-  busyDrain: { title: `Process, ${computeMs} ms each`, unit: "/s", table: shapes },
+  largeDrain: { title: "Drain, 10 KB", unit: "/s", table: shapes },
+  busyDrain: { title: `Drain, ${computeMs} ms each`, unit: "/s", table: shapes },
   enqueueCpu: { title: "Enqueue", unit: "ms", table: cpu },
-  drainCpu: { title: "Process", unit: "ms", table: cpu },
+  drainCpu: { title: "Drain", unit: "ms", table: cpu },
   tripCpu: { title: "Enqueue to result", unit: "ms", table: cpu },
 } satisfies Record<string, Column>;
 
@@ -49,6 +50,7 @@ export async function measureRoute({ wide, serial }: Route, count: number): Prom
   const order = (number: number) => createPayload(number, 2);
   await measureBacklog(wide, count, order);
   const usual = await measureBacklog(wide, count, order);
+  const steady = await measureCost(count, () => wide.drain(count, () => enqueueAll(wide, count, order)));
   const tiny = await measureBacklog(wide, count / 2, createPayload);
   const large = await measureBacklog(wide, count / 4, (number) => createPayload(number, 10));
   const busy = await measureBacklog(wide, 100, (number) => ({ ...order(number), computeMs }));
@@ -63,6 +65,7 @@ export async function measureRoute({ wide, serial }: Route, count: number): Prom
   const trips = await measureCost(500, runInTurn);
 
   return {
+    steady: steady.rate,
     enqueue: usual.enqueue.rate,
     drain: usual.drain.rate,
     serial: single.drain.rate,
@@ -79,8 +82,12 @@ export async function measureRoute({ wide, serial }: Route, count: number): Prom
 }
 
 async function measureBacklog(lane: Lane, count: number, createOrder: (number: number) => Order) {
-  const enqueue = await measureCost(count, () => callEach(count, concurrency, (n) => lane.enqueue(createOrder(n))));
+  const enqueue = await measureCost(count, () => enqueueAll(lane, count, createOrder));
   return { enqueue, drain: await measureCost(count, () => lane.drain(count)) };
+}
+
+function enqueueAll(lane: Lane, count: number, createOrder: (number: number) => Order): Promise<void> {
+  return callEach(count, concurrency, (number) => lane.enqueue(createOrder(number)));
 }
 
 /** Calls `action` with each number below `count`, from several callers that each wait for their last call. */

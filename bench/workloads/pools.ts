@@ -13,7 +13,7 @@ export const workload: Workload = {
   title: "Handlers in threads and processes",
   description: `The same method, with ${jobCount.toLocaleString("en-US")} jobs, and the handler in a module that a pool of ${poolSize} runs. A multiple is of BullMQ's sandbox of the same
 kind. Bare piscina has no queue and stores nothing, so it's the floor.`,
-  columns: Object.fromEntries(Object.entries(routeColumns).filter(([id]) => !/enqueue/i.test(id))),
+  columns: Object.fromEntries(Object.entries(routeColumns).filter(([id]) => !/enqueue|steady/i.test(id))),
   rows: {
     "bullmq-thread": "BullMQ, threads",
     "kron-thread": "Kron, threads",

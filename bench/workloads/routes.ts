@@ -26,8 +26,8 @@ const kronRows = {
 export const workload: Workload = {
   name: "routes",
   title: "Every way of running Kron",
-  description: `${concurrency} callers enqueue ${jobCount.toLocaleString("en-US")} jobs into a paused queue, which then drains ${concurrency} at a time, after a warm-up of as many. The other kinds of
-job follow, in smaller numbers: tiny, 10 KB, a handler that computes for ${computeMs} ms, and a concurrency of 1. **Enqueue to result** is one caller that waits
+  description: `${concurrency} callers enqueue ${jobCount.toLocaleString("en-US")} jobs into a paused queue, which then drains ${concurrency} at a time, after a warm-up of as many. They then
+enqueue as many while the queue runs. The other kinds of job follow, in smaller numbers: tiny, 10 KB, a handler that computes for ${computeMs} ms, and a concurrency of 1. **Enqueue to result** is one caller that waits
 for each job's result. A multiple is of BullMQ's rate. **CPU** is the whole machine's, so it includes Redis, PostgreSQL, and the kernel.
 
 The server has one process for its \`Client\` and one for its \`Worker\`. The cluster's three nodes all run jobs, and share this machine's cores and disk.`,

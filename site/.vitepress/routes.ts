@@ -17,6 +17,7 @@ const renamed: Readonly<Record<string, string>> = {
   "docs/reference/api.md": "reference/api/index.md",
   "README.md": "overview.md",
   "bench/RESULTS.md": "benchmarks.md",
+  "bench/TABLES.md": "benchmarks-in-full.md",
   LICENSE: "license.txt",
 };
 
