@@ -219,7 +219,8 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
     jobs: (query, signal) => timed(() => fetchJobs(client, query, zone, signal)),
     job: (id, signal) =>
       timed(async () => {
-        const [details, { steps, ...totals }] = await Promise.all([
+        const [job, details, { steps, ...totals }] = await Promise.all([
+          client.call("job.get", { id }, { signal }),
           client.call("job.explain", { id }, { signal }),
           client.call("job.steps", { id }, { signal }),
         ]);
@@ -228,7 +229,8 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
           details.job.error && ((details.run ?? details.history[0])?.failures.at(-1)?.error ?? details.job.error);
         const payloadJson =
           details.payload === undefined ? undefined : printableJson(stringifyJson(details.payload, "tagged"));
-        return { ...details, record, fields: jobDetailRows(details, zone), errorLines: errorLines(error), payloadJson };
+        const fields = job === null ? [] : jobDetailRows({ job, details }, zone);
+        return { ...details, record, fields, errorLines: errorLines(error), payloadJson };
       }),
     async upcoming(limit, signal) {
       const query = { sort: "next", state: ["scheduled", "running"], omitJobs: true, limit } as const;

@@ -1,7 +1,7 @@
 /** The part of the terminal dashboard's data source that lists, describes, and changes jobs. */
 
 import type { OperationClient } from "../../src/admin/offline-client.ts";
-import type { JobDetails } from "../../src/contract/results/job-views.ts";
+import { type FactSource, listJobFacts } from "../../src/contract/text/job-facts.ts";
 import {
   confirmJobAction,
   describeJobResult,
@@ -9,13 +9,14 @@ import {
   minCountForTypedConfirmation,
   warnOfDependents,
 } from "../../src/contract/text/job-text.ts";
-import { currentRunOf, describeSkippedRetries, followUpNote } from "../../src/contract/text/step-text.ts";
+import { describeSkippedRetries } from "../../src/contract/text/step-text.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { userName } from "../../src/system/process/process-name.ts";
 import { sentence, sentences } from "../../src/text/prose.ts";
 import type { Action, Confirmation, JobsQuery, QueryResult } from "../../src/tui/source.ts";
-import { formatJson } from "../format/output.ts";
-import { printable, truncateText } from "../format/printable.ts";
+import { formatJobFacts } from "../format/job-facts.ts";
+import { printable } from "../format/printable.ts";
+import type { LabeledValue } from "../format/table.ts";
 import { type DisplayZone, formatLocalTime } from "../format/times.ts";
 
 const jobsPerPage = 100;
@@ -41,29 +42,10 @@ export async function fetchJobs(
   }
 }
 
-/** Returns the labeled lines in a job's Details section. */
-export function jobDetailRows(details: JobDetails, zone: DisplayZone): (readonly [name: string, value: string])[] {
-  const { job, payload, followUp, tags, idempotencyKey, history, snoozeCount } = details;
-  const json = (value: unknown): string | false =>
-    value !== undefined && value !== null && truncateText(formatJson(value), maxValueLength);
-  const placement = [job.queue && `queue ${job.queue}`, job.group && `group ${job.group}`, `priority ${job.priority}`];
-
-  const facts = {
-    parent: job.parentId,
-    timer: job.timerId,
-    task: job.task && `${job.task} (${placement.filter(Boolean).join(", ")})`,
-    cost: job.cost?.toString(),
-    payload: json(payload),
-    "follow-up": followUp && `${json(followUp.payload) || "no payload"} (${followUpNote})`,
-    result: job.state === "completed" && json(history[0]?.result),
-    progress: json(job.progress),
-    cursor: json(currentRunOf(details)?.cursor),
-    attempts: `${job.attempt} of ${job.maxAttempts}${snoozeCount === 0 ? "" : `, snoozes: ${snoozeCount}`}`,
-    enqueued: formatLocalTime(job.createdAtMs, zone),
-    tags: tags.join(", "),
-    key: idempotencyKey,
-  };
-  return Object.entries(facts).flatMap(([name, value]) => (value ? [[name, printable(value)] as const] : []));
+/** Returns the labeled lines in a job's Details section, which leaves out what the rest of its screen says. */
+export function jobDetailRows(source: FactSource, zone: DisplayZone): LabeledValue[] {
+  const facts = listJobFacts(source, ["id", "state", "waitingFor", "hold", "failures"]);
+  return formatJobFacts(facts, { formatTime: (atMs) => formatLocalTime(atMs, zone), maxLength: maxValueLength });
 }
 
 /** Changes one job, unless it has left the state that the user saw it in. */

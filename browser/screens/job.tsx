@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { JobSteps } from "../../src/contract/results/job-steps.ts";
-import type { JobDetails, JobRow, JobState } from "../../src/contract/results/job-views.ts";
+import type { JobDetails, JobRow, JobState, JobView } from "../../src/contract/results/job-views.ts";
 import {
   describeHold,
   describeNoAttempts,
@@ -59,14 +59,18 @@ const commands: Partial<Readonly<Record<JobState, string>>> = {
 /** Route: `#/job/<id>?shown=…`, where `shown` is the ID of an earlier run. */
 export async function jobScreen(route: Route): Promise<ScreenView> {
   const { id } = route;
-  const loading = Promise.all([callApi("job.explain", { id }), callApi("job.steps", { id })]);
-  const [details, record] = await loading.catch((error: unknown) => {
+  const loading = Promise.all([
+    callApi("job.get", { id }),
+    callApi("job.explain", { id }),
+    callApi("job.steps", { id }),
+  ]);
+  const [facts, details, record] = await loading.catch((error: unknown) => {
     const { code } = toApiError(error);
     if (code !== "KRON_JOB_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
   });
 
-  return { title: id, content: <Job details={details} record={record} /> };
+  return { title: id, content: <Job facts={facts} details={details} record={record} /> };
 }
 
 /** Route: `#/run/<timer>?run=…`, which leads to the run's job. Without `run`, it's the current or latest one. */
@@ -81,7 +85,14 @@ export async function runScreen(route: Route): Promise<ScreenView> {
   );
 }
 
-function Job({ details, record }: { readonly details: JobDetails; readonly record: JobSteps }): VNode {
+interface JobProps {
+  /** Null if it was removed between the calls. */
+  readonly facts: JobView | null;
+  readonly details: JobDetails;
+  readonly record: JobSteps;
+}
+
+function Job({ facts, details, record }: JobProps): VNode {
   const { times, session } = usePageState();
   const { job, run, history, conditions, idempotencyKey } = details;
   const { id, queue, state } = job;
@@ -189,7 +200,7 @@ function Job({ details, record }: { readonly details: JobDetails; readonly recor
             details.pipeline === undefined && <p class="soft">{describeNoAttempts(details, times)}</p>}
         </div>
         <div>
-          <Details details={details} view={view} hasSteps={record.steps.length > 0} />
+          {facts !== null && <Details job={facts} details={details} run={view} />}
           {idempotencyKey !== undefined && (
             <Section name="Idempotency key">
               <p class="soft">

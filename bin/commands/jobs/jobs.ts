@@ -6,9 +6,10 @@
 import { defaultJobsPerPage } from "../../../src/contract/operations/job-operations.ts";
 import type { InputOf } from "../../../src/contract/operations.ts";
 import type { JobDetails, JobList, JobView } from "../../../src/contract/results/job-views.ts";
-import { describeHold, describePipeline, pipelineLines } from "../../../src/contract/text/job-text.ts";
+import { type FactSource, listJobFacts } from "../../../src/contract/text/job-facts.ts";
+import { describePipeline, pipelineLines } from "../../../src/contract/text/job-text.ts";
 import { editHint } from "../../../src/contract/text/restart-hints.ts";
-import { describeSignalResult, describeWait, followUpNote } from "../../../src/contract/text/step-text.ts";
+import { describeSignalResult } from "../../../src/contract/text/step-text.ts";
 import { lookupId, parseName, timerIdOfJob } from "../../../src/core/model/ids.ts";
 import { parseRunId } from "../../../src/core/model/runs/run.ts";
 import { callOperation } from "../../../src/ipc/call-operation.ts";
@@ -26,9 +27,9 @@ import { type FilterFlags, parseFilterFlags } from "../../flags/filter-flags.ts"
 import { type FlagValues, optionsFromFlags, withZoneForAt } from "../../flags/option-flags.ts";
 import { parsePayloadOption } from "../../flags/payload-json.ts";
 import { parseRestartFlags, type RestartFlags, toRestartFlag } from "../../flags/restart-flags.ts";
-import { formatJson } from "../../format/output.ts";
+import { formatJobFacts } from "../../format/job-facts.ts";
 import { printList, printResult } from "../../format/print-result.ts";
-import { printable, truncateText } from "../../format/printable.ts";
+import { printable } from "../../format/printable.ts";
 import {
   type Cell,
   type Column,
@@ -38,7 +39,7 @@ import {
   type Table,
   withoutEmptyColumns,
 } from "../../format/table.ts";
-import { errorSummary, fullError, payloadPreview } from "../../format/timer-text.ts";
+import { errorSummary, payloadPreview } from "../../format/timer-text.ts";
 import { displayZone, formatFullTime, formatRelativeTime, reportPauses } from "../../format/times.ts";
 import { maxPreviewedBytes, printHistory, timerStatus, timersTable } from "../timers/timers.ts";
 import { printSteps } from "./job-steps.ts";
@@ -156,9 +157,10 @@ export async function jobStatus(
   const id = idOf(name, tenant);
   const { provenance, job, record, details } = await query(context, async (client) => {
     const job = await client.call("job.get", { id });
-    const showsPipeline = job?.task !== undefined && job.timerId === undefined && !context.output.options.isJson;
-    const record = job && (await client.call("job.steps", { id }));
-    return { job, record, details: showsPipeline ? await client.call("job.explain", { id }) : undefined };
+    if (job === null) return { job, record: null, details: undefined };
+
+    const details = context.output.options.isJson ? undefined : await client.call("job.explain", { id });
+    return { job, record: await client.call("job.steps", { id }), details };
   });
   // A one-time timer with another kind of target has more to show than its job.
   if (job === null || record === null || (job.task ?? job.timerId) === undefined) {
@@ -168,9 +170,10 @@ export async function jobStatus(
   }
 
   printResult(context, { runtime: provenance.runtime, job, steps: record }, () => {
-    printLabeled(context.output, statusLines(context, job), 13);
+    if (details === undefined) return;
+    printLabeled(context.output, statusLines(context, { job, details }), 13);
     printSteps(context, job, record);
-    if (details?.pipeline !== undefined) printPipeline(context, details);
+    if (details.pipeline !== undefined) printPipeline(context, details);
   });
   if (job.finishedAtMs === undefined) warnIfNotRunning(context, provenance, "the job won't run until it starts");
   return provenance.report();
@@ -286,40 +289,8 @@ function printPipeline({ output }: CommandContext, details: JobDetails): void {
     output.line(`  ${output.colored(toneOf(state), state.padEnd(11))}${printable(text)}`);
 }
 
-function statusLines(context: CommandContext, job: JobView): LabeledValue[] {
-  const time = (ms?: number) =>
-    ms === undefined ? undefined : formatFullTime(ms, displayZone(context), context.nowMs());
-  const json = (value: unknown) => (value === undefined ? undefined : truncateText(formatJson(value), maxValueLength));
-  const delay = job.state === "blocked" ? job.delayedBy : job.delayedBy && `delayed: ${job.delayedBy}`;
-  const note = job.isCancelling ? "cancelling" : delay;
-
-  const lines: readonly (readonly [label: string, text: string | null | undefined])[] = [
-    ["job:", job.id],
-    ["tenant:", job.tenant],
-    ["status:", note ? `${job.state} (${note})` : job.state],
-    ["wait:", job.waitingFor && describeWait(job.waitingFor)],
-    ["held:", job.hold && describeHold(job.hold)],
-    ["parent:", job.parentId],
-    ["timer:", job.timerId],
-    ["task:", job.task],
-    ["queue:", job.queue],
-    ["group:", job.group],
-    ["priority:", job.priority === 0 ? undefined : String(job.priority)],
-    ["cost:", job.cost?.toString()],
-    ["tags:", job.tags.join(", ")],
-    ["created:", time(job.createdAtMs)],
-    ["due:", time(job.dueAtMs)],
-    ["started:", time(job.startedAtMs)],
-    ["finished:", time(job.finishedAtMs)],
-    ["attempts:", `${job.attempts} of ${job.maxAttempts}`],
-    ...job.failures.map(
-      ({ attempt, error }) => ["error:", `attempt ${attempt}: ${fullError(error, maxValueLength)}`] as const,
-    ),
-    ["progress:", json(job.progress)],
-    ["cursor:", json(job.cursor)],
-    ["payload:", json(job.payload)],
-    ["follow-up:", job.followUp && `${json(job.followUp.payload) ?? "no payload"} (${followUpNote})`],
-    ["result:", job.resultOmittedReason ?? json(job.result)],
-  ];
-  return lines.flatMap(([label, text]) => (text ? [[label, printable(text)] as const] : []));
+function statusLines(context: CommandContext, source: FactSource): LabeledValue[] {
+  const formatTime = (atMs: number): string => formatFullTime(atMs, displayZone(context), context.nowMs());
+  const lines = formatJobFacts(listJobFacts(source), { formatTime, maxLength: maxValueLength });
+  return lines.map(([label, text]) => [`${label}:`, text]);
 }
