@@ -3,6 +3,7 @@
 import { rejects } from "node:assert/strict";
 import { mock } from "node:test";
 import { is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
@@ -90,7 +91,9 @@ test("start() outlasts its own slow load, even if that costs it the lease", asyn
   const { mock: leads } = mock.method(StoreEngine.prototype, "lead");
   leads.mockImplementationOnce(async function (this: StoreEngine, options: LeadOptions) {
     const isNewTerm = await lead.call(this, options);
-    await rival.table.acquire((await rival.table.head()).epoch);
+    // The rival loses if the leader appends an entry at the same moment.
+    const { epoch } = await rival.table.head();
+    await until(async () => (await rival.table.acquire(epoch)) !== undefined, "the rival has taken the lease");
     await this.standDown();
     return isNewTerm;
   });
