@@ -12,7 +12,6 @@ import { connect as connectTls } from "node:tls";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { batchPath } from "../../src/contract/batch.ts";
 import { routes } from "../../src/contract/routes.ts";
 import { httpLimits } from "../../src/server/http/http-limits.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -170,9 +169,7 @@ export class HttpFuzzer {
   }
 }
 
-const apiLines = [...Object.values(routes), { method: "POST", path: batchPath }].map(
-  ({ method, path }) => `${method} ${path.replace(/:\w+/g, "a")}`,
-);
+const apiLines = Object.values(routes).map(({ method, path }) => `${method} ${path.replace(/:\w+/g, "a")}`);
 const dashboardLines = [
   "GET ",
   "GET ?file=kron.js",

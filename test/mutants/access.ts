@@ -103,27 +103,6 @@ export const access: readonly Mutant[] = [
     killedBy: ["server/http/access.integration", "each route accepts only its intended roles"],
   },
   {
-    bug: "any role can make any call in a batch",
-    file: "src/server/http/batch-route.ts",
-    from: "authorize(identity, served.route)",
-    to: "undefined",
-    killedBy: ["server/http/batch.integration", "each call needs its own route's role"],
-  },
-  {
-    bug: "a batch counts as one call toward the rate limit",
-    file: "src/server/http/batch-route.ts",
-    from: "chargeToken(gate, identity).rejection",
-    to: "undefined",
-    killedBy: ["server/http/batch.integration", "each call counts toward the token's rate limit"],
-  },
-  {
-    bug: "a token isn't rechecked after a batch arrives",
-    file: "src/server/http/batch-route.ts",
-    from: "isStale: true",
-    to: "isStale: false",
-    killedBy: ["server/http/batch.integration", "a token that's revoked while the body is on its way"],
-  },
-  {
     bug: "an open request outlives its token's role",
     file: "src/server/http/gate.ts",
     from: "allows(result.role, required)",

@@ -19,6 +19,15 @@ export const maxJobsPerEnqueue = 10_000;
  */
 export const maxBatchBytes = 8 * 1024 * 1024;
 
+/**
+ * The limits on jobs that separate callers enqueue, and `EnqueueCombiner` sends as one batch. Larger batches save little
+ * more, and keep the leader idle while they fill.
+ */
+export const maxCombinedJobs = 32;
+export const maxCombinedPayloadBytes = 16 * 1024;
+/** With its quotes. An audit record has room for all of a request's IDs if they're no longer than this. */
+export const maxCombinedIdLength = 72;
+
 const hint = "Split the jobs across several calls. Each call is atomic on its own";
 
 /** Throws `KRON_OPTION_INVALID` for too many jobs. Call it before looking at any of them. */

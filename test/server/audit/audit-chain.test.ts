@@ -56,7 +56,7 @@ test("a record's hash is the SHA-256 of its sorted fields", () => {
 test("nextRecord() writes compact timestamps and keeps hostile strings parseable", () => {
   assert.equal([first.ts, second.ts], ["2026-06-10T10:00:00Z", "2026-06-10T10:00:00.120Z"]);
   const long = "\u0001".repeat(5_000);
-  const hostile = { ...event, action: long, actor: long, tenant: long, reason: `\ud800${long}` };
+  const hostile = { ...event, action: long, actor: long, tenant: long, target: long, reason: `\ud800${long}` };
   const line = formatAuditLine(nextRecord(second, hostile, long, 0));
   assert.ok(Buffer.byteLength(line) < maxAuditLineBytes);
   assert.type(parseAuditLine(line), "object");

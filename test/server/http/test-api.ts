@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type ApiOptions, openApi, type ServerApi } from "../../../src/api/engine-api.ts";
-import { parseKronOptions } from "../../../src/config/kron-options.ts";
+import { type KronOptions, parseKronOptions } from "../../../src/config/kron-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { EngineHost } from "../../../src/host/engine-host.ts";
@@ -22,10 +22,10 @@ export interface TestApi {
 export const silent: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 
 /** Opens an API over a new data directory. */
-export async function openTestApi(options: ApiOptions = {}): Promise<TestApi> {
+export async function openTestApi(options: ApiOptions = {}, kronOptions: KronOptions = {}): Promise<TestApi> {
   const dataDir = mkdtempSync(join(tmpdir(), "kron-api-"));
   const events = new EventHub({ has: () => false, emit: ignore });
-  const settings = parseKronOptions({ logger: silent, keepAlive: false, snapshot: "file" });
+  const settings = parseKronOptions({ logger: silent, keepAlive: false, snapshot: "file", ...kronOptions });
   const output = createOutputEmitter(events, silent);
   const recurrences = new Recurrences(systemZones());
   const embedded = await EngineHost.open(dataDir, { settings, recurrences, events, output });
