@@ -2,7 +2,14 @@
 
 import { dashboardOperations } from "../contract/operations/dashboard-operations.ts";
 import { queueOperations } from "../contract/operations/queue-operations.ts";
-import { type InputOf, isList, type ListName, type MethodName, type ResponseOf } from "../contract/operations.ts";
+import {
+  type InputOf,
+  isList,
+  type ListName,
+  type MethodName,
+  operations,
+  type ResponseOf,
+} from "../contract/operations.ts";
 import type { Tenant } from "../core/model/ids.ts";
 import type { RawOptions } from "../primitives/guards.ts";
 import { lazily } from "../system/process/package-files.ts";
@@ -11,6 +18,7 @@ import { jobHandlers } from "./jobs/job-handlers.ts";
 import { listAll } from "./lists.ts";
 import { pauseHandlers } from "./queues/pause-handlers.ts";
 import { adminHandlers } from "./runtime/admin-handlers.ts";
+import { afterRecalls } from "./shared/after-recalls.ts";
 import type { Handlers } from "./shared/handler-table.ts";
 import type { QueryContext } from "./shared/query-context.ts";
 import { timerHandlers } from "./timers/timer-handlers.ts";
@@ -60,6 +68,19 @@ export function executeOperation<Name extends HandlerName>(
 
 /** Calls an operation's handler, unless `input` has a request ID that has already been executed. See `Sessions.run`. */
 export function executeOnce<Context extends QueryContext>(
+  context: Context,
+  name: MethodName,
+  input: object,
+  callerTenant: Tenant,
+  execute: (context: Context) => unknown,
+): unknown {
+  const result = executeUnlessRepeated(context, name, input, callerTenant, execute);
+  return result instanceof Promise && operations[name].kind === "change"
+    ? afterRecalls(context.engine, result)
+    : result;
+}
+
+function executeUnlessRepeated<Context extends QueryContext>(
   context: Context,
   name: MethodName,
   input: object,

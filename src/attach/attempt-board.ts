@@ -2,8 +2,8 @@
  * Says in shared memory which handlers an app has called, so that a heartbeat thread can report that while the event loop is
  * blocked. The leader otherwise couldn't tell an attempt that's stuck from one that's waiting for its turn.
  *
- * If one is stuck, the leader gives the uncalled ones to another app without using up an attempt. So after a numbered report,
- * the app calls no handler until the leader has confirmed that it won't act on that report.
+ * The leader gives the uncalled ones to another app if they're prefetched, or if one is stuck. So after a report, the app
+ * calls no handler until the leader has confirmed that it won't act on that report.
  */
 
 import type { ThreadReport } from "../engine/apps/app.ts";
@@ -61,9 +61,8 @@ export class AttemptBoard {
   }
 }
 
-/** Reads another thread's board. If no attempt can time out, the report has no number, and so doesn't hold the app up. */
+/** Reads another thread's board. */
 export function takeReport({ timed, lastCalledToken, reportCount }: SharedBoard): ThreadReport {
   const timedTokens = [...timed].filter((token) => token !== 0);
-  if (timedTokens.length === 0) return { timedTokens };
   return { timedTokens, number: Atomics.add(reportCount, 0, 1) + 1, lastCalledToken: lastCalledToken[0] };
 }

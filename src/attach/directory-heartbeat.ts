@@ -25,7 +25,6 @@ let missedTicks = 0;
 
 function takeReport({ timed, lastCalledToken, reportCount }) {
   const timedTokens = [...timed].filter((token) => token !== 0);
-  if (timedTokens.length === 0) return { timedTokens };
   return { timedTokens, number: Atomics.add(reportCount, 0, 1) + 1, lastCalledToken: lastCalledToken[0] };
 }
 

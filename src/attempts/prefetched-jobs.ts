@@ -4,6 +4,8 @@
  *
  * A job that has waited `maxPrefetchWaitMs` never starts, since the engine may have recalled or reassigned it without
  * our hearing. We give it back, along with the jobs behind it.
+ *
+ * A job in a series also waits for the attempt that it `follows` (see `engine/scheduling/serial-prefetch.ts`).
  */
 
 import type { CancelWait, Clock } from "../ports.ts";
@@ -11,6 +13,15 @@ import { ChurnMap } from "../primitives/churn-map.ts";
 
 /** How long the oldest job may stay buffered before the whole buffer is released. */
 export const maxPrefetchWaitMs = 100;
+
+/** A job that follows an attempt which finished before this many others is given back. */
+const maxFinishedCount = 2_048;
+
+interface PrefetchedJob {
+  readonly fencingToken: number;
+  /** The fencing token of the attempt that has to finish here first, or 0 for the first job in a series. */
+  readonly follows?: number | undefined;
+}
 
 interface PrefetchedJobsDeps {
   /** Real time. */
@@ -24,11 +35,14 @@ interface Buffered<Job> {
   readonly bufferedAtMs: number;
 }
 
-export class PrefetchedJobs<Job extends { readonly fencingToken: number }> {
+export class PrefetchedJobs<Job extends PrefetchedJob> {
   readonly #deps: PrefetchedJobsDeps;
   /** By the key that was passed to `add`. None is empty. */
   readonly #buffers = new Map<string | undefined, ChurnMap<number, Buffered<Job>>>();
+  /** When the latest attempts finished, by fencing token. */
+  readonly #finishedAtMs = new ChurnMap<number, number>();
   #size = 0;
+  #lastToken = 0;
   #cancelExpiry: CancelWait | undefined;
 
   constructor(deps: PrefetchedJobsDeps) {
@@ -50,7 +64,22 @@ export class PrefetchedJobs<Job extends { readonly fencingToken: number }> {
     if (buffer.get(job.fencingToken) === undefined) this.#size += 1;
     buffer.set(job.fencingToken, { job, bufferedAtMs: monotonicMs });
 
+    // One response can overtake another.
+    if (job.follows !== undefined && job.fencingToken < this.#lastToken) moveAhead(buffer, job.fencingToken);
+    this.#lastToken = Math.max(this.#lastToken, job.fencingToken);
+
     this.#cancelExpiry ??= this.#deps.clock.wakeAfter(maxPrefetchWaitMs, () => this.#expire(), false);
+  }
+
+  /** Call when an attempt that another job may follow has finished. */
+  onFinished(token: number): void {
+    if (this.#finishedAtMs.size === maxFinishedCount) this.#finishedAtMs.delete(this.#finishedAtMs.first() ?? 0);
+    this.#finishedAtMs.set(token, this.#deps.clock.monotonicMs());
+  }
+
+  /** Returns the monotonic time at which `onFinished` was called for an attempt, if that was recently. */
+  finishedAtMsOf(token: number): number | undefined {
+    return this.#finishedAtMs.get(token);
   }
 
   /** Removes and returns a job, if it's still waiting. */
@@ -67,15 +96,20 @@ export class PrefetchedJobs<Job extends { readonly fencingToken: number }> {
     return undefined;
   }
 
-  /** Removes and returns the oldest job that's first in its buffer, hasn't expired, and has a slot. */
-  takeNext(hasSlot: (job: Job) => boolean): { readonly job: Job; readonly waitedMs: number } | undefined {
+  /** Removes and returns the oldest job that's first in its buffer, hasn't expired, and can start. */
+  takeNext(
+    canStart: (job: Job, monotonicMs: number) => boolean,
+  ): { readonly job: Job; readonly waitedMs: number } | undefined {
     if (this.#size === 0) return undefined;
 
     const monotonicMs = this.#deps.clock.monotonicMs();
     let oldest: Buffered<Job> | undefined;
     for (const buffer of this.#buffers.values()) {
       const first = buffer.firstValue();
-      if (first === undefined || monotonicMs >= first.bufferedAtMs + maxPrefetchWaitMs || !hasSlot(first.job)) continue;
+      if (first === undefined || monotonicMs >= first.bufferedAtMs + maxPrefetchWaitMs) continue;
+
+      const { follows } = first.job;
+      if ((follows && !this.#finishedAtMs.has(follows)) || !canStart(first.job, monotonicMs)) continue;
       if (oldest === undefined || first.job.fencingToken < oldest.job.fencingToken) oldest = first;
     }
     if (oldest === undefined) return undefined;
@@ -97,5 +131,13 @@ export class PrefetchedJobs<Job extends { readonly fencingToken: number }> {
     }
 
     this.#cancelExpiry = this.#size === 0 ? undefined : clock.wakeAfter(waitMs, () => this.#expire(), false);
+  }
+}
+
+/** Moves the jobs that started after this one in the log behind it. */
+function moveAhead<Value>(buffer: ChurnMap<number, Value>, token: number): void {
+  for (const [later, value] of [...buffer].filter(([each]) => each > token)) {
+    buffer.delete(later);
+    buffer.set(later, value);
   }
 }

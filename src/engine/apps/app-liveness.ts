@@ -131,6 +131,7 @@ export class AppLiveness {
     if ((isBlocked || isExpired) && leases.isPastDeadline(app)) markLost(app, "stopped responding", true);
     else if (isExpired) markLost(app, `was unresponsive for ${app.missedChecks - 1} s`);
     else {
+      if (app.missedChecks >= unresponsiveAfterChecks) leases.onUnresponsive(app);
       app.session?.measureRoundTrip(probe.realClock.monotonicMs());
       this.watch(app);
     }

@@ -4,6 +4,7 @@ import { equal, is, ok } from "uvu/assert";
 import { clearQueue } from "../../../src/api/bulk/change-jobs.ts";
 import { executeOperation } from "../../../src/api/handlers.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
+import { takeReport } from "../../../src/attach/attempt-board.ts";
 import { maxPrefetchWaitMs } from "../../../src/attempts/prefetched-jobs.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
@@ -88,6 +89,7 @@ async function assertDrainsInOrder(rig: EngineRig, work: Work, slots = 2): Promi
 for (const [name, setup] of Object.entries({
   shared: {},
   "a queue's": { app: {}, limits: { concurrency: 2 } },
+  "a supervisor's": { app: { isOwn: true } },
   "both kinds of": { limits: { concurrency: 3 } },
 })) {
   test(`an app refills ${name} slots without hearing from the engine`, async () => {
@@ -104,7 +106,13 @@ for (const [name, setup] of Object.entries({
 
 test("doesn't prefetch at-most-once or rate-limited jobs, or for an app that shares its slots", async () => {
   const rate = "100/s";
-  for (const setup of [{ job: { retry: false } }, { limits: { rate } }, { app: { isOwn: true } }]) {
+  const startSecondInstance = async (rig: EngineRig): Promise<void> => {
+    const app = await RigApp.start(rig, { isOwn: true });
+    app.task("work", (context) => rig.sleep(context.timerId === "quick" ? 1 : 50));
+  };
+  const instances = { app: { isOwn: true }, prepare: startSecondInstance };
+
+  for (const setup of [{ job: { retry: false } }, { limits: { rate } }, instances]) {
     const { rig } = await startBacklog(50, setup);
     is(rig.engine.state.runningCount, 2);
   }
@@ -125,6 +133,36 @@ test("an app that's cut off doesn't start jobs that have waited too long", async
 
   await app.wake();
   await assertDrainsInOrder(rig, work);
+});
+
+test("a supervised app's backlog leaves the supervisor its turn, within their limit", async () => {
+  const { rig, work } = await startPrefetching(1, { app: { isOwn: true } });
+  rig.task("other", work.run);
+  await rig.settle(enqueue(rig, "other", { task: "other" }));
+  await rig.clock.advance("1s");
+  equal([idsOf(work).at(-1), idsOf(work).includes("other"), work.peakExecuting], [jobIds.at(-1), true, 2]);
+});
+
+test("a blocked app's prefetched jobs go to another process, or count as running if it may have called them", async () => {
+  const { rig, app, work } = await startPrefetching(60_000);
+  const other = new Work(rig, 1);
+  await rig.clock.settle();
+  app.halt("blocked");
+  await rig.clock.advance("3s");
+  const { running, waiting } = await getQueue(queryContextOf(rig), { queue: "work" });
+  equal([running, waiting], [app.app.runCount, jobIds.length - running]);
+  ok(running > 2);
+
+  rig.task("work", other.run);
+  rig.engine.apps.onThreadHeartbeat(app.attempts.id, takeReport(app.attempts.board.shared));
+  await rig.clock.advance("2s");
+  equal(idsOf(other).sort(), jobIds.slice(2).sort());
+
+  await app.wake();
+  await rig.clock.advance("2m");
+  equal(idsOf(work), jobIds.slice(0, 2));
+  ok(other.contexts.every(({ attempt }) => attempt === 1));
+  assertLogVerifies(rig.store.entries());
 });
 
 test("prefetched jobs count as waiting, and clearing the queue cancels them", async () => {
