@@ -76,7 +76,7 @@ export function EarlierRuns({
             <span class="label">
               <Time atMs={finishedAtMs} />
             </span>
-            <span class="rest soft truncate">
+            <span class="rest soft anywhere">
               {jobOutcomeLabels[outcome]}
               {attempts > 1 && ` after ${attempts} attempts`}
               {outcome === "DEAD"

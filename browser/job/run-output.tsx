@@ -26,7 +26,7 @@ export function RunOutput({
           <Code wraps>
             {log.map(({ atMs, level, message, fields }, index) => (
               <span key={String(index)} class="block">
-                <span class="faint">{times.clock(atMs, { hasSeconds: true })}</span>
+                <span class="faint">{times.when(atMs, { hasSeconds: true })}</span>
                 {`  ${level === "info" ? "" : `${level}: `}${message}`}
                 {fields && <span class="soft"> {JSON.stringify(fields)}</span>}
               </span>

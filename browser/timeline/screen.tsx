@@ -167,7 +167,9 @@ function Row(props: {
   const width = scale.right;
   const shift = active === undefined ? 0 : scale.pixels(active.scale.fromMs - scale.fromMs);
   const spot = active && { ...active.spot, left: active.spot.left + shift, right: active.spot.right + shift };
-  const isActive = (other: Hotspot): boolean => spot?.title === other.title && Math.abs(spot.left - other.left) < 1;
+  // Runs that catch up start at the same moment, so only their links tell them apart.
+  const isActive = (other: Hotspot): boolean =>
+    spot?.title === other.title && spot.href === other.href && Math.abs(spot.left - other.left) < 1;
 
   const hotspotAtPointer = ({
     clientX,
@@ -200,7 +202,8 @@ function Row(props: {
     if ((event.key !== "ArrowLeft" && event.key !== "ArrowRight") || event.altKey || event.metaKey) return;
     event.preventDefault();
 
-    const at = hotspots.findIndex(isActive);
+    // Marks that still look the same count as one.
+    const at = event.key === "ArrowRight" ? hotspots.findLastIndex(isActive) : hotspots.findIndex(isActive);
     const firstAfter = at >= 0 ? at + 1 : hotspots.filter(({ left }) => left < (spot?.left ?? scale.middle)).length;
     const countBefore = at >= 0 ? at : firstAfter;
     const ahead = event.key === "ArrowRight" ? hotspots.slice(firstAfter) : hotspots.slice(0, countBefore).reverse();
@@ -305,7 +308,8 @@ function summary(context: ChartContext, spanLabel: string): string {
   const where = change?.zone.name === times.zone.name ? "" : ` in ${zoneCity(change?.zone.name ?? "")}`;
 
   return sentences(
-    (view.isComplete || problems.length > 0) &&
+    view.rows.length > 0 &&
+      (view.isComplete || problems.length > 0) &&
       `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : problemText}.`,
     droppedCount > 0 && `${pluralize(droppedCount, "run was", "runs were")} missed on purpose, as during a pause.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.relative(change.atMs)}.`,

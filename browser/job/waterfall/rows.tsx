@@ -106,7 +106,7 @@ export function StepRow(props: {
     <li aria-current={isUnfinished(step) ? "step" : undefined}>
       <div class="step">
         <Icon name={kind === "restart" ? "retrying" : kind === "signal" ? "skipped" : icons[outcome]} />
-        <button type="button" title={step.name} aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
           <bdi>{withoutBidiControls(nameOfStep(step))}</bdi>
           {showsRound && <span class="faint"> in round {formatCount(step.round)}</span>}
         </button>

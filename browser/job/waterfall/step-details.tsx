@@ -52,7 +52,7 @@ export function StepDetails({ step, facts }: { readonly step: JobStep; readonly 
   );
 }
 
-/** A call's counts are what its job saw, so the links don't pick a state, which may have changed since. */
+/** A call's counts are what its job saw. Search lists runs, so it still finds a child that has completed since it failed. */
 export function ChildLinks(props: {
   readonly name: string;
   readonly call: ChildrenView;
@@ -60,20 +60,26 @@ export function ChildLinks(props: {
 }): VNode {
   const { name, call, facts } = props;
   const id = onlyChildOf(call);
+  const [finished, failed] = describeChildren(call);
   const completedCount = call.failedCount && facts.failedCalls.find((each) => each.name === name)?.completedCount;
   return (
-    <a href={id === undefined ? searchHref(childrenTerm(call)) : jobHref(id)}>
-      {describeChildren(call).join(", ")}
+    <>
+      <a href={id === undefined ? searchHref(childrenTerm(call)) : jobHref(id)}>{finished}</a>
+      {failed !== undefined && ", "}
+      {failed !== undefined && <a href={searchHref(failedChildrenQuery(call))}>{failed}</a>}
       {completedCount ? `, ${formatCount(completedCount)} since completed` : ""}
-    </a>
+    </>
   );
+}
+
+function failedChildrenQuery(call: ChildrenView): string {
+  return `${childrenTerm(call)} is:dead is:missed is:cancelled`;
 }
 
 /** Shows each child as it is now. */
 function ChildList({ call }: { readonly call: ChildrenView }): VNode {
   const { prefix, count } = call;
-  const ids = Array.from({ length: Math.min(count, maxListedChildren) }, (_, index) => `${prefix}${index}`);
-  const { value: jobs = [] } = useLive(prefix, () => callApi("job.states", { ids }));
+  const { value: jobs = [] } = useLive(prefix, async () => callApi("job.states", { ids: await chooseChildren(call) }));
 
   return (
     <ul class="child-list" aria-label="Children">
@@ -85,7 +91,7 @@ function ChildList({ call }: { readonly call: ChildrenView }): VNode {
           </a>
         </li>
       ))}
-      {count > ids.length && (
+      {count > maxListedChildren && (
         <li>
           <a class="link" href={searchHref(childrenTerm(call))}>
             All {formatCount(count)}
@@ -94,4 +100,16 @@ function ChildList({ call }: { readonly call: ChildrenView }): VNode {
       )}
     </ul>
   );
+}
+
+/** Returns the IDs of the children to list. If they don't all fit, those that failed come first. */
+async function chooseChildren(call: ChildrenView): Promise<string[]> {
+  const { prefix, count, failedCount } = call;
+  const first = Array.from({ length: Math.min(count, maxListedChildren) }, (_, index) => `${prefix}${index}`);
+  if (count === first.length || failedCount === 0) return first;
+
+  const { items } = await callApi("search", { query: failedChildrenQuery(call) });
+  // The prefix also matches their own children.
+  const failed = items.map(({ timerId }) => timerId).filter((id) => /^\d+$/.test(id.slice(prefix.length)));
+  return [...new Set([...failed.toReversed(), ...first])].slice(0, maxListedChildren);
 }
