@@ -3,6 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplanation } from "../src/contract/results/dashboard-views.ts";
+import { describeWaiting } from "../src/contract/text/job-text.ts";
 import { summarizeError } from "../src/contract/text/step-text.ts";
 import { bidiIsolate, formatDurationLabel, sentence, sentences } from "../src/text/prose.ts";
 import { ErrorMessage, formatApiError, type WithChildren } from "./components.tsx";
@@ -215,7 +216,6 @@ function describeTriggeredRun(
       ),
     ];
   }
-  if (run?.state === "waiting")
-    return ["warn", sentences(started, sentence(`Waiting${timer?.delayedBy ? `: ${timer.delayedBy}` : ""}`))];
+  if (run?.state === "waiting") return ["warn", sentences(started, describeWaiting(timer ?? {}, times))];
   return ["live", sentences(started, typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`)];
 }

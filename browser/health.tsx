@@ -64,7 +64,7 @@ export function issueIcon({ check, kind, severity }: Pick<HealthIssue, "check" |
 }
 
 /** Returns the icon for a queue's status. */
-export function statusIcon({ label, severity, issue }: QueueStatus): IconName {
+export function statusIcon({ isPaused, severity, issue }: QueueStatus): IconName {
   if (issue !== undefined) return issueIcon(issue);
-  return label === "Paused" ? "held" : (severity ?? "none");
+  return isPaused ? "held" : (severity ?? "none");
 }

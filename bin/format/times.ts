@@ -144,10 +144,15 @@ export function timeParsingContext(context: CommandContext): TimeContext {
   return { nowMs: context.nowMs(), zone: { offsetMs: (atMs) => displayZone(context).offsetMs(atMs) } };
 }
 
+/** Returns a function that formats a time inside a sentence, in the viewer's zone. */
+export function timeFormatter(context: CommandContext): (ms: number) => string {
+  return (ms) => formatTimeInline(ms, displayZone(context), context.nowMs());
+}
+
 /** Prints a note for each active pause, to explain why nothing is starting. */
 export function reportPauses(context: CommandContext, { runtime: { pauses = [] } }: Provenance): void {
   if (context.output.options.isJson) return;
-  const time = (ms: number): string => formatTimeInline(ms, displayZone(context), context.nowMs());
+  const time = timeFormatter(context);
   for (const pause of pauses) context.output.message(`note: ${printable(formatPause(pause, time))}`);
 }
 

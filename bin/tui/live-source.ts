@@ -20,6 +20,7 @@ import { isFixedDelay } from "../../src/core/plan/recurrence.ts";
 import { formatQueuePart } from "../../src/core/policy/queue.ts";
 import { describeCalendar } from "../../src/core/time/calendar.ts";
 import { stringifyJson } from "../../src/core/values/json.ts";
+import { describeDelays } from "../../src/core/views/delay-text.ts";
 import { redactValue } from "../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../src/core/views/views.ts";
 import { callOperation, fetchTimerOrJob } from "../../src/ipc/call-operation.ts";
@@ -261,7 +262,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         callOperation(client, "run.list", { timerId: id, limit: maxRuns }, { signal }),
       ]);
 
-      const { delayedBy } = row.timer;
+      const delay = describeDelays(row.timer, (ms) => formatLocalTime(ms, zone));
       const hasOutput = ["command", "module"].includes(row.definition.target.kind);
       return {
         timer: toTimerInfo(
@@ -271,7 +272,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         isJob,
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
-        lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
+        lines: [...(delay ? [["delayed", delay] as const] : []), ...definitionLines(row, zone)],
         history: [
           ...history.map((entry) => toHistoryInfo(entry, zone)),
           ...(row.pauses ?? []).map(toPauseInfo).reverse(),
@@ -325,14 +326,16 @@ async function fetchJobStates(
 }
 
 function toSearchResult(item: SearchItem, job: JobSummary | undefined, zone: DisplayZone): SearchResult {
+  const time = (ms: number): string => formatLocalTime(ms, zone);
+  const detail = itemDetail(item, time);
   return {
     timerId: scopedIdOf(item),
     isJob: job !== undefined,
     state: job?.state ?? item.outcome ?? item.state,
     atMs: listedAtMs(item),
-    detail: job !== undefined && isEarlierRun(item, job) ? `(earlier run) ${itemDetail(item)}` : itemDetail(item),
+    detail: job !== undefined && isEarlierRun(item, job) ? `(earlier run) ${detail}` : detail,
     payload: payloadPreview(item.payload) ?? "",
-    lines: itemLines(item, (ms) => formatLocalTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
+    lines: itemLines(item, time).map(([label, text]) => label.padEnd(12) + text),
   };
 }
 

@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import type { ActivityEvent } from "../../src/contract/results/activity-view.ts";
 import type { Overview, ProcessList } from "../../src/contract/results/dashboard-views.ts";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
+import { describeUnserved } from "../../src/contract/text/queue-text.ts";
 import { describeHealth, describeResolved } from "../../src/core/health/describe.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { formatRoughDuration } from "../../src/text/prose.ts";
@@ -15,6 +16,7 @@ import { type HealthState, useHealth } from "../health.tsx";
 import { type PageState, usePageState } from "../live.ts";
 import { href } from "../route.ts";
 import { formatLocalClock } from "../text.ts";
+import { HeldQueues } from "./held-queues.tsx";
 import { HealthSection } from "./issues.tsx";
 import { findNotices } from "./notices.ts";
 import { ProcessesSection, QueuesSection, UpNextSection } from "./sidebar.tsx";
@@ -60,8 +62,8 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
   const hasIssues = healthState.health?.issues.some(({ kind }) => kind !== "stopped");
   if (!(overview instanceof ApiError) && overview.isEmpty && !hasIssues) return <FirstRun />;
 
-  const [verdict, detail] = describeStatus(page, healthState);
   const knownQueues = queues instanceof ApiError ? [] : queues;
+  const [verdict, detail] = describeStatus(page, healthState, knownQueues);
   return (
     <>
       <h1 class="lead">
@@ -69,6 +71,7 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
       </h1>
       <div class="columns overview">
         <div>
+          <HeldQueues queues={knownQueues} />
           <HealthSection queues={knownQueues} />
           <ActivityChart />
           {!(overview instanceof ApiError) && <Next24Hours overview={overview} />}
@@ -89,12 +92,19 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
 }
 
 /** Returns the headline's two sentences. */
-function describeStatus({ pulse, times, isOffline }: PageState, state: HealthState): readonly [string, string] {
+function describeStatus(
+  { pulse, times, isOffline }: PageState,
+  state: HealthState,
+  queues: readonly QueueView[],
+): readonly [string, string] {
   const { health, isStale, apiError } = state;
   if (isOffline) return ["Status unknown.", "The dashboard can't reach Kron."];
   if (!pulse.isLive) return ["Kron isn't running.", "No timers or jobs will start until it does."];
   if (health === undefined) return apiError ? ["Status unknown.", "The health checks didn't run."] : ["Checking…", ""];
   if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
+
+  const unserved = describeUnserved(health, queues);
+  if (unserved !== undefined) return [unserved, "It becomes an issue if the jobs keep waiting."];
 
   const { verdict, detail } = describeHealth(health);
   if (pulse.pause === undefined) return [verdict, detail];

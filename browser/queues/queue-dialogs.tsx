@@ -4,7 +4,12 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
 import { describePause } from "../../src/contract/text/job-text.ts";
-import { describePausing, describeResuming, limitNames } from "../../src/contract/text/queue-text.ts";
+import {
+  describePausing,
+  describeResuming,
+  describeSharedSlots,
+  limitNames,
+} from "../../src/contract/text/queue-text.ts";
 import { sentence, sentences, shortId } from "../../src/text/prose.ts";
 import { ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import { ApiError, callApi } from "../connection.ts";
@@ -87,7 +92,7 @@ export function EditLimitsButton({ queue, variant }: ButtonProps): VNode {
 }
 
 function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
-  const { name, declared, override } = queue;
+  const { name, declared, override, sharedSlots } = queue;
   const [edits, setEdits] = useState<LimitEdits>({});
 
   return (
@@ -106,6 +111,7 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
         edits={edits}
         onEdit={setEdits}
       />
+      {sharedSlots !== undefined && <p class="box soft">{describeSharedSlots(queue, sharedSlots)}</p>}
     </ConfirmDialog>
   );
 }

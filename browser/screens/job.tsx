@@ -10,7 +10,6 @@ import {
   estimateWaitMs,
   explainJob,
   failedRootOf,
-  isStalled,
 } from "../../src/contract/text/job-text.ts";
 import {
   awaitedSignalOf,
@@ -32,7 +31,7 @@ import {
 import { ApiError, callApi, toApiError } from "../connection.ts";
 import { Actions } from "../job/actions.tsx";
 import { AttemptList, EarlierRuns, listAttempts } from "../job/attempts.tsx";
-import { Conditions } from "../job/conditions.tsx";
+import { Delays } from "../job/delays.tsx";
 import { Details } from "../job/details.tsx";
 import { Errors, SameErrorLink } from "../job/errors.tsx";
 import { Pipeline } from "../job/pipeline.tsx";
@@ -94,7 +93,7 @@ interface JobProps {
 
 function Job({ facts, details, record }: JobProps): VNode {
   const { times, session } = usePageState();
-  const { job, run, history, conditions, idempotencyKey } = details;
+  const { job, run, history, idempotencyKey } = details;
   const { id, queue, state } = job;
   const [result, setResult] = useState<VNode | string>();
   const activity = useLive(state === "waiting" ? queue : undefined, () => callApi("activity", { queue })).value;
@@ -119,8 +118,6 @@ function Job({ facts, details, record }: JobProps): VNode {
   // The record is that of its latest run, and those that it retries.
   const hasSteps = record.steps.length > 0 && earlier === undefined;
   const earlierRuns = history.filter((entry) => entry !== current);
-  // Before a job is due, the limits say nothing about when it will start.
-  const hasConditions = state === "waiting" || isStalled(conditions);
   const hasTenant = (session.tenant ?? currentRoute().query.get("tenant")) !== null;
 
   const entry = view !== undefined && "outcome" in view ? view : undefined;
@@ -177,7 +174,7 @@ function Job({ facts, details, record }: JobProps): VNode {
             </p>
           )}
           {waitMs !== undefined && <WaitingTime sinceMs={job.atMs} untilMs={times.nowMs + waitMs} />}
-          {hasConditions && <Conditions details={details} />}
+          <Delays details={details} />
           {rootId !== undefined && (
             <p class="box">
               {job.error?.message}. <a href={jobHref(rootId)}>View the root cause</a>
@@ -194,7 +191,7 @@ function Job({ facts, details, record }: JobProps): VNode {
           )}
           {hasSucceeded && errors && <Section name="Earlier errors">{errors}</Section>}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
-          {!hasConditions &&
+          {state !== "waiting" &&
             !hasSteps &&
             attempts.length + earlierRuns.length === 0 &&
             details.pipeline === undefined && <p class="soft">{describeNoAttempts(details, times)}</p>}

@@ -6,13 +6,11 @@ import type { QueueLoad } from "../../src/contract/results/queue-load.ts";
 import { describePause } from "../../src/contract/text/job-text.ts";
 import {
   defaultJobState,
-  describeDelay,
+  describeOldestDelay,
   describeWork,
   formatGroup,
   formatGroupLimits,
   groupConcurrencyOf,
-  limitNames,
-  limitText,
   type QueueStatus,
   queueStatus,
 } from "../../src/contract/text/queue-text.ts";
@@ -28,6 +26,7 @@ import { GroupLimitsButton, RemoveGroupLimitsButton } from "../queues/group-limi
 import { JobList } from "../queues/job-list.tsx";
 import { PausedGroups } from "../queues/paused-groups.tsx";
 import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { QueueLimits } from "../queues/queue-limits.tsx";
 import { QueueTasks } from "../queues/queue-tasks.tsx";
 import { href, queueHref, type Route, searchTerm } from "../route.ts";
 import { Count, toneOf } from "./queues.tsx";
@@ -62,7 +61,7 @@ function Queue({ details }: DetailsProps): VNode {
           <JobList queue={name} defaultState={defaultJobState(queue, status.issue)} />
         </div>
         <div>
-          <Limits details={details} />
+          <QueueLimits details={details} />
           {groups.length > 0 && <Groups details={details} />}
           {errors.length > 0 && <TopErrors details={details} />}
           <QueueTasks queue={queue} tasks={tasks} />
@@ -98,54 +97,12 @@ function Summary({ details, status }: DetailsProps & { readonly status: QueueSta
         <b class={toneOf(status)}>{label === "Unknown" ? "Status unknown" : label}. </b>
       )}
       {text?.cause ??
-        sentences(describeWork(details.queue), (pause ?? pauseAll) === undefined && describeDelay(details))}{" "}
+        sentences(
+          describeWork(details.queue),
+          (pause ?? pauseAll) === undefined && describeOldestDelay(details, times),
+        )}{" "}
       {text?.error && <code>{bidiIsolate(text.error)}</code>}
     </>
-  );
-}
-
-function Limits({ details: { queue, processes, maxGroupRunningCount } }: DetailsProps): VNode {
-  const { times } = usePageState();
-  const { running, slots, limits, override } = queue;
-  const used = {
-    concurrency: Math.max(0, ...processes.map(({ runningCount }) => runningCount)),
-    globalConcurrency: running,
-    groupConcurrency: maxGroupRunningCount,
-  };
-
-  return (
-    <Section
-      name="Limits"
-      note={slots !== undefined && `${formatCount(running)} of ${pluralize(slots, "slot")} in use`}
-    >
-      <ul class="lines">
-        {limitNames.map((name) => {
-          const limit = name === "groupConcurrency" && limits.ordered ? "1, in order" : limits[name];
-          return (
-            <li key={name}>
-              <span class="truncate">
-                {limitText[name].name}
-                {override?.limits[name] !== undefined && " *"}
-              </span>
-              {name !== "rate" && name !== "groupRate" && typeof limit === "number" ? (
-                <span class={`end usage ${used[name] >= limit ? "warn" : "soft"}`}>
-                  <progress max={limit} value={used[name]} aria-hidden="true" />
-                  <span>{`${formatCount(used[name])} of ${formatCount(limit)}`}</span>
-                </span>
-              ) : (
-                <span class={`end ${limit ? "soft" : "faint"}`}>{limit ?? "No limit"}</span>
-              )}
-            </li>
-          );
-        })}
-      </ul>
-      {override !== undefined && (
-        <p class="faint">
-          * Overrides the value in code. Set{override.by && ` by ${bidiIsolate(override.by)}`} {times.at(override.atMs)}
-          .
-        </p>
-      )}
-    </Section>
   );
 }
 
@@ -222,7 +179,7 @@ function GroupLimits({ details: { queue, groups } }: DetailsProps): VNode | null
   );
 }
 
-function Groups({ details: { queue, groups } }: DetailsProps): VNode {
+function Groups({ details: { queue, groups, usage } }: DetailsProps): VNode {
   const hasRetries = groups.some(({ retryingCount }) => retryingCount > 0);
   return (
     <section>
@@ -242,7 +199,8 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
             const { group, waitingCount, retryingCount, runningCount } = each;
             const link = (state: string): string => queueHref(queue.name, { state, q: searchTerm("group", group) });
             const startedState = retryingCount > 0 ? "retrying" : "running";
-            const limit = groupConcurrencyOf(each, queue.limits);
+            // The limit counts a batch as one, and this table counts its jobs.
+            const limit = usage?.isBatched ? Infinity : groupConcurrencyOf(each, queue.limits);
             const isFull = runningCount >= limit;
 
             return (

@@ -8,7 +8,7 @@ import {
   describeWork,
   drainsIn,
   filterQueues,
-  formatLimits,
+  formatAllLimits,
   type QueueStatus,
   queueStatus,
   type StatusLabel,
@@ -224,8 +224,8 @@ function QueueRow(props: {
         {queue.waiting > 0 ? formatDurationLabel(oldestWaitingMs) : <Zero />}
       </td>
       <td class={`right drain ${toneOf(drain) ?? "soft"}`}>{drain.label || <Zero />}</td>
-      <td class="gap widest soft truncate" title={formatLimits(queue.limits)}>
-        {formatLimits(queue.limits) || <Zero />}
+      <td class="gap widest soft truncate" title={formatAllLimits(queue)}>
+        {formatAllLimits(queue) || <Zero />}
       </td>
       <td class="right medium">
         <PauseButton queue={queue} variant="bare" />

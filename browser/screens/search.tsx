@@ -3,7 +3,7 @@
 import { Fragment, type VNode } from "preact";
 import type { JobSummary } from "../../src/contract/results/dashboard-views.ts";
 import { isPassedOver, listedAtMs } from "../../src/contract/text/history-text.ts";
-import { isEarlierRun } from "../../src/contract/text/job-text.ts";
+import { describeHeldItem, isEarlierRun, whyDelayed } from "../../src/contract/text/job-text.ts";
 import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
@@ -200,7 +200,7 @@ function SearchResult({
 }): VNode {
   const { times } = usePageState();
   const { timerId, runId, payload, tags, entry } = item;
-  const [icon, status] = job === undefined ? describeState(item, times) : describeJob(item, job);
+  const [icon, status] = job === undefined ? describeState(item, times) : describeJob(item, job, times);
 
   const excerptSources = [
     formatIndentedJson(payload).replace(/\n */g, " "),
@@ -250,24 +250,29 @@ function highlight(text: string, pattern: RegExp): VNode[] {
     ));
 }
 
-function describeJob(item: SearchItem, job: JobSummary): readonly [IconName, string] {
+function describeJob(item: SearchItem, job: JobSummary, times: TimeFormatter): readonly [IconName, string] {
+  const held = describeHeldItem(item);
+  if (held !== undefined) return ["held", held];
+
   const label = isEarlierRun(item, job) ? `${job.state}. Earlier run` : job.state;
-  const detail = item.delayedBy ?? (item.error && summarizeError(item.error));
+  const detail = whyDelayed(item, times) ?? (item.error && summarizeError(item.error));
   return [stateIcons[job.state], detail ? `${label}: ${bidiIsolate(detail)}` : label];
 }
 
-function describeState(
-  { state, outcome, error, delayedBy, entry }: SearchItem,
-  times: TimeFormatter,
-): readonly [IconName, string] {
+function describeState(item: SearchItem, times: TimeFormatter): readonly [IconName, string] {
+  const { state, outcome, error, entry } = item;
   if (entry !== undefined && isPassedOver(entry)) return describePassedOver(entry, times);
+
+  const held = describeHeldItem(item);
+  if (held !== undefined) return ["held", held];
 
   const message = error === undefined ? "" : bidiIsolate(summarizeError(error));
   if (outcome === "SUCCEEDED") return ["succeeded", `Completed in ${formatDurationLabel(entry?.durationMs ?? 0)}`];
   if (outcome === "DEAD") return ["failed", `Failed: ${message}`];
   if (outcome !== undefined) return [outcomeLabels[outcome], capitalize(outcomeLabels[outcome])];
   if (state === "retrying") return ["waiting", `Retrying: ${message}`];
-  if (state === "waiting") return ["waiting", delayedBy === undefined ? "Waiting" : `Waiting: ${delayedBy}`];
+  const why = whyDelayed(item, times);
+  if (state === "waiting" || why !== undefined) return ["waiting", why === undefined ? "Waiting" : `Waiting: ${why}`];
   return state === "running" || state === "paused" ? [state, capitalize(state)] : ["scheduled", "Due"];
 }
 

@@ -4,10 +4,12 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { TimerDetails } from "../../src/contract/results/timer-details.ts";
 import { describePauseChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
-import { hasJobPage } from "../../src/contract/text/job-text.ts";
+import { confirmJobAction, describeWaiting, hasJobPage } from "../../src/contract/text/job-text.ts";
+import { otherLimitsApply } from "../../src/contract/text/queue-text.ts";
 import { describeEndingWait, describeWaitUntil } from "../../src/contract/text/step-text.ts";
 import { type CronSpec, isZoned, type TargetSpec } from "../../src/core/model/items/definition.ts";
 import { nextOccurrence } from "../../src/core/plan/recurrence.ts";
+import { isLeftOver } from "../../src/core/views/delay.ts";
 import { isFinishedState } from "../../src/core/views/item-status.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
@@ -38,6 +40,7 @@ import { href, hrefWithQuery, jobHref, type Route, redirect, runHref, searchHref
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
 import { TimerHistory } from "../timer-history.tsx";
+import { RemoveTimerButton } from "../timer-remove.tsx";
 import { CronField, cronTesterHref, NextRuns, nextDueTimes, tryParseCron } from "./cron-tester.tsx";
 
 const historyCount = 30;
@@ -90,11 +93,17 @@ function Timer(data: TimerData): VNode {
 
   const lastState = entries[0]?.outcome === "DEAD" ? "dead" : "completed";
   const isFinished = isFinishedState(state);
+  const isActive = !isFinished && !isLeftOver(timer);
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
   const canReopen = isJob && (state === "dead" || state === "missed" || state === "dismissed");
+  const isHeld = isJob && data.runs[0]?.state === "scheduled" && data.runs[0].hold !== undefined;
   const canRun =
-    state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
+    !isHeld &&
+    !isLeftOver(timer) &&
+    state !== "cancelled" &&
+    state !== "completed" &&
+    !(isJob && (state === "running" || state === "paused"));
   const wait = isJob ? data.runs[0]?.waitingFor : undefined;
   const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
@@ -116,7 +125,8 @@ function Timer(data: TimerData): VNode {
       >
         <div class="actions">
           {!isFinished && <CancelButton timer={timer} />}
-          {!isFinished && (
+          {(state === "cancelled" || isLeftOver(timer)) && <RemoveTimerButton id={id} />}
+          {isActive && (
             <DialogButton renderDialog={(close) => <PauseDialog timer={timer} close={close} />}>
               {state === "paused" ? "Resume…" : "Pause…"}
             </DialogButton>
@@ -130,6 +140,15 @@ function Timer(data: TimerData): VNode {
               onConfirm={async () => run()}
             >
               {triggered.isBusy ? "Running…" : "Run again…"}
+            </ConfirmButton>
+          )}
+          {isHeld && (
+            <ConfirmButton
+              variant="main"
+              {...confirmJobAction("release", "scheduled", id)}
+              onConfirm={() => retry(id, true)}
+            >
+              Release…
             </ConfirmButton>
           )}
           {canRun && wait !== undefined && (
@@ -167,10 +186,10 @@ function Timer(data: TimerData): VNode {
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
             <TimerHistory entries={entries} pauses={pauses} />
           </Section>
-          {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && !isFinished ? (
+          {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && isActive ? (
             <SchedulePreview definition={definition} schedule={schedule} id={id} dueMs={dueMs} />
           ) : (
-            !isFinished && (
+            isActive && (
               <Section
                 name="Next runs"
                 note={
@@ -216,9 +235,16 @@ function Timer(data: TimerData): VNode {
   );
 }
 
-/** Retries a one-time timer's job. */
-async function retry(id: string): Promise<{ readonly runId: string }> {
-  const [item] = (await callApi("job.change", { action: "retry", ids: [id], requestId: newRequestId() })).items;
+/** Retries a one-time timer's job, or releases it with `keepProgress`. */
+async function retry(id: string, keepProgress?: true): Promise<{ readonly runId: string }> {
+  const [item] = (
+    await callApi("job.change", {
+      action: "retry",
+      ids: [id],
+      ...(keepProgress && { keepProgress }),
+      requestId: newRequestId(),
+    })
+  ).items;
   if (item?.runId !== undefined) return { runId: item.runId };
   throw new ApiError({ error: { code: "KRON_JOB_STATE", message: item?.reason ?? "" } });
 }
@@ -234,6 +260,7 @@ function Status({ row: { timer, pauses } }: TimerData): VNode | null {
     );
   }
 
+  if (isLeftOver(timer)) return <span class="warn">No longer in the code, so it starts no jobs.</span>;
   if (state === "cancelled") return <span>Cancelled.</span>;
   return isFinishedState(state) ? <span>Ended.</span> : null;
 }
@@ -251,8 +278,10 @@ function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData):
       </a>
     );
 
-  if (state === "orphaned")
-    return link("warn", undefined, sentence(`Waiting: ${delayedBy ?? "no running process has a handler for it"}`));
+  if (isLeftOver(timer)) return null;
+  if (state === "orphaned") return link("warn", undefined, describeWaiting(timer, times));
+  if (run?.state === "scheduled" && run.hold !== undefined)
+    return link("warn", run.runId, `Held at "${bidiIsolate(run.hold.step)}".`);
   if (run?.state === "running")
     return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
   if (run?.state === "scheduled" && run.waitingFor !== undefined)
@@ -263,8 +292,7 @@ function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData):
     );
   if (nextRetryAtMs !== undefined)
     return link("warn", run?.runId, `An attempt failed. Next attempt ${times.relative(nextRetryAtMs)}.`);
-  if (state === "waiting" || delayedBy !== undefined)
-    return link("warn", run?.runId, sentence(`Waiting${delayedBy ? `: ${delayedBy}` : ""}`));
+  if (state === "waiting" || delayedBy !== undefined) return link("warn", run?.runId, describeWaiting(timer, times));
   if (last?.outcome === "DEAD") return link("bad", last.runId, `Failed ${times.recently(last.finishedAtMs)}.`);
   if (last?.outcome !== "MISSED") return null;
   const missed = last.count === 1 ? "a run" : `${pluralize(last.count, "run")}, the last`;
@@ -384,7 +412,9 @@ function PauseDialog({
   }
 
   const isJob = (options.after ?? options.at) !== undefined;
-  const description = isJob ? "If it's overdue, its misfire policy applies." : "It will run on its schedule again.";
+  const description = isJob
+    ? "If it's overdue, its misfire policy applies."
+    : `This ends the timer's pause. ${otherLimitsApply}`;
   return (
     <ConfirmDialog
       title={`Resume ${shortId(id)}?`}

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/contract/results/dashboard-views.ts";
+import { isLeftOver } from "../../src/core/views/delay.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, sentence, sentences } from "../../src/text/prose.ts";
 import {
@@ -146,13 +147,16 @@ const stateIcons: Partial<Record<TableTimer["state"], { readonly icon: IconName;
   cancelled: { icon: "cancelled", label: "cancelled" },
 };
 
+const leftOverStatus = { icon: "warning", label: "no longer in the code" } as const;
+
 function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
   const { schedule, isDead, lastRuns, lastFinishedAtMs, typicalMs } = timer;
   const { times } = usePageState();
+  const status = isLeftOver(timer) ? leftOverStatus : stateIcons[timer.state];
   const { icon, label: state } =
     isDead && timer.state !== "running"
       ? ({ icon: "failed", label: "dead" } as const)
-      : (stateIcons[timer.state] ?? ({ icon: "none", label: "" } as const));
+      : (status ?? ({ icon: "none", label: "" } as const));
   const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
 
   return (
@@ -170,10 +174,7 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       <td class="medium soft truncate" title={scheduleText}>
         {scheduleText}
       </td>
-      <NextCells
-        atMs={nextAtMsOf(timer)}
-        fallback={timer.state === "dead" ? "never" : (stateIcons[timer.state]?.label ?? "")}
-      />
+      <NextCells atMs={nextAtMsOf(timer)} fallback={timer.state === "dead" ? "never" : (status?.label ?? "")} />
       <td class="wide soft truncate">
         {lastFinishedAtMs !== undefined && <Time atMs={lastFinishedAtMs}>{times.brief(lastFinishedAtMs)}</Time>}
       </td>

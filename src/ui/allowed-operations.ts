@@ -6,7 +6,7 @@ import type { MethodName } from "../contract/operations.ts";
  */
 export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list"] as const),
-  ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger"] as const),
+  ...(["timer.pause", "timer.resume", "timer.cancel", "timer.remove", "timer.trigger"] as const),
   ...(["job.change", "timer.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
   ...(["job.table", "job.get", "job.explain", "job.steps"] as const),

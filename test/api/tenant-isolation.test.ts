@@ -181,7 +181,7 @@ test("a tenant isn't told the names of the shared processes that could run its j
     JSON.stringify(await service.call(name, input)).match(/\w+-host/g);
 
   equal(await hostsIn("queue.details", { tenant: "acme", queue: "mail" }), ["acme-host"]);
-  equal(await hostsIn("job.explain", { id: idOf("acme", "a") }), ["acme-host"]);
+  equal(await hostsIn("job.explain", { id: idOf("acme", "a") }), null);
   equal(await hostsIn("queue.details", { queue: "mail" }), ["internal-host", "acme-host"]);
 });
 

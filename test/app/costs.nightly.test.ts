@@ -33,7 +33,10 @@ async function useUpRate(caller: Caller, enqueue = (): Promise<unknown> => calle
 }
 
 async function checkHeldUntilRaised(caller: Caller): Promise<void> {
-  await until(async () => (await caller.jobs.get("held"))?.delayedBy === "groupRate 100/1h", "the job is held");
+  await until(
+    async () => (await caller.jobs.get("held"))?.delayedBy?.startsWith("rate limit of 100 per 1h for") === true,
+    "the job is held",
+  );
   await caller.queue("ask").update({ group: "acme", groupRate: "120/1h" });
   assert.strictEqual((await caller.jobs.finished("held")).state, "completed");
 }

@@ -69,7 +69,7 @@ test("a job that has started holds up its own group, through a retry, a snooze, 
   await first.enqueueMany(["a1", "a2", "b1", "b2"].map((id) => ({ task: "hook", id, group: id[0] })));
   await clock.advance("1s");
   assert.deepEqual(calls.splice(0), ["a1", "b1", "b2"]);
-  assert.strictEqual((await first.jobs.get("a2"))?.delayedBy, 'ordered: behind "a1"');
+  assert.strictEqual((await first.jobs.get("a2"))?.delayedBy, 'behind "a1" in an ordered group');
   await first.shutdown();
 
   await using _ = await deploy();

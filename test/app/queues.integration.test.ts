@@ -60,7 +60,7 @@ async function checkGroups(
     ),
   );
   await untilStarted(0, 20, 20);
-  is((await kron.jobs.get("x:24"))?.delayedBy, "groupRate 20/1m");
+  is((await kron.jobs.get("x:24"))?.delayedBy?.split(" (")[0], 'rate limit of 20 per 1m for group "x"');
 
   await media.resume({ group: "held" });
   await untilStarted(20, 20, 20);

@@ -57,7 +57,7 @@ test("concurrency limits apply per process, and rate limits across processes", a
   await until(() => finishers.length === 3, "three runs have started");
   for (const kron of [leader, attached]) {
     const waitingJobs = (await listAll(kron)).filter(({ state }) => state === "waiting");
-    is((await kron.jobs.get(waitingJobs[0]?.id ?? ""))?.delayedBy, "concurrency");
+    is((await kron.jobs.get(waitingJobs[0]?.id ?? ""))?.delayedBy?.startsWith("concurrency limit"), true);
   }
   // A task with no limits still gets a slot.
   leader.task("mail", () => "sent");

@@ -221,7 +221,7 @@ test("a held job says why and what to do, until its code does that", async () =>
 
   release = 3;
   await shop.open("job/a");
-  await rig.button("Run now").click();
+  await rig.button("Check again").click();
   is((await kron.jobs.finished("a")).state, "completed");
   await rig.waitForText(/Completed at/);
   is(await rig.page.getByText("Held").count(), 0);

@@ -56,7 +56,7 @@ test("no dialog promises that jobs will start, and the summary agrees with its r
   }
 
   await Promise.all([kron.resumeAll(), mail.queue.resume()]);
-  await rig.waitForText("4 jobs are waiting and none are running. The oldest is held up: rate 1/1h.");
+  await rig.waitForText("4 jobs are waiting and none are running. The oldest is held up: rate limit of 1 per 1h");
 
   await kron.enqueue("unhandled", null);
   await rig.open(app.urlOf("queues"));

@@ -434,7 +434,7 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
   assert.equal(counts, { started: 3, active: 0, peak: 1 });
   assert.is(await client.jobs.count({ state: "waiting" }), 2);
-  assert.match((await client.jobs.get(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate /);
+  assert.match((await client.jobs.get(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate limit /);
   for (const { id } of jobs.slice(4)) await client.jobs.cancel(id);
 });
 

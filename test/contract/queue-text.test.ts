@@ -11,6 +11,8 @@ const queue: QueueView = {
   ...{ waiting: 100, scheduled: 0, blocked: 0, running: 6, retrying: 0, dead: 0, oldestWaitingMs: 120_000 },
 };
 
+const unserved = { processCount: 0, delays: [{ kind: "noProcess", task: "thumbnail" }] } as const;
+
 const health: Health = {
   ...{ asOfMs: 0, status: "ok", checks: [{ name: "runtime", status: "passed" }], issues: [], resolved: [] },
   ...{ issueCount: 0, queueCount: 1, unhealthyQueueCount: 0, timerCount: 0, unhealthyTimerCount: 0 },
@@ -27,19 +29,19 @@ test("a queue is only healthy if every check has run and every issue is listed",
 test("a stopped queue has no drain time, whatever its recent rate", () => {
   const recent = { drainsInMs: 600_000, isGrowing: false };
   equal(
-    [{}, { waiting: 0 }, { isPaused: true }, { processCount: 0 }].map(
+    [{}, { waiting: 0 }, { isPaused: true }, unserved].map(
       (overrides) => drainsIn({ ...queue, ...overrides }, recent).label,
     ),
-    ["~10 min", "", "Paused", "Stalled"],
+    ["~10 min", "", "Paused", ""],
   );
 });
 
-test("a queue that's stalled or held by pauseAll isn't healthy, and the summary counts the same statuses", () => {
-  const queues = [queue, { ...queue, processCount: 0 }, { ...queue, pauseAll: { tenant: null, sinceMs: 0 } }];
+test("a queue that has no process or is held by pauseAll isn't healthy, and the summary counts the same statuses", () => {
+  const queues = [queue, { ...queue, ...unserved }, { ...queue, pauseAll: { tenant: null, sinceMs: 0 } }];
   const statuses = queues.map((each) => queueStatus(each, health));
   equal(
     statuses.map(({ label }) => label),
-    ["Healthy", "Stalled", "Paused"],
+    ["Healthy", "No process", "Paused"],
   );
   is(describeStatuses(statuses), "1 of 3 queues needs attention. 1 queue is paused.");
   is(describeStatuses(statuses.slice(0, 1)), "1 queue, healthy.");

@@ -144,11 +144,8 @@ test("a group's own limit counts calls, and so does a job's explanation", async 
 
   const { running, slots } = await app.task.queue.status();
   assert.deepEqual([app.calls.length, running, slots], [2, 8, 12]);
-  const { conditions } = await internalsOf(app.kron).execute("job.explain", { id: "8" }, null);
-  assert.deepEqual(
-    conditions.filter(({ isBlocking }) => isBlocking),
-    [{ kind: "groupConcurrency", isBlocking: true, runningCount: 2, limit: 2 }],
-  );
+  const { delays } = await internalsOf(app.kron).execute("job.explain", { id: "8" }, null);
+  assert.partialDeepStrictEqual(delays, [{ kind: "concurrency", scope: "group", limit: 2 }]);
 });
 
 test("a call keeps its slot until its last job has finished", async () => {
@@ -243,11 +240,8 @@ test("a filling batch says so, and runJobs() runs it without moving the clock", 
   await using app = await start(2, noop);
   const nowMs = app.kron.clock.nowMs();
   assert.match((await app.jobs[0]?.get())?.delayedBy ?? "", /batch/);
-  const { conditions } = await internalsOf(app.kron).execute("job.explain", { id: "0" }, null);
-  assert.deepEqual(
-    conditions.filter(({ isBlocking }) => isBlocking),
-    [{ kind: "batch", isBlocking: true, untilMs: nowMs + 1_000 }],
-  );
+  const { delays } = await internalsOf(app.kron).execute("job.explain", { id: "0" }, null);
+  assert.deepEqual(delays, [{ kind: "batch", untilMs: nowMs + 1_000 }]);
 
   await app.kron.runJobs();
   assert.deepEqual([app.calls, app.kron.clock.nowMs()], [[[0, 1]], nowMs]);

@@ -21,6 +21,8 @@ export interface Note {
 const fixedTimesFromMs = Date.UTC(2090, 0);
 /** These say where or by whom something was done. */
 const volatileFields = new Set(["runId", "stack", "worker", "by"]);
+/** Tenants share a queue's limit, so another script may have the slot. */
+const sharedLimitText = "; concurrency limit of 1 across all processes (set in code)";
 let tenantCount = 0;
 
 /** Returns a time that never comes, and that's compared exactly. */
@@ -54,13 +56,17 @@ function normalize(value: unknown, tenant: string, field = ""): unknown {
   if (typeof value === "number")
     return /(At|^at|since|until|duration)Ms$/.test(field) && value < fixedTimesFromMs ? "<time>" : value;
   if (typeof value === "string") {
-    // Tenants share a queue's limit, so another script may have the slot.
-    const own = field === "delayedBy" ? value.replace("; globalConcurrency: 1 of 1", "") : value;
+    const own = field === "delayedBy" ? value.replace(sharedLimitText, "").replace(/ until 20[0-8]\S+Z/g, "") : value;
     return own
       .replaceAll(tenant, "<tenant>")
       .replace(/:[\w-]{16}(?![\w-])|\.[\da-f]{12}(?=:)|@run_\w+/g, "<generated>");
   }
   if (typeof value !== "object" || value === null || value instanceof Date || value instanceof Uint8Array) return value;
+  if (Array.isArray(value) && field === "delays")
+    return normalize(
+      value.filter(({ scope }) => scope !== "global"),
+      tenant,
+    );
   if (Array.isArray(value)) return value.map((item) => normalize(item, tenant));
 
   const fields = Object.entries(value).filter(([name, item]) => item !== undefined && !volatileFields.has(name));

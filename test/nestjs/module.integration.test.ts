@@ -106,7 +106,7 @@ test("a method's jobs have a cost, and an injected queue sets one group's limits
 
   await (await kron.enqueue("ask", 60)).result();
   const held = await kron.enqueue("ask", 70);
-  await until(async () => (await held.get())?.delayedBy?.includes("groupRate") === true, "the rate holds the job");
+  await until(async () => (await held.get())?.delayedBy?.startsWith("rate limit") === true, "the rate holds the job");
   assert.is((await held.get())?.cost, 70);
 
   await app.get<Queue>(getQueueToken("model")).update({ group: "acme", groupRate: "200/1h" });

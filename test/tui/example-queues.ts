@@ -15,6 +15,7 @@ import { jobsQuery } from "../../src/tui/model/queues.ts";
 import type { JobInfo } from "../../src/tui/source.ts";
 import { nowMs, timers } from "./example.ts";
 
+const atLimit = { kind: "concurrency", scope: "queue", limit: 8, setBy: "code" } as const;
 const minute = 60_000;
 const noVatId = { name: "TypeError", message: "Cannot read properties of undefined (reading 'vatId')" };
 
@@ -171,7 +172,7 @@ export function jobAt(at: number, state: JobState): JobRow {
     attempt: isDead ? 3 : 0,
     maxAttempts: 3,
     isSnoozed: false,
-    ...(isDead ? { error: noVatId } : { delayedBy: "concurrency" }),
+    ...(isDead ? { error: noVatId } : { delays: [atLimit] }),
   };
 }
 
@@ -236,16 +237,8 @@ export function jobResponse(job: JobRow, overrides: Partial<JobInfo> = {}): TuiE
     version: "seen",
     record: { steps: [], omittedCount: 0, totalMs: 0, workingMs: 0, keepsResults: false },
     snoozeCount: 0,
-    conditions: isDead
-      ? []
-      : [
-          { kind: "dueTime", isBlocking: false, dueAtMs: job.atMs },
-          { kind: "queuePause", isBlocking: false },
-          { kind: "process", isBlocking: false, processes: ["web-1", "web-2"] },
-          { kind: "concurrency", isBlocking: true, runningCount: 8, limit: 8 },
-          { kind: "groupConcurrency", isBlocking: true, runningCount: 6, limit: 6 },
-          { kind: "position", isBlocking: true, aheadCount: 1 },
-        ],
+    conditions: [],
+    ...(!isDead && { delays: [atLimit, { ...atLimit, scope: "group", name: job.group, limit: 6 }], aheadCount: 1 }),
     fields: [
       ["task", `${job.task} (queue ${job.queue}, group ${job.group}, priority ${job.priority})`],
       ["payload", '{"order":88001}'],

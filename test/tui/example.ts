@@ -214,9 +214,9 @@ const run = (overrides: Partial<RunInfo> & Pick<RunInfo, "runId" | "timerId">): 
 
 /** Tasks and the processes that handle them. */
 export const tasks: readonly TaskView[] = [
-  ["encode", [4720, 4733], 12, 4, 0, 0, "concurrency"] as const,
+  ["encode", [4720, 4733], 12, 4, 0, 0, "concurrency limit of 2 per process (set in code)"] as const,
   ["remind", [4720, 4733], 0, 1, 2, 1, null] as const,
-  ["webhooks", [4733], 1_204, 0, 0, 0, "rate 10/1m"] as const,
+  ["webhooks", [4733], 1_204, 0, 0, 0, "rate limit of 10 per 1m (set in code)"] as const,
 ].map(([task, pids, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
   return { task, pids, workers: [], waitingCount, runningCount, retryingCount, deadCount, delayedBy };
 });

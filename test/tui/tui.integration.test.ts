@@ -315,7 +315,7 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   terminal.press("Right");
   await terminal.shows(/\[waiting 1,000\]/);
   terminal.press("Enter");
-  await terminal.shows(/Why it hasn't started[\s\S]*! Queue +Paused/);
+  await terminal.shows(/Why it hasn't started[\s\S]*Queue .* is paused/);
   terminal.press("BSpace");
   await terminal.shows(/1 of 1,000/);
   terminal.press("X");

@@ -33,7 +33,7 @@ const formats = readdirSync(usedStatesPath)
 const pathOf = (format: number, name = ""): string => join(usedStatesPath, `format-${format}`, name);
 
 /** `delayedBy` depends on which handlers are running. A history entry used to repeat its job's ID as `timerId`. */
-const ignoredFields = ["delayedBy", "timerId"];
+const ignoredFields = ["delayedBy", "delays", "sharedSlots", "timerId"];
 
 function readShown(format: number, name: string): Shown {
   const text = readFileSync(pathOf(format, `${name}.json`), "utf8");

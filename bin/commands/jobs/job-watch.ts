@@ -3,6 +3,7 @@
 import { isGone } from "../../../src/admin/storage.ts";
 import type { JobView } from "../../../src/contract/results/job-views.ts";
 import { describeWaitUntil } from "../../../src/contract/text/step-text.ts";
+import { describeDelays } from "../../../src/core/views/delay-text.ts";
 import { isFinishedState } from "../../../src/core/views/item-status.ts";
 import type { FinishedOptions } from "../../../src/handles/finished.ts";
 import { watchJob } from "../../../src/handles/watch-job.ts";
@@ -75,12 +76,12 @@ function printJob(context: CommandContext, job: JobView): void {
 }
 
 function formatJob(context: CommandContext, job: JobView): string {
-  const { state, waitingFor, dueAtMs = 0, steps, progress, error, result, delayedBy } = job;
+  const { state, waitingFor, dueAtMs = 0, steps, progress, error, result } = job;
   const time = (atMs: number): string => formatLocalTime(atMs, displayZone(context));
   const notes = [
     waitingFor && describeWaitUntil(waitingFor, dueAtMs, time),
     !waitingFor && (state === "scheduled" || state === "retrying") && `due ${time(dueAtMs)}`,
-    delayedBy,
+    describeDelays(job, time),
     state === "running" && `attempt ${job.attempts} of ${job.maxAttempts}`,
     state === "running" && progress && `progress: ${payloadPreview(progress)}`,
     steps && `last step: ${steps.at(-1)}`,

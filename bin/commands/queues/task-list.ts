@@ -2,6 +2,7 @@
 
 import type { TaskView } from "../../../src/contract/results/results.ts";
 import { formatTaskProcesses } from "../../../src/contract/text/process-text.ts";
+import { describeDelays } from "../../../src/core/views/delay-text.ts";
 import { fetchTimerOrJob } from "../../../src/ipc/call-operation.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
@@ -10,6 +11,7 @@ import type { CommandContext } from "../../context.ts";
 import { printList } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import type { Cell, Column } from "../../format/table.ts";
+import { timeFormatter } from "../../format/times.ts";
 
 const columns: readonly Column[] = [
   { heading: "TASK", minWidth: 16, isId: true },
@@ -26,7 +28,10 @@ export function taskList(context: CommandContext): Promise<void> {
     const tasks = await connection.client.call("task.list");
     const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
-    const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
+    const rows = tasks.map((task) => [
+      ...rowOf(task),
+      ...delay.map(() => printable(describeDelays(task, timeFormatter(context)) ?? "-")),
+    ]);
 
     printList(context, { runtime: describeSource(connection) }, ["tasks", tasks], "(no tasks)", () => ({
       columns: [...columns, ...delay],
@@ -39,33 +44,26 @@ export function taskList(context: CommandContext): Promise<void> {
  * Returns the reason that a timer's new run can't start, if any. Also prints it as a note, unless the output is JSON.
  */
 export async function reportDelay(
-  { output }: CommandContext,
+  context: CommandContext,
   { client }: RuntimeConnection,
   id: string,
 ): Promise<string | undefined> {
-  const { nextRunAtMs, waitingCount, options, delayedBy } = (await fetchTimerOrJob(client, id)).timer;
+  const { timer } = await fetchTimerOrJob(client, id);
   // The run has already started or finished.
-  if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
+  if (timer.nextRunAtMs === undefined && timer.waitingCount === 0) return undefined;
 
-  const { task } = options;
+  // A job that isn't due has no reasons of its own yet.
+  const { task } = timer.options;
   const tasks = task === undefined ? [] : await client.call("task.list");
-  const reason = (task && taskDelayReason(task, tasks)) ?? delayedBy;
-  if (reason === undefined || output.options.isJson) return reason;
+  const delayed = timer.delayedBy === undefined ? tasks.find((view) => view.task === task) : timer;
+  if (!delayed?.delayedBy) return undefined;
+  if (context.output.options.isJson) return delayed.delayedBy;
 
   const registered = tasks.filter(hasProcess).map((view) => view.task);
   const hint = task === undefined || registered.includes(task) ? undefined : didYouMean(task, registered, quote);
-  output.message(`note: the run can't start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
-  return reason;
-}
-
-/**
- * Explains why a task's runs are waiting: no process handles it, or a limit has been reached. Uses the same wording as
- * `TimerView.delayedBy`.
- */
-function taskDelayReason(task: string, tasks: readonly TaskView[]): string | undefined {
-  const view = tasks.find((candidate) => candidate.task === task);
-  if (view === undefined || !hasProcess(view)) return `no process handles task ${quote(task)}`;
-  return view.delayedBy ?? undefined;
+  const reason = printable(describeDelays(delayed, timeFormatter(context)) ?? "");
+  context.output.message(`note: the run can't start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
+  return delayed.delayedBy;
 }
 
 /** Whether any process or worker has registered the task. */

@@ -120,7 +120,7 @@ function itemsTable(items: readonly SearchItem[], zone: DisplayZone): Table {
       durationMs === undefined ? "-" : formatElapsed(durationMs),
       item.runId ?? "-",
       payloadPreview(item.payload) ?? "-",
-      itemDetail(item) || "-",
+      itemDetail(item, (ms) => formatLocalTime(ms, zone)) || "-",
     ];
   });
   return withoutEmptyColumns({ columns, rows });

@@ -16,7 +16,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts"
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { type Column, type LabeledValue, printLabeled, printTable } from "../../format/table.ts";
-import { displayZone, formatTimeInline } from "../../format/times.ts";
+import { timeFormatter } from "../../format/times.ts";
 
 type ResumeOptions = Options<"tenant", "all" | "dryRun">;
 
@@ -101,10 +101,6 @@ async function changePause(
   input: InputOf<"all.pause">,
 ): Promise<QueryResult<PauseResult>> {
   return withProvenance(context, input.dryRun === true ? "read" : "write", (client) => client.call(name, input));
-}
-
-function timeFormatter(context: CommandContext): (ms: number) => string {
-  return (ms) => formatTimeInline(ms, displayZone(context), context.nowMs());
 }
 
 function formatDueCounts({ dueCount, runCount, missedCount }: PauseResult, period: string): string {

@@ -5,7 +5,7 @@ import type { TimerDetails } from "../../../src/contract/results/timer-details.t
 import { noTenant } from "../../../src/core/model/ids.ts";
 import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
-import { undeclaredDelay } from "../../../src/core/views/item-status.ts";
+import { describeDelays } from "../../../src/core/views/delay-text.ts";
 import type { RunView, TimerRow } from "../../../src/core/views/views.ts";
 import { callOperation, fetchTimer } from "../../../src/ipc/call-operation.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -194,15 +194,14 @@ function statusLines(
   nowMs: number,
 ): LabeledValue[] {
   const { id, definition, anchorMs, timer } = row;
-  const { lastError, payload, delayedBy } = timer;
+  const { lastError, payload } = timer;
   const time = (ms: number): string => formatFullTime(ms, zone, nowMs);
 
-  let note = delayedBy === undefined ? "" : ` (delayed: ${delayedBy})`;
+  const delay = describeDelays(timer, time);
+  let note = delay === undefined ? "" : ` (${timer.state === "orphaned" ? "" : "delayed: "}${printable(delay)})`;
   if (timer.runningCount > 0 && provenance.runtime.state === "crashed") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process exited)`;
   }
-  if (timer.state === "orphaned")
-    note = ` (${delayedBy === undeclaredDelay ? delayedBy : `no running process has registered its ${definition.target.kind}`})`;
 
   const target = formatTarget(definition.target);
   const isDue = timer.nextRunAtMs !== undefined && timer.state !== "paused";

@@ -1,7 +1,8 @@
 import type { IssueExplanation, IssueSubject } from "../../core/health/health.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
+import type { Delay } from "../../core/views/delay.ts";
+import { describeDelays } from "../../core/views/delay-text.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { closedProcessGates } from "../../engine/scheduling/delay-reasons.ts";
 import type { Lane } from "../../engine/scheduling/lanes.ts";
 import { increment } from "../../primitives/maps.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
@@ -25,12 +26,16 @@ export function explainWait(engine: Engine, processes: Processes, subject: Issue
   if (missing !== undefined) return missing;
 
   const lane = scheduler.dueLaneOf(itemIndex);
-  const isBehindItself = lane === undefined && state.items.liveRuns.get(itemIndex) > 0;
-  const delay = isBehindItself ? "the previous job hasn't finished" : scheduler.delayedBy(itemIndex);
-  const holder = lane && findSlotHolder(engine, lane);
+  const delays = scheduler.delays.ofJob(itemIndex, undefined).map(withoutNextStart);
+  const holder = lane && findSlotHolder(engine, lane, delays);
   const rival = holder === undefined || holder === subject.task ? [] : `${holder} holds the most slots`;
-  const reason = [delay ?? [], rival].flat().join("; ");
+  const reason = [describeDelays({ delays }) ?? [], rival].flat().join("; ");
   return { cause: "waiting", ...(reason && { reason }) };
+}
+
+/** An issue outlasts a rate's next start, and its text has no time zone. */
+function withoutNextStart(delay: Delay): Delay {
+  return delay.kind === "rate" ? { ...delay, untilMs: undefined } : delay;
 }
 
 function explainMissingHandler(
@@ -56,9 +61,9 @@ function explainMissingHandler(
 }
 
 /** Returns the task or timer that holds the most of the slots that a lane needs, unless it's another tenant's. */
-function findSlotHolder({ scheduler, state }: Engine, lane: Lane): string | undefined {
+function findSlotHolder({ scheduler, state }: Engine, lane: Lane, delays: readonly Delay[]): string | undefined {
   const { queue } = lane.groupState;
-  const needsSharedSlot = closedProcessGates(scheduler, queue, lane).includes("slots");
+  const needsSharedSlot = delays.some((delay) => delay.kind === "concurrency" && delay.scope === "process");
 
   const counts = new Map<string, number>();
   for (const { run, group, shared, isCounted } of scheduler.slots.values()) {

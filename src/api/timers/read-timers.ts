@@ -5,6 +5,7 @@ import type { TimerDetails } from "../../contract/results/timer-details.ts";
 import { roughBytes } from "../../contract/rough-bytes.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { pauseHistoryOf } from "../../core/state/items/pause-history.ts";
+import { viewDelays } from "../../core/views/delay-text.ts";
 import type { RunView, TimerRow } from "../../core/views/views.ts";
 import { findItem, isEnqueuedJob, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-item.ts";
 import {
@@ -45,7 +46,7 @@ async function readTimer(
 
   const row = createTimerViewer(engine.state, maxPayloadSize)(itemIndex, itemStateOf(engine, itemIndex));
   const isIdleInPause = engine.scheduler.isInPause(itemIndex) && row.timer.delayedBy === undefined;
-  const reason = isIdleInPause ? undefined : engine.scheduler.delayedBy(itemIndex);
+  const delays = isIdleInPause ? [] : engine.scheduler.delays.of(itemIndex);
 
   const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofItem(itemIndex);
   const running = runs.find(({ state }) => state === "running");
@@ -57,7 +58,7 @@ async function readTimer(
     ...(pauses.length > 0 && { pauses }),
     timer: {
       ...row.timer,
-      ...(reason !== undefined && { delayedBy: reason }),
+      ...viewDelays(delays),
       ...(progress !== undefined && { progress }),
     },
   };

@@ -280,6 +280,7 @@ export interface TableTimer
     | "lastDurationMs"
     | "runningCount"
   > {
+  readonly delays?: TimerView["delays"] | undefined;
   /** Starts a page at this row. */
   readonly cursor: string;
   readonly schedule: ItemDefinition["schedule"];

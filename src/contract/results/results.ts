@@ -12,6 +12,7 @@ import type { ProcessName } from "../../core/model/runs/run-details.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
+import type { Delay } from "../../core/views/delay.ts";
 import type { ErrorInfo, TimerState } from "../../core/views/views.ts";
 import type { EventPosition } from "../events/event-position.ts";
 import type { EventName, EventType, TypesOf } from "../events/event-types.ts";
@@ -104,8 +105,10 @@ export interface TaskView {
   readonly runningCount: number;
   readonly retryingCount: number;
   readonly deadCount: number;
-  /** The pause or limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
+  /** What's holding up its jobs, such as a pause, a limit, or a missing handler, or null. */
   readonly delayedBy: string | null;
+  /** The same reasons, as data. */
+  readonly delays?: readonly Delay[];
 }
 
 /** A Prometheus metric. */

@@ -4,6 +4,8 @@ import type { Tenant } from "../../core/model/ids.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { maxQueueLimit, type QueuePause } from "../../core/policy/queue.ts";
 import type { Pause } from "../../core/state/queues/pauses.ts";
+import type { Delay } from "../../core/views/delay.ts";
+import { delays } from "./delay-schemas.ts";
 import { array, boolean, instant, integer, nullable, object, optional, schemaOf, string } from "./schema.ts";
 
 /**
@@ -61,6 +63,13 @@ export interface QueueView extends QueueCounts {
   readonly processCount: number;
   /** The most attempts that its limits allow across those processes. Absent if they set no maximum. */
   readonly slots?: number;
+  /**
+   * How many slots a process has for all of its queues, if this one uses them. That's the `concurrency` of `new Kron()`,
+   * or the highest if the processes differ.
+   */
+  readonly sharedSlots?: number;
+  /** What's holding up the waiting jobs of its tasks, apart from the pauses and limits of single groups. At most 10. */
+  readonly delays?: readonly Delay[];
 }
 
 /** The limits that were set for one group with `update`. */
@@ -173,6 +182,8 @@ export const queueView = schemaOf<QueueView>()(
     groupLimitCount: optional(integer("How many groups have limits of their own")),
     processCount: integer("Live processes and workers that handle at least one of its tasks"),
     slots: optional(integer("The most attempts that its limits allow across those processes")),
+    sharedSlots: optional(integer("How many slots a process has for all of its queues, if this one uses them")),
+    delays,
   }),
 );
 

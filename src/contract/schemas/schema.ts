@@ -134,11 +134,11 @@ type Mismatches<Value, Described, Path extends string> = unknown extends Describ
         ? never
         : Path;
 
-type PropertyMismatches<Value, Described, Path extends string, Name = NamesOf<Value> | keyof Described> =
+type PropertyMismatches<Value, Described, Path extends string, Name = NamesOf<Value> | NamesOf<Described>> =
   // An open object allows any properties.
   string extends keyof Described
     ? never
-    : Name extends NamesOf<Value> & keyof Described & string
+    : Name extends NamesOf<Value> & NamesOf<Described> & string
       ? Mismatches<PropertyOf<Value, Name>, PropertyOf<Described, Name>, `${Path}.${Name}`>
       : `${Path}.${Name & string}`;
 

@@ -4,13 +4,16 @@ import { describeIssue } from "../../core/health/describe.ts";
 import type { Health, HealthIssue } from "../../core/health/health.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { minuteMs } from "../../core/time/units.ts";
+import { type Delay, delayOfPause, isStanding } from "../../core/views/delay.ts";
+import { describeDelay, describeDelays } from "../../core/views/delay-text.ts";
 import { nearestWord } from "../../primitives/suggest.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
-import { bidiIsolate, formatRoughDuration, sentence, sentences } from "../../text/prose.ts";
+import { bidiIsolate, capitalize, formatRoughDuration, sentence, sentences } from "../../text/prose.ts";
 import type { Activity, RecentActivity } from "../results/activity-view.ts";
 import type { JobState, QueueGroup } from "../results/job-views.ts";
 import type { GroupMatches, QueueLoad } from "../results/queue-load.ts";
 import type { QueueView } from "../schemas/queue-schemas.ts";
+import type { Times } from "./job-text.ts";
 
 /** A short status label for a queue, and its severity. */
 export interface StatusLabel {
@@ -21,6 +24,8 @@ export interface StatusLabel {
 /** A queue's status, and its most urgent issue if it has one. */
 export interface QueueStatus extends StatusLabel {
   readonly issue?: HealthIssue | undefined;
+  /** Whether the label is about a pause, which someone chose. */
+  readonly isPaused?: true;
 }
 
 /** Returns a queue's status. It's only "Healthy" if every check has run, so pass undefined if `health` is stale. */
@@ -28,8 +33,10 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
   const issue = health?.issues.find((issue) => issue.queue === queue.name);
   if (health !== undefined && issue !== undefined)
     return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
-  if (isHeld(queue)) return { label: "Paused", severity: "warning" };
-  if (isStalled(queue)) return stalled;
+  if (isHeld(queue)) return { label: "Paused", severity: "warning", isPaused: true };
+  if (lacksProcess(queue)) return { label: "No process", severity: "warning" };
+  if (describePausedParts(queue) !== "")
+    return { label: describePausedParts(queue), severity: "warning", isPaused: true };
 
   // The list of issues is capped, so this queue's may have been left out.
   const isFullyChecked =
@@ -45,14 +52,40 @@ export function assumesLeader({ issues }: Health): boolean {
   return issues.every(({ kind }) => kind !== "no-leader");
 }
 
-const stalled: StatusLabel = { label: "Stalled", severity: "critical" };
-
 function isHeld({ isPaused, pauseAll }: QueueView): boolean {
   return isPaused || pauseAll !== undefined;
 }
 
-function isStalled({ waiting, processCount }: QueueView): boolean {
-  return waiting > 0 && processCount === 0;
+/** Whether any of its waiting jobs has no process to run it. Health allows time for a deploy before that's an issue. */
+export function lacksProcess({ delays = [] }: QueueView): boolean {
+  return delays.some(({ kind }) => kind === "noProcess");
+}
+
+/** Returns text like `1 task paused`, or an empty string. */
+function describePausedParts({ pausedTasks = [], pausedGroupCount = 0 }: QueueView): string {
+  const parts = [
+    ...(pausedTasks.length > 0 ? [pluralize(pausedTasks.length, "task")] : []),
+    ...(pausedGroupCount > 0 ? [pluralize(pausedGroupCount, "group")] : []),
+  ];
+  return parts.length === 0 ? "" : `${parts.join(", ")} paused`;
+}
+
+/** Returns a sentence for each of a queue's pauses and missing processes, which last until someone acts. */
+export function describeHolds(queue: QueueView, times: Times): string[] {
+  const { name, pause, pausedTasks = [], pausedGroups = [], delays = [] } = queue;
+  const holds: Delay[] = [
+    ...delays.filter(({ kind }) => kind === "noProcess"),
+    ...(pause === undefined ? [] : [delayOfPause("queue", name, pause)]),
+    ...pausedTasks.map((each) => delayOfPause("task", each.task, each)),
+    ...pausedGroups.map((each) => delayOfPause("group", each.group, each)),
+  ];
+  return holds.map((delay) => sentence(capitalize(describeDelay(delay, (atMs) => times.when(atMs)))));
+}
+
+/** Returns the headline for a health report without issues, if queues lack a process nonetheless. */
+export function describeUnserved(health: Health, queues: readonly QueueView[]): string | undefined {
+  const count = health.issueCount === 0 ? queues.filter(lacksProcess).length : 0;
+  return count === 0 ? undefined : `${pluralize(count, "queue has", "queues have")} no process.`;
 }
 
 /** Sums up a list of queues from their own statuses, so that the two can't disagree. */
@@ -61,11 +94,13 @@ export function describeStatuses(statuses: readonly QueueStatus[]): string {
   if (statuses.every(({ label }) => label === "Healthy"))
     return `${queues}, ${statuses.length === 1 ? "" : "all "}healthy.`;
 
-  const pausedCount = statuses.filter(({ label, issue }) => label === "Paused" && issue === undefined).length;
+  const pausedCount = statuses.filter(({ isPaused }) => isPaused).length;
+  const partCount = statuses.filter(({ isPaused, label }) => isPaused && label !== "Paused").length;
   const urgentCount = statuses.filter(({ severity }) => severity !== undefined).length - pausedCount;
   return sentences(
     urgentCount > 0 && `${urgentCount} of ${queues} ${urgentCount === 1 ? "needs" : "need"} attention.`,
-    pausedCount > 0 && `${pluralize(pausedCount, "queue is", "queues are")} paused.`,
+    pausedCount > partCount && `${pluralize(pausedCount - partCount, "queue is", "queues are")} paused.`,
+    partCount > 0 && `${pluralize(partCount, "queue is", "queues are")} partly paused.`,
   );
 }
 
@@ -126,7 +161,8 @@ export function defaultJobState(counts: Counts, issue: HealthIssue | undefined):
 export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): StatusLabel {
   if (queue.waiting === 0) return { label: "" };
   if (isHeld(queue)) return { label: "Paused" };
-  if (isStalled(queue)) return stalled;
+  // The trend says nothing about jobs that can't start.
+  if (queue.delays?.some(isStanding) || queue.pausedGroupCount !== undefined) return { label: "" };
 
   const { drainsInMs, isGrowing } = recent ?? {};
   if (drainsInMs !== undefined)
@@ -156,6 +192,20 @@ export function formatLimits(limits: QueueLimitOptions, overrides: QueueLimitOpt
     .filter((name) => limits[name])
     .map((name) => `${limits[name]}${limitText[name].unit}${overrides[name] === undefined ? "" : " (override)"}`);
   return [...parts, ...(limits.ordered ? ["ordered"] : [])].join(", ");
+}
+
+/** Like `formatLimits`, but includes the slots that the queue shares with others. */
+export function formatAllLimits({ limits, sharedSlots }: QueueView): string {
+  const shared = sharedSlots !== undefined && pluralize(sharedSlots, "shared slot");
+  return [formatLimits(limits), shared].filter(Boolean).join(", ");
+}
+
+/** Says what a queue's `concurrency` would change, given the slots that it shares today. */
+export function describeSharedSlots({ limits }: QueueView, sharedSlots: number): string {
+  const slots = `Each process has ${pluralize(sharedSlots, "slot")} for all of its queues`;
+  return limits.concurrency === undefined
+    ? `${slots}, so this one can already run up to ${formatCount(sharedSlots)} at once. A lower concurrency slows it down.`
+    : `${slots}, so a higher concurrency has no effect. To add slots, raise the concurrency of new Kron().`;
 }
 
 /** Returns text like `8 at a time, 600/1m` for one group, or an empty string if it has no limits. */
@@ -210,6 +260,7 @@ export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "
 }
 
 /** Gives the scheduler's reason why a queue's jobs are waiting, or an empty string if it has none. */
-export function describeDelay({ delayedBy }: QueueLoad): string {
-  return delayedBy === undefined ? "" : sentence(`The oldest is held up: ${bidiIsolate(delayedBy)}`);
+export function describeOldestDelay(load: QueueLoad, times: Times): string {
+  const text = describeDelays(load, (atMs) => times.when(atMs));
+  return text === undefined ? "" : sentence(`The oldest is held up: ${bidiIsolate(text)}`);
 }

@@ -95,6 +95,7 @@ export function describeStep(step: JobStep, nowMs: number): string {
     case "abandoned":
       return "The job ended first";
     case "waiting": {
+      if (kind === "waitFor" && untilMs === undefined) return "Signal arrived, and the job has yet to resume";
       const end = (untilMs ?? 0) > nowMs ? `in ${formatRoughDuration((untilMs ?? 0) - nowMs)}` : "when the job resumes";
       return kind === "sleep" ? `Sleeping, wakes ${end}` : `Waiting for signal, times out ${end}`;
     }

@@ -24,9 +24,6 @@ export interface ItemStatus<Name = Exclude<TimerState, "orphaned">> {
   readonly atMs: number;
 }
 
-/** The `delayedBy` of a timer that a worker's code once declared, and that starts no jobs without it. */
-export const undeclaredDelay = "no running process declares this timer";
-
 /** Returns a job's or timer's status at `nowMs`, according to the log. */
 export function statusOf(state: State, itemIndex: number, nowMs: number): ItemStatus {
   const { items } = state;

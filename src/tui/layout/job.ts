@@ -2,13 +2,12 @@
 
 import type { JobDetails } from "../../contract/results/job-views.ts";
 import {
-  conditionsHeading,
-  describeCondition,
+  delayLines,
+  delaysHeading,
   describeHold,
   describePipeline,
   estimateWaitMs,
   explainJob,
-  isStalled,
   pipelineLines,
 } from "../../contract/text/job-text.ts";
 import { stepLines } from "../../contract/text/step-lines.ts";
@@ -40,24 +39,11 @@ export function jobLines(model: Model, columns: number): Row[] {
   if (data === undefined)
     return [heading(id, columns), ...wrapRows(error ?? "…", columns, error === undefined ? "dim" : "bad")];
 
-  const { job, conditions, errorLines } = data;
+  const { job, errorLines } = data;
   const times = timesOf(model);
   const waitMs = estimateWaitMs(data, activityOf(model, job.queue)?.recent.completedPerMinute);
   const section = (title: string, lines: readonly Row[]): Row[] =>
     lines.length === 0 ? [] : [heading(title, columns), ...lines];
-
-  // Until its dependencies are done or its wait is over, the limits say nothing about when it will start.
-  const isSetAside =
-    job.state === "blocked" || (job.state === "scheduled" && (job.waitingFor ?? job.hold) !== undefined);
-  const conditionRows = conditions.map((condition) => {
-    const [name, value] = describeCondition(condition, job, times);
-    const { isBlocking } = condition;
-    return row(
-      isBlocking ? ["  ! ", "warn"] : ["  ● ", "good"],
-      [cell(name, 20), "dim"],
-      [value, isBlocking ? "warn" : "plain"],
-    );
-  });
 
   const fieldRows = data.fields.flatMap(([name, value]) =>
     wrapText(value, columns - labelWidth - 2, { breaksWords: true }).map((part, at) =>
@@ -70,7 +56,10 @@ export function jobLines(model: Model, columns: number): Row[] {
     ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),
     ...(job.hold === undefined ? [] : wrapRows(describeHold(job.hold), columns, "warn")),
     row(),
-    ...section(conditionsHeading(job), isSetAside && !isStalled(conditions) ? [] : conditionRows),
+    ...section(
+      delaysHeading(job),
+      delayLines(data, times).flatMap((line) => wrapRows(line, columns, "warn")),
+    ),
     ...section(
       "Error",
       errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),

@@ -1,5 +1,6 @@
 /** The Overview view: overall health, open issues, queues, recent activity, and upcoming timers. */
 
+import { describeUnserved } from "../../contract/text/queue-text.ts";
 import { describeCheck, describeHealth, describeIssue, describeResolved } from "../../core/health/describe.ts";
 import type { Health, HealthCheck, HealthIssue } from "../../core/health/health.ts";
 import { formatCount } from "../../text/format.ts";
@@ -66,7 +67,10 @@ export function overviewRows(model: Model, columns: number, height: number): Row
   return [...top, ...queueRows, ...activityRows(model, model.activity, columns, laneRows), row(), ...bottom];
 }
 
-function verdictRow({ health: last, connection, nowMs }: Model, health: Health | undefined): Row {
+function verdictRow({ health: last, connection, nowMs, queues = [] }: Model, health: Health | undefined): Row {
+  const unserved = health && describeUnserved(health, queues);
+  if (unserved !== undefined) return row([` ${unserved}`, "warn"]);
+
   if (health !== undefined) {
     const { verdict, detail } = describeHealth(health);
     return row([` ${verdict}`, verdictTones[health.status]], [` ${detail}`, "dim"]);

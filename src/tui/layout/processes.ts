@@ -1,6 +1,7 @@
 /** Renders the Processes view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
-import type { LostProcess, ProcessView, RuntimeStats, TaskView } from "../../contract/results/results.ts";
+import type { LostProcess, ProcessView, RuntimeStats } from "../../contract/results/results.ts";
+import { whyDelayed } from "../../contract/text/job-text.ts";
 import {
   formatProcessOnHost,
   formatTaskProcesses,
@@ -12,7 +13,7 @@ import { formatBytes, formatClockSkew, formatCount, formatElapsed, pluralize } f
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { hasCrashed, selectedInstance } from "../model/instances.ts";
 import type { Model } from "../model/model.ts";
-import { cell, clockTime, heading, type Row, row, type Span, shortDuration, wrapRows } from "./row.ts";
+import { cell, clockTime, heading, type Row, row, type Span, shortDuration, timesOf, wrapRows } from "./row.ts";
 
 const minOutputRows = 2;
 const maxLostRows = 3;
@@ -41,7 +42,7 @@ export function processesRows(model: Model, columns: number, height: number): Ro
     ...lostRows(status.lost ?? [], columns, nowMs),
   ];
   const below = [
-    ...taskRows(model.tasks, columns),
+    ...taskRows(model, columns),
     ...processTable("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),
   ];
   if (selected === undefined) return [...above, ...below];
@@ -129,23 +130,25 @@ function formatMs(ms: number): string {
 }
 
 /** The task table: job counts, and which processes have registered each task. */
-function taskRows(tasks: readonly TaskView[], columns: number): Row[] {
+function taskRows(model: Model, columns: number): Row[] {
+  const { tasks } = model;
   if (tasks.length === 0) return [];
 
   const nameWidth = Math.min(24, Math.max(10, columns - 62));
   const headers = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
   return [
     heading("Tasks", columns, formatCount(tasks.length)),
-    row([`  ${cell("TASK", nameWidth)} ${headers} DELAYED BY     PROCESSES`, "dim"]),
-    ...tasks.map((view) => {
-      const { task, waitingCount, runningCount, retryingCount, deadCount, delayedBy } = view;
-      return row(
+    row([`  ${cell("TASK", nameWidth)} ${headers} PROCESSES`, "dim"]),
+    ...tasks.flatMap((view) => {
+      const { task, waitingCount, runningCount, retryingCount, deadCount } = view;
+      const delay = waitingCount === 0 ? undefined : whyDelayed(view, timesOf(model));
+      const counts = row(
         `  ${cell(task, nameWidth)} ${cell(formatCount(waitingCount), 8)} ${cell(formatCount(runningCount), 8)} `,
         [`${cell(formatCount(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
         [`${cell(formatCount(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
-        [`${cell(delayedBy ?? "-", 14)} `, delayedBy === null ? "plain" : "warn"],
         formatTaskProcesses(view) || ["none", "bad"],
       );
+      return delay === undefined ? [counts] : [counts, ...wrapRows(`Waiting: ${delay}`, columns, "warn")];
     }),
     row(),
   ];

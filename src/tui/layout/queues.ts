@@ -2,12 +2,12 @@
 
 import type { JobRow, QueueDetails } from "../../contract/results/job-views.ts";
 import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
-import { describeJobRow, describePause, formatTotal, jobStateText } from "../../contract/text/job-text.ts";
+import { describeJobRow, describePause, formatTotal, jobStateText, whyDelayed } from "../../contract/text/job-text.ts";
 import {
   drainsIn,
+  formatAllLimits,
   formatGroup,
   formatGroupLimits,
-  formatLimits,
   queueStatus,
   type StatusLabel,
 } from "../../contract/text/queue-text.ts";
@@ -123,7 +123,7 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
       isExpendable: true,
       shrinksTo: 12,
       isOptional: true,
-      value: ({ limits }) => [formatLimits(limits), "dim"],
+      value: (queue) => [formatAllLimits(queue), "dim"],
     },
   ];
 
@@ -149,6 +149,12 @@ export function queueRows(model: Model, columns: number, height: number): Row[] 
   const details = pane.showsDetails ? detailRows(model, pane, columns, height - summary.length - 6) : [];
   const top = [...summary, ...details, row(), stateTabsRow(pane, columns)];
   return [...top, ...jobRows(model, pane, columns, height - top.length)];
+}
+
+/** Pauses have rows of their own. */
+function delayRows(model: Model, queue: QueueView): Row[] {
+  const why = whyDelayed({ delays: queue.delays?.filter(({ kind }) => kind !== "pause") }, timesOf(model));
+  return why === undefined ? [] : [row([`  Waiting: ${why}`, "warn"])];
 }
 
 function pausedGroupRows({ pausedGroups = [], pausedGroupCount }: QueueView): Row[] {
@@ -186,7 +192,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
   const text = issue && describeIssue(issue, model.health?.data.asOfMs ?? model.nowMs);
   const drain = drainsIn(queue, activityOf(model, queue.name)?.recent);
   const drainTitle = /\d/.test(drain.label) ? "  drains in " : "  backlog ";
-  const limits = formatLimits(queue.limits);
+  const limits = formatAllLimits(queue);
 
   return [
     heading(queue.name, columns, statusSpan(status)),
@@ -194,6 +200,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
     ...(queue.pause === undefined || issue?.kind === "paused"
       ? []
       : [row([`  ${describePause(queue.pause, timesOf(model))}`, "warn"])]),
+    ...(text === undefined ? delayRows(model, queue) : []),
     ...pausedTaskRows(queue),
     ...pausedGroupRows(queue),
     row(

@@ -72,7 +72,7 @@ export const scenarios: readonly Scenario[] = [
       await kron.enqueue("password-reset");
       await clock.advance("20m");
       assertHas(await expect("critical stuck password-reset"), {
-        reason: "all slots are busy; scrape holds the most slots",
+        reason: "all slots are busy: 64 per process, which its queues share (the default); scrape holds the most slots",
       });
       stuck.dispatchEvent(new Event("release"));
       await clock.settle();
@@ -156,7 +156,11 @@ export const scenarios: readonly Scenario[] = [
       await clock.advance("5m");
       await expect();
       await clock.advance("90s");
-      assertHas(await expect("warning late resize"), { cause: "waiting", count: 3, reason: "concurrency" });
+      assertHas(await expect("warning late resize"), {
+        cause: "waiting",
+        count: 3,
+        reason: "concurrency limit of 1 per process (set in code)",
+      });
       await clock.advance("5m");
       await expect();
     },

@@ -405,9 +405,9 @@ test("a waiting parent's explanation has no time in the future", async () => {
   const wait = [Kind.RUN_SNOOZED, id, token, tree.rig.clock.nowMs() + 9e11, [EntryKind.CHILDREN, "pages"]] as const;
   await tree.rig.settle(tree.rig.engine.logWriter.submit(wait));
 
-  const { job, conditions, asOfMs } = (await tree.call("job.explain", { id: "a" })) as OutputOf<"job.explain">;
+  const { job, delays, asOfMs } = (await tree.call("job.explain", { id: "a" })) as OutputOf<"job.explain">;
   assert.deepEqual([job.state, job.atMs <= asOfMs], ["scheduled", true]);
-  assert.deepEqual(conditions[0], { kind: "dueTime", isBlocking: true });
+  assert.deepEqual(delays, []);
 });
 
 test("a completed parent keeps its calls, and drops its steps", async () => {

@@ -167,29 +167,22 @@ test("an offset starts a page anywhere in the list, whether or not jobs are evic
   }
 });
 
-test("job.explain returns the conditions that block a job, and the handler's idempotency key", async () => {
+test("job.explain returns what's holding up a job, and the handler's idempotency key", async () => {
   const shop = await busyShop();
   await shop.call("queue.pause", { queue: "mail" });
-  const { conditions, idempotencyKey } = await shop.call("job.explain", { id: "second" });
-  const blocking = conditions.filter(({ isBlocking }) => isBlocking);
+  const { delays, aheadCount, idempotencyKey } = await shop.call("job.explain", { id: "second" });
+  const pause = { kind: "pause", scope: "queue", name: "mail" };
   equal(
-    blocking.map(({ kind }) => kind),
-    ["queuePause", "groupConcurrency", "position"],
+    [delays, aheadCount],
+    [[pause, { kind: "concurrency", scope: "group", name: "acme", limit: 1, setBy: "code" }], 2],
   );
-  equal(blocking.slice(1), [
-    { kind: "groupConcurrency", isBlocking: true, runningCount: 1, limit: 1 },
-    { kind: "position", isBlocking: true, aheadCount: 2 },
-  ]);
   const retrying = await shop.call("job.explain", { id: "retrying" });
-  equal([retrying.job.attempt, retrying.run?.failures.length, retrying.conditions[0]?.isBlocking], [1, 1, true]);
+  equal([retrying.job.attempt, retrying.run?.failures.length, retrying.delays], [1, 1, [pause]]);
   await shop.call("queue.resume", { queue: "mail" });
   await shop.rig.clock.advance(hour + 10);
   await shop.evict();
   const { job, history, ...finished } = await shop.call("job.explain", { id: "second" });
-  equal(
-    [job.state, history.length, finished.conditions, finished.idempotencyKey],
-    ["completed", 1, [], idempotencyKey],
-  );
+  equal([job.state, history.length, finished.delays, finished.idempotencyKey], ["completed", 1, [], idempotencyKey]);
   is(shop.started.find(({ id }) => id === "second")?.key, idempotencyKey);
   is(await codeOf(() => shop.call("job.explain", { id: "nope" })), "KRON_JOB_NOT_FOUND");
 });

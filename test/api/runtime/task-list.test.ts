@@ -47,7 +47,13 @@ test("task.list shows each task's processes and its waiting, running, retrying a
       retryingCount: 1,
       deadCount: 1,
     },
-    { ...none, task: "print", waitingCount: 1 },
+    {
+      ...none,
+      task: "print",
+      waitingCount: 1,
+      delayedBy: 'no process handles task "print"',
+      delays: [{ kind: "noProcess", task: "print" }],
+    },
   ]);
 });
 
@@ -86,23 +92,20 @@ test("task.list and timer.get report the limit that's blocking waiting jobs", as
   const jobs = ["encode", "mail", "print"].flatMap((task) => [1, 2, 3].map((n) => ({ task, id: `${task}${n}` })));
   await service.call("job.enqueue", { jobs: jobs.filter(({ id }) => id !== "print3") });
   await rig.clock.advance("10ms");
+  const concurrency = "concurrency limit of 1 per process (set in code)";
+  const rate = "rate limit of 2 per 1m (set in code) until 2026-01-01T00:01:00.000Z";
   const tasks = (await service.call("task.list")) as TaskView[];
   equal(
     tasks.map(({ task, waitingCount, delayedBy }) => [task, waitingCount, delayedBy]),
     [
-      ["encode", 2, "concurrency"],
-      ["mail", 1, "rate 2/1m"],
+      ["encode", 2, concurrency],
+      ["mail", 1, rate],
       ["print", 0, null],
     ],
   );
   const limitOf = async (id: string) =>
     ((await service.call("timer.get", { id, includeJobs: true })) as TimerRow).timer.delayedBy ?? null;
-  equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [
-    null,
-    "concurrency",
-    "rate 2/1m",
-    null,
-  ]);
+  equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [null, concurrency, rate, null]);
 });
 
 test("timer.get reports when no process handles a due timer's task", async () => {
@@ -127,7 +130,7 @@ test("timer.get reports when all slots are busy, for callbacks, tasks and trigge
   await rig.clock.advance("1s");
   const reasonOf = async (id: string) =>
     ((await service.call("timer.get", { id, includeJobs: true })) as TimerRow).timer.delayedBy ?? null;
-  const full = "all slots are busy";
+  const full = "all slots are busy: 1 per process, which its queues share (set in code)";
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
 
@@ -149,7 +152,8 @@ test("task.list and timer.get report the limit blocking a retry only once it's d
   await rig.clock.advance("10s");
   equal(await limits(), [null, null]);
   await rig.clock.advance("1m");
-  equal(await limits(), ["rate 1/1h", "rate 1/1h"]);
+  const rate = "rate limit of 1 per 1h (set in code) until 2026-01-01T01:00:00.000Z";
+  equal(await limits(), [rate, rate]);
 });
 
 test.run();

@@ -45,6 +45,7 @@ test.slow("every view says why, and none shows a job that's waiting, late, or mi
   for (const timer of [await kron.timers.get("old"), ...(await kron.timers.list({ state: "orphaned" })).items]) {
     is(timer?.state, "orphaned");
     match(timer?.delayedBy ?? "", "declares");
+    equal([timer?.delays, timer?.nextRunAtMs], [[{ kind: "undeclared", isLeftOver: true }], undefined]);
   }
   equal((await kron.timers.list({ state: "orphaned" })).items.length, 1);
   equal((await kron.jobs.list()).items, []);

@@ -116,7 +116,7 @@ async function checkWaits({ kron }: Place): Promise<void> {
   await kron.enqueueMany(["paused", "paced", "free"].map((group) => ({ task: "crawl", id: group, group })));
   await kron.jobs.finished("free");
   match(String((await kron.jobs.get("paused"))?.delayedBy), /paused/);
-  match(String((await kron.jobs.get("paced"))?.delayedBy), /groupRate/);
+  match(String((await kron.jobs.get("paced"))?.delayedBy), /rate limit .* for /);
 }
 
 function describeJobs({ kron }: Place): Promise<unknown> {

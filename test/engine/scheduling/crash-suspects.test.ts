@@ -65,7 +65,9 @@ test("suspects keep their order, and hold up their own queue for a limited time"
   await rig.add("other", { task: "sms", after: 0 });
   await rig.clock.advance("30s");
   assert.is(runningIds(rig), "a other");
-  assert.match(rig.engine.scheduler.delayedBy(rig.engine.state.items.indexOf("b") ?? -1) ?? "", /crashes/);
+  assert.ok(
+    rig.engine.scheduler.delays.of(rig.engine.state.items.indexOf("b") ?? -1).some(({ kind }) => kind === "crashes"),
+  );
 
   await rig.clock.advance("1m");
   assert.is(runningIds(rig), "a b other");

@@ -55,7 +55,10 @@ test("each group has a sliding window of its own, even while it has no jobs", as
   await clock.advance(400);
   const [, held] = await kron.enqueueMany(jobsIn("bbb"));
   await clock.advance(0);
-  is((await kron.jobs.get(held?.id ?? ""))?.delayedBy, "groupRate 2/1s");
+  is(
+    (await kron.jobs.get(held?.id ?? ""))?.delayedBy?.replace(/ until .*/, ""),
+    'rate limit of 2 per 1s for group "b" (set in code)',
+  );
 
   await clock.advance("1m");
   equal(starts, { a: [0, 0, 1_000, 1_000, 2_000], b: [0, 400, 1_000, 1_400] });
@@ -87,7 +90,10 @@ test("a group's own rate replaces the queue's, up or down, whether its jobs are 
   await queue.update({ group: "b", groupRate: "1/1h" });
   const [held] = await kron.enqueueMany(jobsIn("b"));
   await clock.advance("20s");
-  is((await held?.get())?.delayedBy, "groupRate 1/1h");
+  is(
+    (await held?.get())?.delayedBy?.replace(/ until .*/, ""),
+    'rate limit of 1 per 1h for group "b" (set by an override)',
+  );
 
   await queue.update({ group: "b", groupRate: null });
   await clock.advance("1m");
@@ -113,9 +119,9 @@ test("a group's own concurrency counts calls, until it's removed", async () => {
   }
   for (const release of releases) release();
   equal(seen, [
-    [1, "group a: 1 of 1"],
-    [3, "group a: 3 of 3"],
-    [3, "group a: 3 of 2"],
+    [1, 'concurrency limit of 1 for group "a" (set by an override)'],
+    [3, 'concurrency limit of 3 for group "a" (set by an override)'],
+    [3, 'concurrency limit of 2 for group "a" (set by an override)'],
     [4, undefined],
   ]);
 });
@@ -180,7 +186,7 @@ test("a group's pause is independent of its queue's, and is never shortened", as
   const held = await kron.enqueue("fetch", null, { group: "a" });
   await kron.enqueueMany(jobsIn("b"));
   await clock.advance("2s");
-  is((await kron.jobs.get(held.id))?.delayedBy, "group a is paused until resumed: unpaid");
+  is((await kron.jobs.get(held.id))?.delayedBy, 'group "a" is paused until resumed: unpaid');
 
   await queue.resume({ group: "a" });
   await clock.advance(0);

@@ -24,7 +24,7 @@ test("large payloads limit their own queue's concurrency, and no other's", async
 
   await rig.clock.advance("1500ms");
   assert.is(rig.engine.runningCount, 3);
-  assert.type(rig.engine.scheduler.delayedBy(jobCount - 1), "string");
+  assert.is.not(rig.engine.scheduler.delays.of(jobCount - 1).length, 0);
   assert.is(rig.view("other").state, "completed");
 
   await rig.clock.advance("1m");

@@ -198,8 +198,11 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
   const { engine } = rig;
-  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findItem(engine.state, id)));
-  assert.equal(reasons, ['no process handles task "mail"', "rate 1/1h"]);
+  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delays.of(findItem(engine.state, id)));
+  assert.equal(
+    reasons.map((delays) => delays.map(({ kind }) => kind)),
+    [["noProcess"], ["rate"]],
+  );
   const work = new Work(rig, 100);
   rig.task("mail", work.run);
   await rig.clock.advance("1s");

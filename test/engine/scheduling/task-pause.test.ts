@@ -46,10 +46,10 @@ test("holds the task's future jobs, says why, and lets the queue's other tasks r
   await clock.advance("59m");
   equal(started, ["photo"]);
   match((await kron.jobs.get("video"))?.delayedBy ?? "", /^task "transcode" is paused until .*: bad codec$/);
-  const { conditions } = await internalsOf(kron).execute("job.explain", { id: "video" }, null);
+  const { delays } = await internalsOf(kron).execute("job.explain", { id: "video" }, null);
   equal(
-    conditions.flatMap(({ kind, isBlocking }) => (isBlocking ? kind : [])),
-    ["taskPause"],
+    delays?.map((delay) => delay.kind === "pause" && delay.scope),
+    ["task"],
   );
   equal((await kron.health()).issues, []);
 

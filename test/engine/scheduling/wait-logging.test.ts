@@ -19,7 +19,7 @@ test("logs why a due timer is waiting, but only at debug level", async () => {
     await rig.settle(rig.commands.trigger("busy"));
     await rig.clock.advance("5s");
     const expected = [
-      "second: all slots are busy",
+      "second: all slots are busy: 1 per process, which its queues share (set in code)",
       "busy: waiting for its other runs",
       "alone: no process has registered its callback",
     ];
