@@ -20,7 +20,7 @@ export type Series = (typeof seriesNames)[number];
 export interface Summary {
   readonly series: Series;
   readonly rows: number;
-  /** A bit for each outcome code that's present, plus `overlapBit`, `newerTermsBit`, and `thinnedBit`. */
+  /** A bit for each outcome code that's present, plus `overlapBit` and the bits that follow it. */
   readonly outcomes: number;
   readonly firstSeq: number;
   readonly lastSeq: number;
@@ -44,10 +44,16 @@ export const overlapBit = 1 << 8;
 export const newerTermsBit = 1 << 9;
 /** Set in a block's `outcomes` if pruning has only left its inputs. See `thinning.ts`. */
 export const thinnedBit = 1 << 10;
+/** Set in a block's `outcomes` if it ends with its totals. See `totals.ts`. */
+export const totalsBit = 1 << 11;
 const allOutcomes = 0xff;
 
 export function isThinned({ outcomes }: Summary): boolean {
   return (outcomes & thinnedBit) !== 0;
+}
+
+export function hasTotals({ outcomes }: Summary): boolean {
+  return (outcomes & totalsBit) !== 0;
 }
 
 /** Whether every row with this summary is a success. */
@@ -172,11 +178,13 @@ export interface BlockFilter {
   readonly beforeMs: number;
   readonly below: number;
   readonly above: number;
+  /** Whether to read only the end of a block that has totals. */
+  readonly acceptsTotals: boolean;
 }
 
 /** Derives the block-level filter from a row filter. */
 export function blockFilterOf(filter: HistoryFilter): BlockFilter {
-  const { timerId, tenant, task, group, tags = [], hasError, outcomes, run } = filter;
+  const { timerId, tenant, task, group, tags = [], hasError, outcomes, run, acceptsTotals = false } = filter;
   const { sinceMs = 0, beforeMs = Number.MAX_SAFE_INTEGER, below = Number.MAX_SAFE_INTEGER, above = 0 } = filter;
 
   const terms = tags.map((tag) => termOf(TermKind.tag, tag));
@@ -188,7 +196,7 @@ export function blockFilterOf(filter: HistoryFilter): BlockFilter {
   if (hasError === true) newerTerms.push(errorTerm);
 
   const mask = outcomes?.reduce((bits, outcome) => bits | (1 << outcomeCode(outcome)), 0) ?? allOutcomes;
-  return { terms, newerTerms, outcomes: mask, run, sinceMs, beforeMs, below, above };
+  return { terms, newerTerms, outcomes: mask, run, sinceMs, beforeMs, below, above, acceptsTotals };
 }
 
 /** Returns the terms that a block must have to match. */

@@ -7,15 +7,18 @@
  *
  * Runs don't store when a past retry came due, so all the time between two attempts counts as retrying. They also store
  * at most `maxStoredFailures` failed attempts.
+ *
+ * History blocks store what `addFinished` makes of their rows, so a change to its rules needs a new format.
  */
 
-import type { AttemptRecord } from "../../core/model/runs/failures.ts";
-import type { FinishedRun } from "../../core/model/runs/history.ts";
-import { isBackingOff, type Run } from "../../core/model/runs/run.ts";
-import { lateMsOf } from "../../core/model/runs/run-details.ts";
-import type { PlainMetadata } from "../../core/model/runs/stored-metadata.ts";
-import type { State } from "../../core/state/state.ts";
-import { statusOf } from "../../core/views/item-status.ts";
+import type { AttemptRecord } from "../model/runs/failures.ts";
+import type { FinishedRun, OwnerTotals } from "../model/runs/history.ts";
+import { isBackingOff, type Run } from "../model/runs/run.ts";
+import { lateMsOf } from "../model/runs/run-details.ts";
+import type { PlainMetadata } from "../model/runs/stored-metadata.ts";
+import type { State } from "../state/state.ts";
+import { minuteMs } from "../time/units.ts";
+import { statusOf } from "./item-status.ts";
 
 /** One bucket's counts. In a ledger, `waiting` and `retrying` are net changes. `sumLedgers` turns them into levels. */
 export class Tally {
@@ -61,12 +64,30 @@ export class Ledger {
       // Occurrences that a recurring timer missed or skipped were never in the backlog.
       const dueMs = Math.max(row.isManual ? row.dueAtMs : scheduledAtMs, createdAtMs);
       if ((row.isOneShot || row.run !== 0) && dueMs <= finishedAtMs) this.#addWait(dueMs, finishedAtMs);
-    } else if (outcome === "SUCCEEDED" && attempts === 1 && this.#stepOf(scheduledAtMs) === this.#stepOf(startedAtMs)) {
+    } else if (outcome === "SUCCEEDED" && attempts === 1 && minuteOf(scheduledAtMs) === minuteOf(startedAtMs)) {
       // The common case, which doesn't need the row's `detail` to be decoded.
       this.#tallyAt(startedAtMs).arrived += 1;
     } else {
       const detail = row.isFirstTry ? undefined : row.detail;
       this.#addAttempts(row, detail, detail?.failures ?? [], createdAtMs, finishedAtMs);
+    }
+  }
+
+  /** Returns `OwnerTotals.counts`. The ledger must count by the minute. */
+  toCounts(fromMs: number): number[] {
+    const counts: number[] = [];
+    for (const [minute, tally] of this.tallies) {
+      counts.push(minute - minuteOf(fromMs));
+      for (const name of tallyNames) counts.push(tally[name]);
+    }
+    return counts;
+  }
+
+  /** Has the same effect as calling `addFinished` with each of the rows that were totaled. */
+  addTotals({ fromMs, counts }: OwnerTotals): void {
+    for (let at = 0; at < counts.length;) {
+      const tally = this.#tallyAt(fromMs + (counts[at++] as number) * minuteMs);
+      for (const name of tallyNames) tally[name] += counts[at++] as number;
     }
   }
 
@@ -172,7 +193,12 @@ export function sumLedgers(ledgers: readonly Ledger[], { fromMs, stepMs, steps }
   return sums;
 }
 
-const tallyNames = Object.keys(new Tally()) as readonly (keyof Tally)[];
+/** In the order that they're stored. */
+const tallyNames = ["completed", "failed", "dead", "arrived", "waiting", "retrying"] as const;
+
+function minuteOf(atMs: number): number {
+  return Math.floor(atMs / minuteMs);
+}
 
 function newTally(): Tally {
   return new Tally();
