@@ -2,7 +2,7 @@
  * Keeps counts of the finished jobs that are only in the history, by state, tenant, and task.
  *
  * A tombstone doesn't know its tenant or task, and a recurring timer's job has none, so a job is counted from its row. The
- * counts are kept in *spans* of rows, with about a thousand jobs each. A span is forgotten when one of its jobs may have
+ * counts are kept in *spans* of rows, with a block or two each. A span is forgotten when one of its jobs may have
  * been evicted, retried, removed, replaced, or pruned, or has expired. A count then only reads the gaps between the spans.
  * After a start, the first spans of completed jobs come from the snapshot.
  */
@@ -73,10 +73,12 @@ export class EvictedCounts {
     this.#state = state;
     this.#checked = this.#conditions();
 
-    state.tombstones.observer = (tombstone, isRemoval) => {
+    state.tombstones.observer = {
+      onJobChanged: (tombstone) => this.#forgetJob(tombstone),
       // A removal doesn't say which rows it hides.
-      if (isRemoval) this.#hasNewRemovals = true;
-      else this.#forgetJob(tombstone);
+      onRemovalChanged: () => {
+        this.#hasNewRemovals = true;
+      },
     };
   }
 
@@ -153,8 +155,12 @@ export class EvictedCounts {
         };
 
         try {
-          for await (const { jobs, below } of everything.readEvicted([state], { above, below: through + 1 })) {
+          for await (const { jobs, readCount, below } of everything.readEvicted([state], {
+            above,
+            below: through + 1,
+          })) {
             for (const { row } of jobs) this.#addRow(draft, row, countedRows?.has(row.seq) === true);
+            draft.readCount += readCount;
             signal?.throwIfAborted();
 
             const isStopping = ++batchCount >= minBatchCount && below > above + 1 && shouldStop?.(state) === true;

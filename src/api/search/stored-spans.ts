@@ -29,6 +29,7 @@ export function findStoredSpans(
   return ranges.filter(isExact).map(({ above, through, oldestMs, ownKeptThroughMs, owners }) => {
     const draft = new SpanDraft(through);
     draft.keptThroughMs = Math.min(ownKeptThroughMs, oldestMs + retentionMsOf(true, undefined, ageMs));
+    draft.readCount = through - above;
     for (const owner of owners) draft.add({ ...owner, isRecurring: isRecurring(owner) }, owner.count);
     return { draft, above };
   });

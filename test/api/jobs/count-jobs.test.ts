@@ -16,6 +16,7 @@ import type { Summary } from "../../../src/history/summary.ts";
 import type { Kron } from "../../../src/kron.ts";
 import { createTestKron } from "../../../src/testing.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
+import { spyOnReads } from "../../support/history-reads.ts";
 import { search } from "../../support/inspect.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -118,6 +119,30 @@ test("a page or a repeated count looks at few jobs, and reads no history, howeve
   } finally {
     JobMatcher.prototype.match = match;
   }
+});
+
+test("after a few jobs are evicted, a count doesn't read the rows of all that are still in memory", async () => {
+  const rig = new EngineRig({ idleTurns: 1, wantsRoutineRuns: false });
+  const { engine, commands, runHistory: history } = rig;
+  const context = { engine, commands, history, events: new EventHub({ has: () => false, emit: () => undefined }) };
+  const count = async (): Promise<number> =>
+    (await executeOperation(context, "job.count", { state: ["cancelled"] }, null)).count;
+  const evictOldest = async (): Promise<void> => {
+    const { evictable, items } = engine.state;
+    const references = [...evictable.keys()].slice(0, 10).map((itemIndex) => items.reference(itemIndex));
+    await rig.settle(engine.logWriter.submit([Kind.TIMERS_EVICTED, references]));
+  };
+
+  const jobs = Array.from({ length: 6_000 }, () => ({ task: "gone" }));
+  await rig.settle(executeOperation(context, "job.enqueue", { jobs }, null));
+  await rig.settle(executeOperation(context, "job.change", { action: "cancel", task: "gone" }, null));
+  await evictOldest();
+  assert.equal(await count(), 6_000);
+  await evictOldest();
+
+  const reads = spyOnReads(history);
+  assert.equal(await count(), 6_000);
+  assert.ok(reads.rowCount > 0 && reads.rowCount <= 1_536, `${reads.rowCount} rows`);
 });
 
 /** Returns each job's place in the list of scheduled jobs, in the order that they were enqueued. */

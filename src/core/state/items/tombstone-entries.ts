@@ -1,11 +1,20 @@
 /**
- * The bytes behind `Tombstones`. A part is a sorted array of little-endian entries:
+ * The four kinds of entry in the tombstone table, and their 16 little-endian bytes:
  *
- *     0          4                                8             14                                   15
- *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4              | rows: 8 |
+ *     0          4                                8           14                        15
+ *     | hash: 32 | hash: 20, hash of the task: 12 | place: 48 | status: 4, outcome: 4   | rows: 8 |
  *
- * The top bit of the status is `isReservation`, and that of the outcome is `isIdDisposable`.
+ *     kind          place           status                  rows
+ *     job           lastRow         any                     at least 1
+ *     timerJob      lastRow         dead or dismissed       0
+ *     removal       throughRow      cancelled               0
+ *     reservation   finishedByMs    has its top bit set     1
+ *
+ * The top bit of the outcome is `isIdDisposable`. Outside this file, an entry's *place* is only a number to group it by.
  */
+
+import { outcomeCode, Status } from "../../model/runs/outcome.ts";
+import type { Reservation } from "./reservations.ts";
 
 /** What's retained about an evicted item. */
 export interface Tombstone {
@@ -14,7 +23,7 @@ export interface Tombstone {
   /** Its `Status`, and the `outcomeCode` of that row. */
   readonly status: number;
   readonly lastOutcome: number;
-  /** How many history rows it had, capped at 255. */
+  /** How many history rows it had, capped at 255. A timer's job has none, because its rows belong to the timer. */
   readonly rowCount: number;
   /** See `taskHashOf`. */
   readonly taskHash: number;
@@ -22,210 +31,104 @@ export interface Tombstone {
   readonly isIdDisposable?: boolean;
 }
 
-/** A reservation is stored as a tombstone, with its `finishedByMs` as the `lastRow`. */
-export interface Entry extends Tombstone {
-  readonly isReservation?: boolean;
+export type Entry = JobEntry | RemovalEntry | ReservationEntry;
+
+/** An evicted one-time item, or a recurring timer's dead job. */
+export interface JobEntry {
+  readonly kind: "job" | "timerJob";
+  readonly tombstone: Tombstone;
+}
+
+/** Hides the rows of a recurring timer's job, through `throughRow`. */
+export interface RemovalEntry {
+  readonly kind: "removal";
+  readonly throughRow: number;
+}
+
+export interface ReservationEntry {
+  readonly kind: "reservation";
+  readonly reservation: Reservation;
+  readonly lastOutcome: number;
 }
 
 /** The cap on a tombstone's `rowCount`. */
 export const maxCountedRows = 255;
-/** The size of an encoded tombstone. */
 export const entryBytes = 16;
 export const taskHashBits = 12;
 export const taskHashMask = (1 << taskHashBits) - 1;
-/** Twelve bits of an ID's hash select its part, which leaves room in the entry for its task's. */
-export const partCount = 1 << taskHashBits;
 
-const cacheLineBytes = 64;
-/** Up to this size, a loop moves entries faster than `copyWithin`. */
-const maxMovedBytes = 24 * entryBytes;
 const reservationBit = 0x80;
 const disposableBit = 0x08;
+const successByte = (Status.COMPLETED << 4) | outcomeCode("SUCCEEDED");
 
-/** These take an entry's byte 14. */
-export function statusOf(stateByte: number): number {
-  return (stateByte >> 4) & 7;
+export function entryOf(tombstone: Tombstone): JobEntry {
+  return { kind: tombstone.rowCount === 0 ? "timerJob" : "job", tombstone };
 }
 
-export function marksReservation(stateByte: number): boolean {
-  return (stateByte & reservationBit) !== 0;
+export function placeOf(entry: Entry): number {
+  if (entry.kind === "reservation") return entry.reservation.finishedByMs;
+  return entry.kind === "removal" ? entry.throughRow : entry.tombstone.lastRow;
 }
 
-/** Returns the next capacity for a part: an eighth more, but at least 24 more entries, since allocation is slow. */
-export function grownCapacity(length: number): number {
-  return length + Math.max(length >> 3, 24 * entryBytes);
+/** Like `placeOf`, without decoding the entry. */
+export function placeAt(view: DataView, at: number): number {
+  return view.getUint32(at + 8, true) + view.getUint16(at + 12, true) * 2 ** 32;
 }
 
-/** A part or group. Positions are byte offsets. */
-export class Entries {
-  length: number;
-  /** Restored parts are sorted lazily, since sorting would otherwise dominate startup time. */
-  isSorted = true;
-  /** Whether a checkpoint holds a reference to it, in which case it must not change. */
-  isFrozen = false;
-  #bytes: Uint8Array;
-  #view: DataView;
+export function isReservationAt(view: DataView, at: number): boolean {
+  return (view.getUint8(at + 14) & reservationBit) !== 0;
+}
 
-  /** Copies `bytes`. */
-  constructor(bytes: Uint8Array, capacity: number) {
-    this.length = bytes.length;
-    this.#bytes = new Uint8Array(capacity);
-    this.#bytes.set(bytes);
-    this.#view = new DataView(this.#bytes.buffer, 0, capacity);
+export function rowCountAt(view: DataView, at: number): number {
+  return view.getUint8(at + 15);
+}
+
+/** Whether the entry is about a history row after `row`. A reservation isn't about any. */
+export function isAfterRowAt(view: DataView, at: number, row: number): boolean {
+  return !isReservationAt(view, at) && placeAt(view, at) > row;
+}
+
+/** Whether the entry is a one-time job that completed with a success, as nearly all are. Its place is its last row. */
+export function isSuccessAt(view: DataView, at: number): boolean {
+  return (view.getUint8(at + 14) & ~disposableBit) === successByte && rowCountAt(view, at) > 0;
+}
+
+export function readEntry(view: DataView, at: number): Entry {
+  const place = placeAt(view, at);
+  const stateByte = view.getUint8(at + 14);
+  const status = (stateByte >> 4) & 7;
+  const lastOutcome = stateByte & 7;
+  const rowCount = rowCountAt(view, at);
+  const taskHash = view.getUint32(at + 4, true) & taskHashMask;
+
+  if (isReservationAt(view, at))
+    return { kind: "reservation", reservation: { finishedByMs: place, status, taskHash }, lastOutcome };
+  if (rowCount === 0 && status === Status.CANCELLED) return { kind: "removal", throughRow: place };
+
+  const tombstone = { lastRow: place, status, lastOutcome, rowCount, taskHash };
+  return entryOf((stateByte & disposableBit) === 0 ? tombstone : { ...tombstone, isIdDisposable: true });
+}
+
+/** Writes all of an entry but its ID's hash. */
+export function writeEntry(view: DataView, at: number, entry: Entry): void {
+  const place = placeOf(entry);
+  view.setUint32(at + 8, place, true);
+  view.setUint16(at + 12, Math.floor(place / 2 ** 32), true);
+
+  if (entry.kind === "removal") {
+    writeRest(view, at, 0, Status.CANCELLED << 4, 0);
+  } else if (entry.kind === "reservation") {
+    const { taskHash, status } = entry.reservation;
+    writeRest(view, at, taskHash, reservationBit | (status << 4) | entry.lastOutcome, 1);
+  } else {
+    const { taskHash, status, lastOutcome, isIdDisposable, rowCount } = entry.tombstone;
+    const stateByte = (status << 4) | (isIdDisposable ? disposableBit : 0) | lastOutcome;
+    writeRest(view, at, taskHash, stateByte, Math.min(rowCount, maxCountedRows));
   }
+}
 
-  get bytes(): Uint8Array {
-    return this.#bytes.subarray(0, this.length);
-  }
-
-  get view(): DataView {
-    return this.#view;
-  }
-
-  /** Estimates the index of a hash from its first word. Hashes are uniformly distributed. */
-  #estimateIndex(word: number): number {
-    return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
-  }
-
-  /** Prefetches the bytes around a hash's expected position into the CPU cache. */
-  prefetch(word: number): number {
-    if (this.length === 0) return 0;
-    const at = this.#estimateIndex(word) * entryBytes;
-    const view = this.#view;
-    const before = Math.max(0, at - cacheLineBytes);
-    const after = Math.min(this.length - 1, at + cacheLineBytes);
-    return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ view.getUint8(this.length - 1);
-  }
-
-  /** Returns a hash's position, or the bitwise complement of its insertion point if it's missing. */
-  find(hash: Uint32Array): number {
-    this.sorted();
-    let at = this.#estimateIndex(hash[0] as number) * entryBytes;
-    while (at > 0 && this.#compare(at - entryBytes, hash) >= 0) at -= entryBytes;
-    while (at < this.length && this.#compare(at, hash) < 0) at += entryBytes;
-    return at < this.length && this.#compare(at, hash) === 0 ? at : ~at;
-  }
-
-  #compare(at: number, hash: Uint32Array): number {
-    const view = this.#view;
-    const first = view.getUint32(at, true) - (hash[0] as number);
-    return first === 0 ? (view.getUint32(at + 4, true) >>> taskHashBits) - (hash[1] as number) : first;
-  }
-
-  lastRowAt(at: number): number {
-    return this.#view.getUint32(at + 8, true) + this.#view.getUint16(at + 12, true) * 2 ** 32;
-  }
-
-  isReservationAt(at: number): boolean {
-    return marksReservation(this.#view.getUint8(at + 14));
-  }
-
-  read(at: number): Entry {
-    const view = this.#view;
-    const stateByte = view.getUint8(at + 14);
-    const entry: { -readonly [Name in keyof Entry]: Entry[Name] } = {
-      lastRow: this.lastRowAt(at),
-      status: statusOf(stateByte),
-      lastOutcome: stateByte & 7,
-      rowCount: view.getUint8(at + 15),
-      taskHash: view.getUint32(at + 4, true) & taskHashMask,
-    };
-    if ((stateByte & disposableBit) !== 0) entry.isIdDisposable = true;
-    if (marksReservation(stateByte)) entry.isReservation = true;
-    return entry;
-  }
-
-  write(at: number, hash: Uint32Array, entry: Entry): void {
-    const view = this.#view;
-    view.setUint32(at, hash[0] as number, true);
-    view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | entry.taskHash, true);
-    this.update(at, entry);
-  }
-
-  /** Replaces all of an entry but its hashes. */
-  update(at: number, { lastRow, status, lastOutcome, rowCount, isIdDisposable, isReservation }: Entry): void {
-    const view = this.#view;
-    const flags = (isIdDisposable ? disposableBit : 0) | (isReservation ? reservationBit : 0);
-    view.setUint32(at + 8, lastRow, true);
-    view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
-    view.setUint8(at + 14, (status << 4) | lastOutcome | flags);
-    view.setUint8(at + 15, Math.min(rowCount, maxCountedRows));
-  }
-
-  /** Makes room for an entry. */
-  insert(at: number): void {
-    if (this.length + entryBytes > this.#bytes.length) this.#resize(grownCapacity(this.length));
-    const view = this.#view;
-    if (this.length - at > maxMovedBytes) this.#bytes.copyWithin(at + entryBytes, at, this.length);
-    else {
-      for (let from = this.length - 4; from >= at; from -= 4) {
-        view.setInt32(from + entryBytes, view.getInt32(from, true), true);
-      }
-    }
-    this.length += entryBytes;
-  }
-
-  remove(at: number): void {
-    this.#bytes.copyWithin(at, at + entryBytes, this.length);
-    this.length -= entryBytes;
-  }
-
-  /** Copies one entry. For 16 bytes this is faster than `copyWithin`. */
-  copy(source: DataView, from: number, to: number): void {
-    const view = this.#view;
-    for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, source.getInt32(from + at, true), true);
-  }
-
-  /** Appends an entry, overwriting its bytes 12 and 13 with `value`. */
-  append(source: DataView, from: number, value: number): void {
-    const at = this.length;
-    if (at + entryBytes > this.#bytes.length) this.#resize(grownCapacity(this.length));
-    this.copy(source, from, at);
-    this.#view.setUint16(at + 12, value, true);
-    this.length += entryBytes;
-    this.isSorted = false;
-  }
-
-  sorted(): this {
-    if (!this.isSorted) this.#sort();
-    this.isSorted = true;
-    return this;
-  }
-
-  /** Sorts by hash, using a counting sort on the estimated index and an insertion sort to break ties. */
-  #sort(): void {
-    const source = new DataView(this.bytes.slice().buffer, 0, this.length);
-    const ends = new Uint32Array(this.length / entryBytes + 1);
-    for (let at = 0; at < this.length; at += entryBytes) {
-      (ends[this.#estimateIndex(source.getUint32(at, true)) + 1] as number) += entryBytes;
-    }
-    for (let bucket = 1; bucket < ends.length; bucket++) (ends[bucket] as number) += ends[bucket - 1] as number;
-
-    // Zeroed entries sort before every hash.
-    this.#bytes.fill(0);
-    const hash = new Uint32Array(2);
-    for (let at = 0; at < this.length; at += entryBytes) {
-      hash[0] = source.getUint32(at, true);
-      hash[1] = source.getUint32(at + 4, true) >>> taskHashBits;
-      const bucket = this.#estimateIndex(hash[0]);
-      let to = ends[bucket] as number;
-      ends[bucket] = to + entryBytes;
-      for (; to > 0 && this.#compare(to - entryBytes, hash) > 0; to -= entryBytes) {
-        this.copy(this.#view, to - entryBytes, to);
-      }
-      this.copy(source, at, to);
-    }
-  }
-
-  /** Truncates to `length` bytes, and shrinks the buffer if less than half of it is still in use. */
-  truncate(length: number): void {
-    this.length = length;
-    if (2 * length < this.#bytes.length) this.#resize(length);
-  }
-
-  #resize(capacity: number): void {
-    const resized = new Entries(this.bytes, capacity);
-    this.#bytes = resized.#bytes;
-    this.#view = resized.#view;
-  }
+function writeRest(view: DataView, at: number, taskHash: number, stateByte: number, rowCount: number): void {
+  view.setUint32(at + 4, (view.getUint32(at + 4, true) & ~taskHashMask) | taskHash, true);
+  view.setUint8(at + 14, stateByte);
+  view.setUint8(at + 15, rowCount);
 }
