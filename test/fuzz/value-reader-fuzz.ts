@@ -53,7 +53,7 @@ export function compareWithMsgpackr(bytes: Uint8Array): "valid" | `${"read" | "r
 
 function randomValue(random: Seeded, depth: number): Uint8Array {
   const kind = random.int(depth === 0 ? 3 : 0, 7);
-  const count = random.pick([0, 1, 2, 3, 5, 17]);
+  const count = random.pick([0, 1, 2, 3, 5, depth === 1 ? 33 : 17]);
   const children = (): Uint8Array[] => Array.from({ length: count }, () => randomValue(random, depth - 1));
 
   if (kind === 0) return Buffer.concat([header(count, [0x90, 16], [0, 0xdc, 0xdd], random), ...children()]);
