@@ -1,4 +1,4 @@
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { inflateRawSync } from "node:zlib";
 import * as assert from "uvu/assert";
 import { deflate } from "../../src/history/deflate.ts";
@@ -24,6 +24,21 @@ test("concurrent calls get their own output, even when it spans several chunks",
       parts.map(() => true),
     );
   }
+});
+
+test("random bytes are stored as they are, but not if they repeat, or are mixed with text", async () => {
+  const noise = createHash("shake256", { outputLength: 200_000 }).update("seed").digest();
+  const inputs = [
+    noise,
+    Buffer.alloc(200_000, noise.subarray(0, 9_000)),
+    Buffer.concat([noise, Buffer.from(noise.toHex())]),
+  ];
+
+  const results = await Promise.all(inputs.map(deflate));
+  assert.ok(results.every((result, at) => inflateRawSync(result).equals(inputs[at] as Buffer)));
+
+  const [stored = 0, repeated = 1, mixed = 1] = results.map(({ length }, at) => length / (inputs[at] as Buffer).length);
+  assert.ok(stored >= 1 && stored < 1.001 && repeated < 0.1 && mixed < 0.8, `${[stored, repeated, mixed]}`);
 });
 
 test("empty input produces empty output", async () => {
