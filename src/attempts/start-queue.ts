@@ -12,6 +12,11 @@ import { ChurnMap } from "../primitives/churn-map.ts";
 
 /** How long attempts may keep starting before they yield to the event loop. */
 export const startBudgetMs = 1;
+/**
+ * Each attempt's records cost the same turn more time than an empty handler does, and the budget doesn't see that. So
+ * this many attempts only get a quarter of it.
+ */
+export const manyStarts = 48;
 
 interface StartQueueDeps<Start> {
   readonly clock: Clock;
@@ -38,7 +43,7 @@ export class StartQueue<Start extends { call?: CallLabel | undefined }> {
   readonly #deps: StartQueueDeps<Start>;
   readonly #waiting = new ChurnMap<number, Waiting<Start>>();
   /** A slice spans calls, because async handlers can start one another without ever yielding. */
-  #sliceEndsAtMs: number | undefined;
+  #slice: { readonly startMs: number; count: number } | undefined;
   #lastAddedCall: WaitingCall | undefined;
   #lastStartedCall: WaitingCall | undefined;
   #isStarting = false;
@@ -105,13 +110,15 @@ export class StartQueue<Start extends { call?: CallLabel | undefined }> {
     }
   }
 
-  /** Starts a slice if there's none. */
+  /** Counts an attempt toward the slice, and starts one if there's none. */
   #isSliceOver(monotonicMs: number): boolean {
-    if (this.#sliceEndsAtMs !== undefined) return monotonicMs > this.#sliceEndsAtMs;
+    const slice = this.#slice;
+    if (slice !== undefined)
+      return monotonicMs > slice.startMs + (++slice.count > manyStarts ? startBudgetMs / 4 : startBudgetMs);
 
-    this.#sliceEndsAtMs = monotonicMs + startBudgetMs;
+    this.#slice = { startMs: monotonicMs, count: 1 };
     this.#deps.clock.wakeAfter(0, () => {
-      this.#sliceEndsAtMs = undefined;
+      this.#slice = undefined;
       if (this.#waiting.size > 0) this.#deps.onTurn();
     });
     return false;

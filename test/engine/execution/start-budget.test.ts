@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import { StartQueue, startBudgetMs } from "../../../src/attempts/start-queue.ts";
+import { manyStarts, StartQueue, startBudgetMs } from "../../../src/attempts/start-queue.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { parseQueueLimits } from "../../../src/core/options/queue-options.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
@@ -108,6 +108,14 @@ for (const place of ["engine", "app"] as const) {
       equal([studio.peakPerTurn, studio.countOf(Kind.RUN_RELEASED)], [4, 0]);
     });
   }
+
+  test(`${place}: many very short handlers yield before their budget is spent`, async () => {
+    const studio = await Studio.open(place, 200);
+    await studio.work(0.01 * startBudgetMs, endings.sync);
+    await studio.rig.clock.advance("1s");
+
+    equal([studio.started, studio.peakPerTurn], [idsUpTo(200), manyStarts]);
+  });
 
   test(`${place}: a long wait for the event loop doesn't release a job, or count toward its timeout`, async () => {
     const studio = await Studio.open(place, 64, { timeout: "1s", retry: false });
