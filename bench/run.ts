@@ -38,6 +38,7 @@ import { workload as httpDuringDrain } from "./workloads/http-during-drain.ts";
 import { workload as importing } from "./workloads/import.ts";
 import { workload as latency } from "./workloads/latency.ts";
 import { workload as ordered } from "./workloads/ordered.ts";
+import { workload as payloadShapes } from "./workloads/payload-shapes.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as pools } from "./workloads/pools.ts";
@@ -58,6 +59,7 @@ const workloads = [
   steady,
   payloads2Kb,
   payloads10Kb,
+  payloadShapes,
   routes,
   pools,
   targets,
