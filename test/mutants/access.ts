@@ -532,11 +532,11 @@ export const access: readonly Mutant[] = [
     killedBy: ["api/tenant-isolation", "a neighbor changes nothing that a tenant reads"],
   },
   {
-    bug: "a job's explanation counts other tenants' workers",
-    file: "src/api/jobs/explain-job.ts",
-    from: "(process.tenant ?? tenant) === tenant",
+    bug: "a job's reason names another tenant's lost worker",
+    file: "src/engine/scheduling/delays.ts",
+    from: "tenantOf(id) === tenant",
     to: "true",
-    killedBy: ["api/tenant-isolation", "a neighbor changes nothing that a tenant reads"],
+    killedBy: ["engine/scheduling/delays", "a lost worker is named, but only to its own tenant"],
   },
   {
     bug: "a filter matches other tenants' jobs",

@@ -20,13 +20,16 @@ export function explainWait(engine: Engine, processes: Processes, subject: Issue
   const { scheduler, state } = engine;
   const itemIndex = state.items.resolve(item);
   if (itemIndex === undefined) return { cause: "waiting" };
-  if (subject.task === undefined && !engine.canRun(itemIndex)) return { cause: "no-process" };
 
-  const missing = explainMissingHandler(engine, processes, subject);
-  if (missing !== undefined) return missing;
+  const delays = scheduler.delays.ofJob(itemIndex, undefined).map(withoutNextStart);
+  const missing = delays.find((delay) => delay.kind === "noProcess");
+  const silent = describeSilentProcesses(processes, subject);
+  if (missing !== undefined || silent !== undefined) {
+    const reason = silent ?? (missing && describeMissingHandler(engine, missing, subject));
+    return { cause: "no-process", ...(reason && { reason }) };
+  }
 
   const lane = scheduler.dueLaneOf(itemIndex);
-  const delays = scheduler.delays.ofJob(itemIndex, undefined).map(withoutNextStart);
   const holder = lane && findSlotHolder(engine, lane, delays);
   const rival = holder === undefined || holder === subject.task ? [] : `${holder} holds the most slots`;
   const reason = [describeDelays({ delays }) ?? [], rival].flat().join("; ");
@@ -38,26 +41,26 @@ function withoutNextStart(delay: Delay): Delay {
   return delay.kind === "rate" ? { ...delay, untilMs: undefined } : delay;
 }
 
-function explainMissingHandler(
-  { scheduler: { router } }: Engine,
-  processes: Processes,
-  { tenant, task }: IssueSubject,
-): Cause | undefined {
-  if (task === undefined) return undefined;
-
-  // An unresponsive app stays registered until its lease expires.
+/** An unresponsive process stays registered until its lease expires, so the scheduler still counts on it. */
+function describeSilentProcesses(processes: Processes, { tenant, task = "" }: IssueSubject): string | undefined {
   const holders = processes.filter((each) => (each.tenant ?? tenant) === tenant && each.tasks.includes(task));
-  const areAllSilent = holders.length > 0 && holders.every(isSilent);
-  if (router.hasProcessFor(task, tenant) && !areAllSilent) return undefined;
+  if (holders.length === 0 || !holders.every(isSilent)) return undefined;
 
-  // A tenant mustn't learn the names of other tenants' processes or tasks.
+  // A tenant mustn't learn the names of other tenants' processes.
   const names = holders.flatMap((each) => (each.tenant === tenant ? each.name : [])).slice(0, maxNames);
-  if (areAllSilent && names.length > 0)
-    return { cause: "no-process", reason: `${formatList(names)} stopped responding.` };
+  return names.length === 0 ? "" : `${formatList(names)} stopped responding.`;
+}
 
-  const isUnknown = tenant === null && !router.hasProcessFor(task);
-  const reason = isUnknown ? didYouMean(task, router.knownTasks(), (name) => `"${name}"`) : undefined;
-  return { cause: "no-process", ...(reason && { reason }) };
+function describeMissingHandler(
+  { scheduler: { router } }: Engine,
+  { task, lostWorker }: Extract<Delay, { kind: "noProcess" }>,
+  { tenant }: IssueSubject,
+): string | undefined {
+  if (lostWorker !== undefined) return `${lostWorker} stopped responding.`;
+
+  // A tenant mustn't learn the names of other tenants' tasks.
+  const isUnknown = task !== undefined && tenant === null && !router.hasProcessFor(task);
+  return isUnknown ? didYouMean(task, router.knownTasks(), (name) => `"${name}"`) : undefined;
 }
 
 /** Returns the task or timer that holds the most of the slots that a lane needs, unless it's another tenant's. */

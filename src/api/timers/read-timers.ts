@@ -45,8 +45,8 @@ async function readTimer(
   if (itemIndex === undefined) return null;
 
   const row = createTimerViewer(engine.state, maxPayloadSize)(itemIndex, itemStateOf(engine, itemIndex));
-  const isIdleInPause = engine.scheduler.isInPause(itemIndex) && row.timer.delayedBy === undefined;
-  const delays = isIdleInPause ? [] : engine.scheduler.delays.of(itemIndex);
+  const delays =
+    row.timer.state === "paused" && row.timer.waitingCount === 0 ? [] : engine.scheduler.delays.of(itemIndex);
 
   const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofItem(itemIndex);
   const running = runs.find(({ state }) => state === "running");

@@ -8,6 +8,7 @@ const delay = schemaOf<Delay>()(
     kind: oneOf([
       ...(["pause", "concurrency", "rate", "dependencies", "noProcess", "undeclared", "order", "previousJob"] as const),
       ...(["batch", "prefetched", "workers", "payload", "payloadLimit", "retryLimit", "schema", "crashes"] as const),
+      "clock",
     ]),
     scope: optional(
       oneOf(

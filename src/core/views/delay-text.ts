@@ -71,6 +71,9 @@ export function describeDelay(delay: Delay, formatTime: FormatTime = formatInsta
       return "retrying jobs are using all of the available memory or disk space";
     case "schema":
       return "its payload doesn't match this release's schema";
+    case "clock":
+      if (delay.untilMs === undefined) return "the clock is behind Kron's data, so it may be wrong";
+      return `the clock has jumped or Kron was down for a long time, so it waits until ${formatTime(delay.untilMs)} in case the clock is wrong`;
     case "crashes":
       return "jobs interrupted by repeated crashes are running one at a time";
   }

@@ -35,6 +35,8 @@ export type Delay =
   | { readonly kind: "retryLimit" }
   /** Its payload doesn't match the schema of the release that's running. */
   | { readonly kind: "schema" }
+  /** The clock may be wrong. After a jump forward or a day of downtime, Kron trusts it at `untilMs`. */
+  | { readonly kind: "clock"; readonly untilMs?: number | undefined }
   /** After repeated crashes, the jobs that were interrupted run one at a time. */
   | { readonly kind: "crashes" };
 

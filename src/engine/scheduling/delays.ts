@@ -1,5 +1,6 @@
 /** Says why work hasn't started, from the same gates that the scheduler checks before it starts any. */
 
+import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { asSeenBy, forGroup, type QueuePause, queueKey, type ResolvedQueue } from "../../core/policy/queue.ts";
@@ -13,6 +14,7 @@ import {
   type PauseDelay,
 } from "../../core/views/delay.ts";
 import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";
+import { type ItemStatus, isFinishedState, statusOf } from "../../core/views/item-status.ts";
 import { type GroupState, isGroupFull, type Lane, type QueueState } from "./lanes.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { SchedulerDeps } from "./scheduler-deps.ts";
@@ -34,7 +36,10 @@ export class Delays {
 
   /** Returns what's holding up a job or a timer. Unless it has due work, that can only be `pauseAll` or its code. */
   of(itemIndex: number): Delay[] {
-    const own = this.#ownDelayOf(itemIndex);
+    const status = statusOf(this.#state, itemIndex, this.#deps.clock.nowMs());
+    if (isFinishedState(status.state)) return [];
+
+    const own = this.#ownDelayOf(itemIndex) ?? this.#clockDelayOf(itemIndex, status);
     if (own !== undefined) return [own];
 
     const lane = this.#scheduler.dueLaneOf(itemIndex);
@@ -119,6 +124,14 @@ export class Delays {
 
     const isMissing = this.#scheduler.router.taskOf(itemIndex) === undefined && !this.#deps.canRun(itemIndex);
     return isMissing && this.#scheduler.blockedReasonOf(itemIndex) === "orphaned" ? { kind: "noProcess" } : undefined;
+  }
+
+  #clockDelayOf(itemIndex: number, { state, atMs }: ItemStatus): Delay | undefined {
+    if (awaitsTrustedClock(this.#state, itemIndex)) return { kind: "clock" };
+    if (state !== "waiting" || this.#state.items.liveRuns.get(itemIndex) > 0) return undefined;
+
+    const untilMs = this.#scheduler.timeline.clockTrustedAtMs(itemIndex, atMs) ?? 0;
+    return untilMs > this.#deps.clock.nowMs() ? { kind: "clock", untilMs } : undefined;
   }
 
   #ofPrefetched(run: Run): Delay[] {

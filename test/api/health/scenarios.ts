@@ -72,7 +72,7 @@ export const scenarios: readonly Scenario[] = [
       await kron.enqueue("password-reset");
       await clock.advance("20m");
       assertHas(await expect("critical stuck password-reset"), {
-        reason: "all slots are busy: 64 per process, which its queues share (the default); scrape holds the most slots",
+        reason: "all slots are busy: 2 per process, which its queues share (set in code); scrape holds the most slots",
       });
       stuck.dispatchEvent(new Event("release"));
       await clock.settle();
