@@ -148,8 +148,8 @@ export function DescriptionList({
     <dl class="details">
       {items
         .filter(([, value]) => value)
-        .map(([name, value]) => (
-          <Fragment key={name}>
+        .map(([name, value], index) => (
+          <Fragment key={name + String(index)}>
             <dt>{name}</dt>
             <dd>{value}</dd>
           </Fragment>

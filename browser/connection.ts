@@ -41,6 +41,7 @@ type CallResult<Name extends CallableName> =
   Name extends MethodName<"stream"> ? { readonly items: readonly OutputOf<Name>[] } : OutputOf<Name>;
 
 const callTimeoutMs = 65_000;
+const maxResendMs = 10_000;
 /** The connection is considered lost after this long without a pulse. */
 const pulseTimeoutMs = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
@@ -238,8 +239,7 @@ export function callApi<Name extends CallableName>(name: Name, input: InputOf<Na
   const key = JSON.stringify([name, input, currentRoute().query.get("tenant")]);
   const pending =
     inFlightCalls.get(key) ??
-    post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callTimeoutMs))
-      .then((response) => connection.requireSameViewer(response).json())
+    send(name, withFirstWait(name, input))
       .catch((error: unknown) => {
         const apiError = toRequestError(error);
         // The host app loads the session only when the stream opens, so a stream can outlive its login. Reopen it to
@@ -250,6 +250,26 @@ export function callApi<Name extends CallableName>(name: Name, input: InputOf<Na
       .finally(() => inFlightCalls.delete(key));
   inFlightCalls.set(key, pending);
   return pending as Promise<CallResult<Name>>;
+}
+
+/** A change that got no response may have taken effect. With a request ID, sending it again is how to find out. */
+async function send(name: CallableName, input: object, resendUntilMs?: number): Promise<unknown> {
+  try {
+    const response = await post(`call=${name}`, input, AbortSignal.timeout(callTimeoutMs));
+    return await connection.requireSameViewer(response).json();
+  } catch (error) {
+    const untilMs = resendUntilMs ?? performance.now() + maxResendMs;
+    if (!("requestId" in input) || !isUnanswered(error) || performance.now() >= untilMs) throw error;
+
+    await new Promise((resolve) => setTimeout(resolve, pollMs));
+    return send(name, input, untilMs);
+  }
+}
+
+/** Whether a request failed without Kron's answer, so that a change may or may not have been made. */
+export function isUnanswered(error: unknown): boolean {
+  const { code, login, proxyStatus = 500 } = toRequestError(error);
+  return code === undefined && login === undefined && proxyStatus >= 500;
 }
 
 /**

@@ -15,7 +15,7 @@ export function formatJobFacts(facts: readonly JobFact[], format: FactFormat): L
 }
 
 function formatValue(fact: FactValue, { formatTime, maxLength }: FactFormat): string {
-  if (fact.kind === "time") return formatTime(fact.atMs);
+  if (fact.kind === "time") return [formatTime(fact.atMs), fact.event ?? []].flat().join("  ");
   if (fact.kind === "text") return truncateText(fact.text, maxLength);
 
   const json = truncateText(formatJson(fact.value), maxLength);

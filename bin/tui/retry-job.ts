@@ -2,12 +2,18 @@
 
 import type { OperationClient } from "../../src/admin/offline-client.ts";
 import type { BulkResult } from "../../src/contract/results/change-results.ts";
-import { describeUnwantedChild, retryAnyway, warnOfFailedChildren } from "../../src/contract/text/children-text.ts";
+import {
+  describeUnwantedChild,
+  retriedCallOf,
+  retryAnyway,
+  warnOfFailedChildren,
+  warnOfOldPayloads,
+} from "../../src/contract/text/children-text.ts";
 import { confirmJobAction, describeJobResult } from "../../src/contract/text/job-text.ts";
 import { describeReplayedFailure, describeRestart, progressOf } from "../../src/contract/text/step-text.ts";
 import type { RestartOptions } from "../../src/core/model/runs/restart.ts";
 import { userName } from "../../src/system/process/process-name.ts";
-import { shortId } from "../../src/text/prose.ts";
+import { sentences, shortId } from "../../src/text/prose.ts";
 import type { Action, Choice, Confirmation, Question } from "../../src/tui/source.ts";
 import { parsePayloadOption } from "../flags/payload-json.ts";
 import { truncateText } from "../format/printable.ts";
@@ -31,7 +37,7 @@ async function askHowToRetry(client: OperationClient, asked: Retry): Promise<str
   const { id, state, json } = asked;
   const explained = await client.call("job.explain", { id });
   const { job, version } = explained;
-  const retry = { ...asked, version };
+  const retry = { ...asked, version: asked.version ?? version };
   const preview = await sendRetry(client, retry, { dryRun: true });
   const needed = preview.items[0]?.details;
   if (preview.changedCount === 0 && needed === undefined) return describeJobResult("retry", state, id, preview);
@@ -69,7 +75,8 @@ async function askHowToRetry(client: OperationClient, asked: Retry): Promise<str
   if (json === undefined) return ask(warning, [choice("Resume", {}), ...restarts]);
 
   const keep = choice("Keep its progress, which came from the old payload", { keepProgress: true });
-  return ask(warning, [...restarts, keep]);
+  const call = retriedCallOf(progress);
+  return ask(sentences(warning, call && warnOfOldPayloads(call.name)), [...restarts, keep]);
 }
 
 function sendRetry(

@@ -51,9 +51,7 @@ export function Actions({ details, onResult }: ActionProps): VNode {
   };
 
   const start = (action: JobAction): void => {
-    // These depend on where the job has got to. The others apply to it wherever that is.
-    const isPinned = action === "retry" || action === "runNow" || action === "release";
-    const selection = { queue, state, ids: [id], rows: [job], version: isPinned ? version : undefined };
+    const selection = { queue, state, ids: [id], rows: [job], version };
 
     if (action === "retry" && (progressOf(details) ?? job.parentId) !== undefined) {
       open((props) => <RetryDialog details={details} {...props} />);
@@ -69,7 +67,7 @@ export function Actions({ details, onResult }: ActionProps): VNode {
   };
 
   const edit: RenderDialog = (props) => (
-    <EditDialog details={details} close={props.close} onRun={(jobId) => props.onResult(describeEdit(id, jobId))} />
+    <EditDialog details={details} close={props.close} onRun={() => props.onResult("Queued with the new payload.")} />
   );
 
   return (
@@ -108,20 +106,11 @@ export function Actions({ details, onResult }: ActionProps): VNode {
   );
 }
 
-function describeEdit(id: string, queuedId: string): VNode | string {
-  if (queuedId === id) return "Queued with the new payload.";
-  return (
-    <>
-      Queued <a href={jobHref(queuedId)}>a new job</a>.
-    </>
-  );
-}
-
 function CopyDialog({ details, onResult, close }: ActionProps & DialogProps): VNode {
   const { id, task } = details.job;
   const [copyId] = useState(() => `${task?.slice(0, 100)}:copy:${newRequestId()}`);
   const copy = async (): Promise<void> => {
-    const created = await callApi("job.copy", { id, copyId });
+    const created = await callApi("job.copy", { id, copyId, version: details.version });
     onResult(
       <>
         Enqueued <a href={jobHref(created.id)}>a copy</a>.

@@ -28,7 +28,13 @@ export function Details(source: FactSource): VNode {
 
 function Value({ fact: { name, value }, job }: { readonly fact: JobFact; readonly job: JobView }): VNode | string {
   const { times } = usePageState();
-  if (value.kind === "time") return <Time atMs={value.atMs}>{times.when(value.atMs, { hasSeconds: true })}</Time>;
+  if (value.kind === "time")
+    return (
+      <>
+        {value.event && <span class="block anywhere">{value.event}</span>}
+        <Time atMs={value.atMs}>{times.when(value.atMs, { hasSeconds: true })}</Time>
+      </>
+    );
   if (value.kind === "json") return <code>{JSON.stringify(value.value)}</code>;
 
   const href = hrefOf(name, value.text, job);

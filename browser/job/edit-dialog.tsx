@@ -3,45 +3,43 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { JobDetails } from "../../src/contract/results/job-views.ts";
+import { parseExactJson } from "../../src/primitives/exact-json.ts";
 import { formatIndentedJson } from "../../src/text/format.ts";
+import { sentences } from "../../src/text/prose.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { bindText } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { useRestart } from "./retry-dialog.tsx";
 
 /** The text is tagged JSON, so dates, bigints, and bytes keep their types. */
-export function EditDialog(
-  props: DialogProps & { readonly details: JobDetails; readonly onRun: (jobId: string) => void },
-): VNode {
+export function EditDialog(props: DialogProps & { readonly details: JobDetails; readonly onRun: () => void }): VNode {
   const { details, onRun, close } = props;
   const { job, version } = details;
   const { id, timerId } = job;
-  const isJob = timerId === undefined;
-  const { restart, fields } = useRestart(isJob ? details : undefined, "edit");
+  const { restart, fields } = useRestart(details, "edit");
   const [text, setText] = useState(details.payload === undefined ? "" : formatIndentedJson(details.payload));
   const [group, setGroup] = useState(job.group ?? "");
   const [cost, setCost] = useState(String(job.cost ?? ""));
   // Either may have come from the old payload, so the engine wants them along with the new one.
-  const hasGroup = isJob && job.group !== undefined;
-  const hasCost = isJob && job.cost !== undefined;
+  const hasGroup = job.group !== undefined;
+  const hasCost = job.cost !== undefined;
   // Resubmitting the same payload after a lost response must not start a second run.
   const requestId = useMemo(newRequestId, [text, group, cost, JSON.stringify(restart)]);
 
   const submit = async (): Promise<void> => {
-    const payload: unknown = text.trim() === "" ? undefined : JSON.parse(text);
-    if (!isJob) return onRun((await callApi("timer.trigger", { id: timerId, payload, requestId })).jobId);
-
+    const payload: unknown = text.trim() === "" ? undefined : parseExactJson(text);
     const options = { payload, ...(hasGroup && { group }), ...(hasCost && { cost: Number(cost) }) };
     await callApi("job.update", { id, options, ...restart, andRetry: true, version, requestId });
-    onRun(id);
+    onRun();
   };
 
   return (
     <ConfirmDialog
       title="Edit payload and run"
-      description={
-        isJob ? "This replaces the job's payload and retries it." : "This creates a new job. The timer isn't changed."
-      }
+      description={sentences(
+        "This replaces the job's payload and retries it.",
+        timerId !== undefined && "Its timer isn't changed.",
+      )}
       confirmLabel="Run"
       isDisabled={restart === undefined}
       close={close}
@@ -51,7 +49,7 @@ export function EditDialog(
         <span>Payload (JSON)</span>
         <textarea
           rows={fields === undefined ? 8 : 5}
-          required={details.payload !== undefined}
+          required={details.payload !== undefined || timerId !== undefined}
           spellcheck={false}
           {...bindText(text, setText)}
         />

@@ -3,7 +3,14 @@
 import type { VNode } from "preact";
 import { useId, useMemo, useState } from "preact/hooks";
 import type { JobDetails } from "../../src/contract/results/job-views.ts";
-import { describeUnwantedChild, retryAnyway, warnOfFailedChildren } from "../../src/contract/text/children-text.ts";
+import {
+  childrenTerm,
+  describeUnwantedChild,
+  retriedCallOf,
+  retryAnyway,
+  warnOfFailedChildren,
+  warnOfOldPayloads,
+} from "../../src/contract/text/children-text.ts";
 import { describeJobResult } from "../../src/contract/text/job-text.ts";
 import { describeReplayedFailure, describeRestart, progressOf } from "../../src/contract/text/step-text.ts";
 import type { RestartOptions } from "../../src/core/model/runs/restart.ts";
@@ -12,7 +19,7 @@ import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import type { WithChildren } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { StartNote, usePreview } from "../queues/job-actions.tsx";
-import { jobHref } from "../route.ts";
+import { jobHref, searchHref } from "../route.ts";
 
 type Choice = "resume" | "from" | "startOver";
 
@@ -54,12 +61,12 @@ export function RetryDialog(
  * were undone.
  */
 export function useRestart(
-  details: JobDetails | undefined,
+  details: JobDetails,
   purpose: "retry" | "edit",
 ): { readonly restart: RestartOptions | undefined; readonly fields: VNode | undefined } {
-  const job = details?.job;
-  const progress = details && progressOf(details);
-  const hasChoices = job !== undefined && (progress ?? job.parentId) !== undefined;
+  const { job } = details;
+  const progress = progressOf(details);
+  const hasChoices = (progress ?? job.parentId) !== undefined;
   const { preview } = usePreview(
     "retry",
     hasChoices ? { queue: job.queue, state: job.state, ids: [job.id] } : undefined,
@@ -70,11 +77,12 @@ export function useRestart(
 
   const needs = preview?.choiceItems[0]?.details?.needs;
   const isUnwantedChild = needs === "keepProgress";
-  if (job === undefined || (progress === undefined && !isUnwantedChild)) return { restart: {}, fields: undefined };
+  if (progress === undefined && !isUnwantedChild) return { restart: {}, fields: undefined };
 
   const { timerId, parentId, error } = job;
   const { restartPoints = [], failedCalls } = progress ?? {};
   const warning = warnOfFailedChildren(failedCalls);
+  const oldChildren = purpose === "edit" ? retriedCallOf(progress) : undefined;
   const canResume = needs !== "restart";
   const isPlain = purpose === "retry" && !isUnwantedChild;
   const wanted = picked ?? (isPlain && !warning ? "resume" : undefined);
@@ -108,6 +116,12 @@ export function useRestart(
         </p>
       )}
       {purpose === "edit" && progress && <p class="soft">Anything that it skips was done with the old payload.</p>}
+      {oldChildren !== undefined && (
+        <p class="box anywhere" role="status">
+          <span class="warn">{warnOfOldPayloads(oldChildren.name)}</span>{" "}
+          <a href={searchHref(childrenTerm(oldChildren.children), "is:dead")}>View the failed children</a>
+        </p>
+      )}
       {warning && canResume && (
         <p class="box warn" role="status">
           {warning}

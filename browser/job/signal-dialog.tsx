@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { JobDetails } from "../../src/contract/results/job-views.ts";
 import { confirmSignal, describeSignalResult } from "../../src/contract/text/step-text.ts";
+import { parseExactJson } from "../../src/primitives/exact-json.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { bindText } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
@@ -26,7 +27,7 @@ export function SignalDialog(
   const requestId = useMemo(newRequestId, [text]);
 
   const send = async (): Promise<void> => {
-    const result = await callApi("job.signal", { id, name, value: JSON.parse(text), version, requestId });
+    const result = await callApi("job.signal", { id, name, value: parseExactJson(text), version, requestId });
     onResult(describeSignalResult(name, result));
   };
 

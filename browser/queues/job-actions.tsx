@@ -39,7 +39,7 @@ export interface JobSelection {
   readonly version?: string | undefined;
   /** The jobs on screen, so that the dialog can warn about the waits of those in `ids`. */
   readonly rows?: readonly JobRow[];
-  /** Excludes jobs that entered `state` after this. Defaults to when the dialog opens. Ignored with `ids`. */
+  /** Excludes jobs that entered `state` after this. Defaults to when the dialog opens. */
   readonly asOfMs?: number | undefined;
 }
 
@@ -65,10 +65,12 @@ export function changeJobs(
     | { readonly requestId: string }
   ),
 ): Promise<BulkResult> {
+  // A list's rows have no version, so a job that has been through another attempt since is recognized by the time.
+  const seen = version === undefined && action !== "cancel" ? { asOf: asOfMs } : { version };
   const filter =
     ids === undefined
       ? { queue, query: query || undefined, asOf: asOfMs, exceptIds: exceptIds && [...exceptIds] }
-      : { ids: [...ids], version };
+      : { ids: [...ids], ...seen };
   const input = { ...jobActions[action].change, state: isAnyState ? undefined : [state], ...filter, ...options };
   return callApi("job.change", input);
 }

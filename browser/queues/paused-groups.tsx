@@ -14,6 +14,7 @@ import { usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";
 import { queueHref, searchTerm } from "../route.ts";
 import { GroupField } from "./group-field.tsx";
+import { pauseQueue } from "./pause-queue.ts";
 
 export function PausedGroups({ queue }: { readonly queue: QueueView }): VNode | null {
   const { times, session } = usePageState();
@@ -65,6 +66,7 @@ interface GroupProps {
 
 function PauseDialog({ queue, close }: GroupProps & DialogProps): VNode {
   const [group, setGroup] = useState("");
+  const { times } = usePageState();
   const { reason, untilMs, fields } = usePauseFields();
 
   return (
@@ -73,7 +75,7 @@ function PauseDialog({ queue, close }: GroupProps & DialogProps): VNode {
       description={pausingPartText}
       confirmLabel="Pause group"
       close={close}
-      onConfirm={() => callApi("queue.pause", { queue, group, reason, until: untilMs })}
+      onConfirm={() => pauseQueue({ queue, group, reason, until: untilMs }, times)}
     >
       <GroupField queue={queue} group={group} onChange={setGroup} />
       {fields}

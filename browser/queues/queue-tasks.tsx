@@ -13,6 +13,7 @@ import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";
 import { hrefWithQuery, searchTerm } from "../route.ts";
+import { pauseQueue } from "./pause-queue.ts";
 
 export function QueueTasks({ queue, tasks }: Pick<QueueDetails, "queue" | "tasks">): VNode | null {
   const { times } = usePageState();
@@ -74,6 +75,7 @@ function hasOwnPause({ queue, task }: TaskProps): boolean {
 
 /** Keeps showing the dialog that was opened, even if someone else pauses or resumes the task in the meantime. */
 function PauseOrResumeDialog({ close, ...props }: TaskProps & DialogProps): VNode {
+  const { times } = usePageState();
   const [wasPaused] = useState(hasOwnPause(props));
   const { reason, untilMs, fields } = usePauseFields();
   const input = { queue: props.queue.name, task: props.task };
@@ -86,7 +88,7 @@ function PauseOrResumeDialog({ close, ...props }: TaskProps & DialogProps): VNod
       confirmLabel={`${verb} task`}
       close={close}
       onConfirm={() =>
-        wasPaused ? callApi("queue.resume", input) : callApi("queue.pause", { ...input, reason, until: untilMs })
+        wasPaused ? callApi("queue.resume", input) : pauseQueue({ ...input, reason, until: untilMs }, times)
       }
     >
       {!wasPaused && fields}

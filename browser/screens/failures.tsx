@@ -7,7 +7,7 @@ import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { FailureGroup, FailureList } from "../../src/contract/results/dashboard-views.ts";
 import { fingerprintTerm } from "../../src/core/model/runs/error-fingerprint.ts";
-import { pluralize } from "../../src/text/format.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
 import { sentences } from "../../src/text/prose.ts";
 import { ActionButton } from "../actions.tsx";
 import { describeAfterStart, formatNames } from "../causes.ts";
@@ -113,7 +113,8 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
       <div class="actions">
         {openIds.length > 0 && (
           <ActionButton onClick={() => setSelection({ queue: undefined, state: "dead", ids: openIds })}>
-            Retry {pluralize(openIds.length, "job")}…
+            Retry {openCount > openIds.length && `the first ${formatCount(openIds.length)} of `}
+            {pluralize(openCount, "job")}…
           </ActionButton>
         )}
         {selection !== undefined && (

@@ -24,6 +24,7 @@ import {
   parseMessages,
   parseProof,
   parseResponse,
+  parseRevision,
   parseWelcome,
   protocolError,
   type Request,
@@ -46,7 +47,7 @@ export interface ClientSessionOptions extends SessionOptions {
   /** The highest request number. Only tests lower it from 2^48 - 1. */
   readonly maxSeq?: number;
   /** Called once, when the handshake completes. */
-  readonly onOpen: (server: ServerHello) => void;
+  readonly onOpen: (server: ServerHello, revision: number) => void;
   /** Called once, when the session ends for any reason. */
   readonly onEnd: (error: KronError | undefined) => void;
 }
@@ -159,9 +160,10 @@ export class ClientSession extends Session {
 
   #onWelcome(server: ServerHello, body: readonly unknown[]): void {
     const welcome = parseWelcome(body);
+    const revision = parseRevision(body);
     this.#state = { kind: "open" };
     this.requests.open(welcome);
-    this.#options.onOpen(server);
+    this.#options.onOpen(server, revision);
   }
 }
 

@@ -26,12 +26,23 @@ export function checkIntegers(text: string): void {
   let isInString = false;
   for (const [token] of text.matchAll(tokens)) {
     if (token === '"') isInString = !isInString;
-    if (isInString || !/^-?\d{16,}$/.test(token) || isExact(token)) continue;
-    const shown = truncateText(token, 40);
-    throw new KronError("KRON_PAYLOAD_INVALID", `Expected JSON integers to fit in 53 bits, got ${shown}`, {
-      hint: `Pass it as a string: "${shown}"`,
-    });
+    if (!isInString && /^-?\d{16,}$/.test(token) && !isExact(token)) throw roundingError(truncateText(token, 40));
   }
+}
+
+/** Like `checkIntegers`, for JSON that a library has already parsed. Any 64-bit integer in it may have been rounded. */
+export function rejectRoundedIntegers(parsed: unknown): void {
+  JSON.stringify(parsed, (_, value: unknown) => {
+    const size = typeof value === "number" ? Math.abs(value) : 0;
+    if (size > Number.MAX_SAFE_INTEGER && size <= 2 ** 64) throw roundingError(`${String(value).slice(0, 15)}…`);
+    return value;
+  });
+}
+
+function roundingError(digits: string): KronError {
+  return new KronError("KRON_PAYLOAD_INVALID", `Expected JSON integers to fit in 53 bits, got ${digits}`, {
+    hint: `Pass it as a string: "${digits}". In the CLI, the dashboard, and other tagged JSON, {"$int64":"${digits}"} is a bigint`,
+  });
 }
 
 /** Whether the integer is printed with the same digits after it's parsed. */

@@ -60,6 +60,7 @@ export function addJobCommands(program: KronCommand): void {
     .option("--tenant <name>", "The job's tenant")
     .choices("--unset <options>", "Reset these options to their defaults (comma-separated)", resettableNames)
     .option("--and-retry", "Also retry a job that didn't succeed. Both happen, or neither")
+    .option(...ifVersion)
     .example("kron job update charge:42 --after 1h", "Postpone a job")
     .example(`kron job update charge:42 --payload '{"order":43}' --and-retry`, "Fix a dead job's payload and retry it")
     .handler(loadJobs, "jobUpdate");
@@ -72,6 +73,7 @@ export function addJobCommands(program: KronCommand): void {
     .command("signal <job> <name> [value]")
     .description("Send a signal to a job's waitFor")
     .option("--tenant <name>", "The job's tenant")
+    .option(...ifVersion)
     .note(
       "The value is JSON, and defaults to true. An early signal is kept, and a second value for a name is rejected.",
     )
@@ -82,6 +84,7 @@ export function addJobCommands(program: KronCommand): void {
     const [description, filter, caption] = jobActions[action];
     const command = addBulkCommand(job, "job", action)
       .description(description)
+      .option(...ifVersion)
       .example(`kron job ${action} charge:42`, `${capitalize(action)} one job`)
       .example(`kron job ${action} ${filter}`, caption);
     if (action === "retry") {
@@ -101,6 +104,11 @@ export function addJobCommands(program: KronCommand): void {
 
   addEnqueue(program);
 }
+
+const ifVersion = [
+  "--if-version <version>",
+  "Refuse if the job has changed since `kron job status` showed this",
+] as const;
 
 /** Each action's description, and its example's filter and caption. */
 const jobActions: Readonly<

@@ -196,7 +196,9 @@ export async function jobHistory(
 export async function jobUpdate(
   context: CommandContext,
   name: string,
-  flags: FlagValues & RestartFlags & Options<"tenant", "andRetry"> & { readonly unset?: readonly string[] },
+  flags: FlagValues &
+    RestartFlags &
+    Options<"tenant" | "ifVersion", "andRetry"> & { readonly unset?: readonly string[] },
 ): Promise<void> {
   const unset = Object.fromEntries((flags.unset ?? []).map((option) => [option, null]));
   const restart = parseRestartFlags(flags);
@@ -208,7 +210,9 @@ export async function jobUpdate(
     id: idOf(name, flags.tenant),
     options,
     ...restart,
-    ...(flags.andRetry && { andRetry: true, by: userName() }),
+    ...(flags.andRetry && { andRetry: true }),
+    version: flags.ifVersion,
+    by: userName(),
     requestId: randomId(systemRandom()),
   };
   const result = await withConnection(context, flags.andRetry ? "runtime" : "write", async ({ client, via }) => {
@@ -226,13 +230,15 @@ export async function jobSignal(
   job: string,
   name: string,
   json: string | undefined,
-  { tenant }: Options<"tenant">,
+  { tenant, ifVersion }: Options<"tenant" | "ifVersion">,
 ): Promise<void> {
   const value = parsePayloadOption(json, "the value");
   const input = {
     id: idOf(job, tenant),
     name,
     ...(value !== undefined && { value }),
+    version: ifVersion,
+    by: userName(),
     requestId: randomId(systemRandom()),
   };
 
@@ -292,5 +298,5 @@ function printPipeline({ output }: CommandContext, details: JobDetails): void {
 function statusLines(context: CommandContext, source: FactSource): LabeledValue[] {
   const formatTime = (atMs: number): string => formatFullTime(atMs, displayZone(context), context.nowMs());
   const lines = formatJobFacts(listJobFacts(source), { formatTime, maxLength: maxValueLength });
-  return lines.map(([label, text]) => [`${label}:`, text]);
+  return [...lines, ["version", source.details.version]].map(([label, text]) => [`${label}:`, text]);
 }

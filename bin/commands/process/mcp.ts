@@ -25,6 +25,7 @@ import type { Caller } from "../../../src/ipc/caller.ts";
 import { RunLogSplitter } from "../../../src/output/run-log-format.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError, messageOf } from "../../../src/primitives/errors.ts";
+import { rejectRoundedIntegers } from "../../../src/primitives/exact-json.ts";
 import type { RawOptions } from "../../../src/primitives/guards.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
@@ -209,6 +210,7 @@ async function callTool(
   const fields = new Set(Object.keys(exposed.tool.inputSchema.properties ?? {}));
   const input: RawOptions = { ...validateOptions(args, "the arguments", "", fields), ...exposed.fixed };
   rejectNullConditions(exposed.name, input);
+  rejectRoundedIntegers(input);
 
   if (!isPaged(exposed.name)) return dispatch(context, exposed, input, signal);
 

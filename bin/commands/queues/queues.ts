@@ -149,7 +149,7 @@ export async function queueClear(
   const { provenance, ...result } = await sendIfConfirmed(context, {
     needsConfirmation: !dryRun && !yes,
     send: (overrides) => {
-      const input = { queue, tenant, allTenants, dryRun, state, ...overrides };
+      const input = { queue, tenant, allTenants, dryRun, state, by: currentUser(), ...overrides };
       return withProvenance(context, input.dryRun ? "read" : "write", (client) =>
         client.call("queue.clear", input, { deadlineMs: 0 }),
       );

@@ -94,6 +94,7 @@ export function exportedStateOf(state: State, itemIndex: number): ImportedState 
     retries: retries.length > 0 ? retries : undefined,
     traceparent: items.traceparents.get(itemIndex),
     pauses: items.pauseHistories.has(itemIndex) ? pauseHistoryOf(items, itemIndex) : undefined,
+    changes: items.recordedChangesOf(itemIndex),
     ledger: isRemoved ? undefined : items.reopenLedgers.get(itemIndex),
     dependencies: dependencies && withoutFinishedRuns(state, dependencies),
     parentId: items.children.parentIdOf(itemIndex),

@@ -80,7 +80,7 @@ async function addMissingRows(
   if (sourceRows.length !== rows.length) throw optionError("sourceRows", "Expected a number for each row");
 
   engine.requireWritable();
-  await requireImportFormat(engine);
+  await requireImportFormat(engine, { hasChanges: rows.some(({ detail }) => detail.changes !== undefined) });
   await history.catchingUp;
 
   const found = await findRows(history, rows, new Set(claimedRows));

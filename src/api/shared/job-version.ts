@@ -1,14 +1,19 @@
 /**
  * A job's version stands for what someone saw of it: how it ended, its payload and group, and its steps and wait. An action
  * that names a version is refused once any of those has changed, so a dialog that was left open can't undo a later repair.
+ *
+ * It reads `state:work:progress`. An action that doesn't depend on where the job has got to, such as a cancellation, ignores
+ * the last part. Otherwise nobody could stop a job that keeps finishing steps.
  */
 
 import { createHash } from "node:crypto";
+import type { BulkAction } from "../../contract/results/change-results.ts";
 import { progressOfJob, progressOfRun } from "../../core/apply/steps/apply-restart.ts";
 import { timerIdOfJob } from "../../core/model/ids.ts";
 import { encodeWaitKey } from "../../core/model/runs/ledger.ts";
 import { finishedStateOf, isFinishedStatus } from "../../core/model/runs/outcome.ts";
 import type { Progress } from "../../core/model/runs/restart.ts";
+import { isReopened } from "../../core/model/runs/run.ts";
 import { stateOfTombstone } from "../../core/state/items/tombstones.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { currentRowOf, lastRowOf } from "../../engine/retention/evicted-items.ts";
@@ -19,12 +24,16 @@ import { findLiveJob } from "./timer-jobs.ts";
 
 interface Seen extends Partial<Pick<Progress, "ledger" | "waitKey">> {
   readonly state: string;
+  /** Tells one of its runs from the next. */
   readonly lastRow: number;
   readonly payload?: Uint8Array | undefined;
   readonly group?: string | undefined;
 }
 
 const unfinished = "unfinished";
+const progressActions: readonly BulkAction[] = ["retry", "promote", "trigger"];
+const hasChanged = "This job has changed since you opened it";
+const hint = "Nothing was changed. Look at the job again";
 
 /** Returns a job's version, which stays the same when it's evicted or restored. */
 export async function readVersion({ engine, history }: QueryContext, id: string): Promise<string> {
@@ -40,15 +49,28 @@ export async function readVersion({ engine, history }: QueryContext, id: string)
 }
 
 /** Throws `KRON_TIMER_STATE` if the job has changed since `version`. Call it from a plan, once the job has been restored. */
-export function requireVersion(engine: Engine, id: string, version: string | undefined): void {
-  if (version !== undefined && version !== versionOf(engine, id)) throw changedError(engine, id, version);
+export function requireVersion(engine: Engine, id: string, version: string | undefined, action?: BulkAction): void {
+  if (version === undefined) return;
+
+  const compared = action === undefined || progressActions.includes(action) ? String : withoutProgress;
+  if (compared(version) !== compared(versionOf(engine, id))) throw changedError(engine, id, version);
+}
+
+/** Like `requireVersion`, for an action that only reads the job's work, wherever the job is. */
+export async function requireSameWork(context: QueryContext, id: string, version: string | undefined): Promise<void> {
+  if (version !== undefined && withoutProgress(version) !== withoutProgress(await readVersion(context, id)))
+    throw new KronError("KRON_JOB_STATE", hasChanged, { hint });
+}
+
+function withoutProgress(version: string): string {
+  return version.split(":", 2).join(":");
 }
 
 function changedError(engine: Engine, id: string, version: string): KronError {
   const [seenState] = version.split(":");
   const hasMovedOn = seenState !== unfinished && seenState !== seenOf(engine, id).state;
-  const message = hasMovedOn ? `This job is no longer ${seenState}` : "This job has changed since you opened it";
-  return new KronError("KRON_TIMER_STATE", message, { hint: "Nothing was changed. Look at the job again" });
+  const message = hasMovedOn ? `This job is no longer ${seenState}` : hasChanged;
+  return new KronError("KRON_TIMER_STATE", message, { hint });
 }
 
 function versionOf(engine: Engine, id: string): string {
@@ -59,9 +81,10 @@ function seenOf(engine: Engine, id: string): Seen {
   const { state } = engine;
   const itemIndex = state.items.indexOf(id);
   if (itemIndex === undefined) {
-    // A recurring timer's job can't be edited.
+    // A recurring timer's job only gets another payload as it's retried.
     const live = timerIdOfJob(id) === undefined ? undefined : findLiveJob(engine, id);
-    if (live !== undefined) return { state: unfinished, lastRow: 0, ...(live.run && progressOfRun(live.run)) };
+    const retry = live?.run && isReopened(live.run) ? live.run.id : 0;
+    if (live !== undefined) return { state: unfinished, lastRow: retry, ...(live.run && progressOfRun(live.run)) };
 
     const tombstone = state.tombstones.ofTimerJob(id);
     return { state: tombstone ? stateOfTombstone(tombstone) : "finished", lastRow: tombstone?.lastRow ?? 0 };
@@ -79,9 +102,9 @@ function seenOf(engine: Engine, id: string): Seen {
 }
 
 function format({ state, lastRow, payload, group, ledger, waitKey }: Seen): string {
-  const hash = createHash("sha256").update(
-    JSON.stringify([lastRow, group, waitKey && encodeWaitKey(waitKey), payload?.length ?? 0]),
-  );
-  for (const bytes of [payload, ledger]) if (bytes !== undefined) hash.update(bytes);
-  return `${state}:${hash.digest("hex").slice(0, 16)}`;
+  return `${state}:${hashOf([lastRow, group], payload)}:${hashOf(waitKey ? encodeWaitKey(waitKey) : [], ledger)}`;
+}
+
+function hashOf(fields: readonly unknown[], bytes: Uint8Array = new Uint8Array()): string {
+  return createHash("sha256").update(JSON.stringify(fields)).update(bytes).digest("hex").slice(0, 10);
 }

@@ -3,12 +3,14 @@ import type { timerOperations } from "../../contract/operations/timer-operations
 import type { InputOf } from "../../contract/operations.ts";
 import type { ScheduleResult } from "../../contract/results/change-results.ts";
 import { scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
+import { hasChanges } from "../../core/model/items/imported-state.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { planDismiss } from "../../core/plan/change-plans.ts";
 import { jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import { findItem, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-item.ts";
+import { requireImportFormat } from "../../engine/commands/imported-runs.ts";
 import {
   parseImportedDependsOn,
   parseRegistration,
@@ -17,7 +19,7 @@ import {
 } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { lastRowOf } from "../../engine/retention/evicted-items.ts";
-import { nextDueMs } from "../../engine/views.ts";
+import { forecastDueMs } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
@@ -33,7 +35,7 @@ export const timerHandlers: Handlers<typeof timerOperations> = {
   "timer.update": (context, input) => updateTimer(context, input, { isJob: false }),
   "timer.pause": ({ commands, call }, { id, by }) => commands.pause(id, call, by),
   "timer.resume": ({ commands, call }, { id, catchUp, by }) => commands.resume(id, catchUp, call, by),
-  "timer.cancel": ({ commands, call }, { id, abort = false }) => commands.cancel(id, abort, call),
+  "timer.cancel": ({ commands, call }, { id, abort = false, by }) => commands.cancel(id, abort, call, by),
   "timer.dismiss": ({ commands, call }, { id, by }) => commands.change(id, planDismiss(by), call),
   "timer.remove": ({ commands, call }, { id }) => commands.remove(id, call),
   "timer.trigger"({ commands, call }, { id, payload, by, targets, traceparent }) {
@@ -78,7 +80,7 @@ async function nextRunsInSlices(engine: Engine, itemIndex: number, count = 10): 
 
   const timeSlice = new TimeSlice(systemClock());
   const runs: number[] = [];
-  let atMs = nextDueMs(state, itemIndex);
+  let atMs = forecastDueMs(state, itemIndex);
   while (atMs !== undefined && runs.length < wanted) {
     runs.push(atMs + jitterMs(recurrence.definition, id, atMs));
     atMs = nextOccurrence(recurrence, atMs);
@@ -126,5 +128,7 @@ function scheduleTimer(
       traceparent: parseTraceparent(input.traceparent),
     };
   };
-  return commands.schedules.scheduleWithLock(id, build, call);
+  const schedule = () => commands.schedules.scheduleWithLock(id, build, call);
+  if (imported?.state === undefined || !hasChanges(imported.state)) return schedule();
+  return requireImportFormat(engine, { hasChanges: true }).then(schedule);
 }

@@ -84,6 +84,7 @@ export const bulkOperations = {
       state: optional(array(oneOf(clearableStates), "Defaults to every state except `dead`", 10)),
       asOf: bulkChange.asOf,
       dryRun: pauseDryRun,
+      by: bulkChange.by,
     }),
     output: schemaOf<QueueClearResult>()(
       object({

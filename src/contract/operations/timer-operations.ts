@@ -108,6 +108,7 @@ export const timerOperations = {
       options: openObject("The same options as `schedule()`. Null removes an option"),
       timezone: optional(string("The time zone for a new `cron` that doesn't specify one")),
       targets,
+      by,
     }),
     output: typed<ScheduleResult>("`{ id, action }`"),
     http: "PATCH /v1/timers/:id",
@@ -115,7 +116,7 @@ export const timerOperations = {
   "timer.cancel": {
     ...change,
     summary: "Cancel a timer and its unfinished jobs; its history is kept",
-    input: changeInput({ id, abort: optional(boolean("Also abort its running attempts")) }),
+    input: changeInput({ id, abort: optional(boolean("Also abort its running attempts")), by }),
     output: changed,
     messages: ["cancelled", "was already finished or cancelled"],
     http: "DELETE /v1/timers/:id",

@@ -52,10 +52,33 @@ export const retryAnyway = {
 
 /** Says which failed children a parent's resume retries. */
 export function describeRetriedChildren(calls: readonly FailedCall[] = []): string {
-  const retried = calls.filter(({ isSettled, retriedCount }) => !isSettled && retriedCount > 0);
+  const retried = calls.filter(isRetried);
   return sentences(
     ...retried.map(({ name, retriedCount }) => `Retries ${countFailed(retriedCount)} of "${bidiIsolate(name)}".`),
   );
+}
+
+/** Returns the latest call whose failed children a parent's resume retries. */
+export function retriedCallOf({
+  failedCalls = [],
+  timeline = [],
+}: {
+  readonly failedCalls?: readonly FailedCall[] | undefined;
+  readonly timeline?: readonly TimelineEntry[] | undefined;
+} = {}): { readonly name: string; readonly children: ChildrenView } | undefined {
+  const call = failedCalls.findLast(isRetried);
+  const children = timeline.findLast(({ name, children }) => name === call?.name && children)?.children;
+  return call && children && { name: call.name, children };
+}
+
+function isRetried({ isSettled, retriedCount }: FailedCall): boolean {
+  return !isSettled && retriedCount > 0;
+}
+
+/** Warns that editing a parent doesn't reach the children that it has already started. */
+export function warnOfOldPayloads(callName: string): string {
+  const name = `"${bidiIsolate(callName)}"`;
+  return `The children of ${name} keep their old payloads, so resuming won't give them your change. Edit the failed ones first, or retry from ${name} to start them all again.`;
 }
 
 /** Warns that a parent's resume would see the same failed children. It's empty if it wouldn't. */

@@ -1,10 +1,11 @@
 /** Says when things happened to a timer, for the dashboard, the terminal UI, and the CLI. */
 
 import type { PauseChange } from "../../core/model/items/pause-change.ts";
+import type { RecordedChange } from "../../core/model/recorded-change.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { HistoryEntry, SearchItem } from "../../core/views/views.ts";
-import { bidiIsolate } from "../../text/prose.ts";
+import { bidiIsolate, capitalize } from "../../text/prose.ts";
 
 type Entry = Pick<HistoryEntry, "outcome" | "scheduledAtMs" | "startedAtMs" | "finishedAtMs">;
 
@@ -31,6 +32,12 @@ export function isMissedOnPurpose(reason: string | undefined): boolean {
 /** Returns text like `Paused by ada`. */
 export function describePauseChange({ action, by }: PauseChange): string {
   return `${action === "paused" ? "Paused" : "Resumed"}${by === undefined ? "" : ` by ${bidiIsolate(by)}`}`;
+}
+
+/** Returns text like `Edited by ada: payload, priority`. */
+export function describeChange({ action, by, fields = [], signal }: RecordedChange): string {
+  const what = signal === undefined ? fields.join(", ") : `"${bidiIsolate(signal)}"`;
+  return `${capitalize(action)} by ${bidiIsolate(by)}${what && `: ${what}`}`;
 }
 
 /** Returns text like ` (UTC+2)` if the clock shows this time twice, as it goes back. Otherwise, an empty string. */

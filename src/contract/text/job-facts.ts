@@ -9,13 +9,14 @@ import type { HistoryEntry, RunView } from "../../core/views/views.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import { bidiIsolate } from "../../text/prose.ts";
 import type { JobDetails, JobProgress, JobView } from "../results/job-views.ts";
+import { describeChange } from "./history-text.ts";
 import { describeHold } from "./job-text.ts";
 import { currentRunOf, describeWait, followUpNote } from "./step-text.ts";
 
 /** Each interface formats times and JSON in its own way. */
 export type FactValue =
   | { readonly kind: "text"; readonly text: string }
-  | { readonly kind: "time"; readonly atMs: number }
+  | { readonly kind: "time"; readonly atMs: number; readonly event?: string }
   | { readonly kind: "json"; readonly value: unknown; readonly note?: string };
 
 export interface JobFact {
@@ -67,6 +68,10 @@ const facts: Readonly<Record<FactName, Fact | undefined>> = {
   dueAtMs: ["Due", ({ job }) => time(job.dueAtMs)],
   startedAtMs: ["Started", ({ job }) => time(job.startedAtMs)],
   finishedAtMs: ["Finished", ({ job }) => time(job.finishedAtMs)],
+  changes: [
+    "Change",
+    ({ job }) => job.changes?.map((change) => ({ kind: "time", atMs: change.atMs, event: describeChange(change) })),
+  ],
   waitedFor: ["Waited", ({ run }) => text(run?.waitedFor && `for ${waitReasons[run.waitedFor]}`)],
   attempts: ["Attempts", ({ job }) => text(`${formatCount(job.attempts)} of ${formatCount(job.maxAttempts)}`)],
   // A job with steps also snoozes for each of its waits, which are among its steps.

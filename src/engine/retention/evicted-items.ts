@@ -91,6 +91,7 @@ export function evictedItemOf(tombstone: Tombstone, rows: readonly FinishedRun[]
     current.detail?.dependencies ?? null,
     current.detail?.ledger ?? null,
     current.detail?.parentId ?? "",
+    ...(current.detail?.changes === undefined ? ([] as const) : ([current.detail.changes] as const)),
   ];
   return { tombstone, record };
 }

@@ -192,6 +192,7 @@ export function restoreItem(state: State, record: TimerRestored, tombstone: Tomb
 
   if (reopenLedger instanceof Uint8Array) items.setReopenLedger(itemIndex, reopenLedger);
   items.groups.set(itemIndex, group || undefined);
+  items.setRecordedChanges(itemIndex, fields.changes);
   if (parentId) items.children.add(itemIndex, parentId);
   if (lastError !== null) state.setLastError(itemIndex, lastError);
 

@@ -91,6 +91,7 @@ function restoreFields({ state, itemIndex }: ItemChange, imported: ImportedState
   items.setReopenLedger(itemIndex, imported.ledger);
   items.setTraceparent(itemIndex, imported.traceparent);
   setPauseHistory(items, itemIndex, imported.pauses ?? []);
+  items.setRecordedChanges(itemIndex, imported.changes);
   if (failingSinceMs !== undefined) items.failingSinceMs.set(itemIndex, failingSinceMs);
   if (retries !== undefined) items.restoreRetries(itemIndex, retries);
 }

@@ -6,6 +6,7 @@ import { unreachable } from "../../../primitives/assert.ts";
 import { isStorableId } from "../../model/ids.ts";
 import type { ItemDefinition } from "../../model/items/item-definition.ts";
 import type { PauseChange } from "../../model/items/pause-change.ts";
+import type { RecordOf } from "../../model/record.ts";
 import {
   CancelMode,
   fieldsOf,
@@ -67,6 +68,7 @@ import {
 } from "../steps/apply-restart.ts";
 import { applySignal, earlySignalsOf, invalidLedger, wouldRedirectSignals } from "../steps/apply-steps.ts";
 import { checkEditedRetry } from "../steps/edited-retry.ts";
+import { noteChanges } from "./apply-changes.ts";
 import { applyBlock, checkDependencies } from "./apply-dependencies.ts";
 import { applyRestore } from "./apply-eviction.ts";
 import { importItemState } from "./apply-import.ts";
@@ -131,10 +133,8 @@ export function applyItem(state: State, atMs: number, record: TimerRecord, appli
       return pauseOrResume(change, "paused", fieldsOf(record).by);
     case Kind.TIMER_RESUMED:
       return pauseOrResume(change, "resumed", fieldsOf(record).by);
-    case Kind.TIMER_CANCELLED: {
-      const { mode = CancelMode.LET_FINISH } = fieldsOf(record);
-      return cancel(change, mode);
-    }
+    case Kind.TIMER_CANCELLED:
+      return cancel(change, record);
     case Kind.TIMER_PROMOTED:
       if (!state.isJob(itemIndex) || !hasPendingRun(state, itemIndex)) return noPendingRun;
       movePendingRun(change, atMs);
@@ -252,6 +252,7 @@ function reuseId(state: State, itemIndex: number, cutoffMs: number): void {
   state.dependencies.delete(itemIndex);
   items.runCounts.delete(itemIndex);
   items.setReopenLedger(itemIndex, undefined);
+  items.setRecordedChanges(itemIndex, undefined);
 
   if (items.lastScheduledAtMs.get(itemIndex) > cutoffMs) {
     retireDueTimes(state, itemIndex);
@@ -329,7 +330,7 @@ function checkUpdate(state: State, atMs: number, itemIndex: number, record: Time
 
 function update(change: ItemChange, record: TimerUpdated): ItemOutcome | Rejection {
   const { state, atMs, itemIndex } = change;
-  const { nextAtMs, payload, tags, group, traceparent, restart: storedRestart } = fieldsOf(record);
+  const { nextAtMs, payload, tags, group, traceparent, restart: storedRestart, changes } = fieldsOf(record);
   const restart = decodeRestart(storedRestart);
   const { items } = state;
   const definition = checkUpdate(state, atMs, itemIndex, record);
@@ -353,6 +354,8 @@ function update(change: ItemChange, record: TimerUpdated): ItemOutcome | Rejecti
   const cancelledRuns = isEdit ? [] : replaceDueTime(change, record, definition);
   if (isOtherWork) state.dependencies.delete(itemIndex);
   if (isOtherWork) disownChild(change);
+  if (isOtherWork) items.setRecordedChanges(itemIndex, undefined);
+  noteChanges(state, itemIndex, changes);
   forgetFailedJob(state, itemIndex, definition);
   const hasRunCount = items.runCounts.has(itemIndex);
   if (hasRunCount && !keepsRunCount(state.definitionOf(itemIndex), definition)) items.runCounts.delete(itemIndex);
@@ -473,7 +476,8 @@ function dismiss({ state, atMs, itemIndex }: ItemChange): ItemOutcome | Rejectio
   return { kind: "item", itemIndex };
 }
 
-function cancel(change: ItemChange, mode: CancelMode): ItemOutcome | Rejection {
+function cancel(change: ItemChange, record: RecordOf<"TIMER_CANCELLED">): ItemOutcome | Rejection {
+  const { mode = CancelMode.LET_FINISH, changes } = fieldsOf(record);
   const { state, atMs, itemIndex, applied } = change;
   const { items } = state;
   const abort = mode === CancelMode.ABORT;
@@ -488,15 +492,18 @@ function cancel(change: ItemChange, mode: CancelMode): ItemOutcome | Rejection {
     return rejected("KRON_TIMER_STATE", "there's nothing to cancel");
   }
 
-  if (state.isJob(itemIndex)) return { kind: "item", itemIndex, cancelledRuns: cancelJob(change, abort) };
-  if (isDue(state, atMs, itemIndex)) return occurrenceStillDue;
+  const isJob = state.isJob(itemIndex);
+  if (!isJob && isDue(state, atMs, itemIndex)) return occurrenceStillDue;
+
+  noteChanges(state, itemIndex, changes);
+  if (isJob) return { kind: "item", itemIndex, cancelledRuns: cancelJob(change, abort) };
 
   items.status.set(itemIndex, Status.CANCELLED);
   items.nextAtMs.set(itemIndex, 0);
   markEvictableIfDone(state, itemIndex, applied);
 
   const runs = state.runs.ofItem(itemIndex);
-  const cancelledRuns = cancelRuns(state, atMs, runs, { reason: "timer-cancelled", abort }, applied);
+  const cancelledRuns = cancelRuns(state, atMs, runs, { reason: "timer-cancelled", abort }, applied, changes);
   return { kind: "item", itemIndex, cancelledRuns };
 }
 
@@ -552,7 +559,11 @@ function skipOccurrences(
   applied: Applied,
 ): ItemOutcome | Rejection {
   const [kind] = record;
-  const { firstAtMs, lastAtMs, count, nextAtMs, reason } = { reason: undefined, ...fieldsOf(record) };
+  const { firstAtMs, lastAtMs, count, nextAtMs, reason, changes } = {
+    reason: undefined,
+    changes: undefined,
+    ...fieldsOf(record),
+  };
   const { items } = state;
 
   if (firstAtMs !== items.nextAtMs.get(itemIndex) || firstAtMs === 0) {
@@ -574,7 +585,7 @@ function skipOccurrences(
   items.nextAtMs.set(itemIndex, nextAtMs);
   items.lastScheduledAtMs.set(itemIndex, Math.max(lastAtMs, items.lastScheduledAtMs.get(itemIndex)));
   const signals = earlySignalsOf(state, itemIndex);
-  recordUnstartedOccurrences(state, atMs, itemIndex, { outcome, firstAtMs, lastAtMs, count, reason, signals });
+  recordUnstartedOccurrences(state, atMs, itemIndex, { outcome, firstAtMs, lastAtMs, count, reason, signals, changes });
 
   if (isOneTime) {
     setReopenable(state, itemIndex, firstAtMs, items.pendingKeyRun(itemIndex), signals);

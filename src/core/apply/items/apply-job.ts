@@ -309,8 +309,8 @@ export function cancelUnstartedRun({ state, atMs, itemIndex }: ItemChange, reaso
 }
 
 /**
- * Pins the item's current payload, cost, and dependencies to its unfinished runs, because the next ones belong to
- * different work.
+ * Pins the item's current payload, cost, dependencies, and changes to its unfinished runs, because the next ones belong
+ * to different work.
  */
 export function pinPayload(state: State, itemIndex: number): void {
   let payload: EncodedValue | undefined;
@@ -328,6 +328,9 @@ export function pinPayload(state: State, itemIndex: number): void {
 
     const dependencies = state.dependencies.stored(itemIndex);
     if (dependencies !== undefined) run.metadata = { ...run.metadata, dependencies };
+
+    const changes = state.isJob(itemIndex) ? state.items.recordedChangesOf(itemIndex) : undefined;
+    if (changes !== undefined) run.metadata = { ...run.metadata, changes };
 
     const requestedAtMs = state.items.requestedAtMs.get(itemIndex);
     if (requestedAtMs !== undefined && state.definitionOf(itemIndex).expireAfterMs !== undefined)

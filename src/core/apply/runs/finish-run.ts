@@ -2,6 +2,7 @@
 
 import { assert } from "../../../primitives/assert.ts";
 import type { CancelReason } from "../../model/record.ts";
+import type { RecordedChange } from "../../model/recorded-change.ts";
 import type { HistoryDetail, HistoryRow } from "../../model/runs/history.ts";
 import { hasSteps, isOpenLedger } from "../../model/runs/ledger.ts";
 import { closeLedger } from "../../model/runs/open-ledger.ts";
@@ -16,6 +17,7 @@ import { maxDurationMs } from "../../time/duration.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import { tallyRow } from "../alerts/apply-tally.ts";
 import type { Applied } from "../applied.ts";
+import { noteChanges } from "../items/apply-changes.ts";
 import { addDeadTimerJob } from "../items/apply-timer-job.ts";
 import { settleHold } from "../steps/apply-hold.ts";
 import { completeTrace } from "../steps/apply-trace.ts";
@@ -177,10 +179,12 @@ export function cancelRuns(
   runs: readonly Run[],
   cancellation: Cancellation,
   applied: Applied,
+  changes?: readonly RecordedChange[],
 ): readonly Run[] {
   const changed = runs.filter((run) => wouldCancel(run, cancellation.abort, cancellation.reason));
   for (const run of changed) {
     state.changes.touch(run.itemIndex, run);
+    noteChanges(state, run.itemIndex, changes, run);
     run.cancellation = cancellation;
     if (run.state === "running") applied.runsToStop.push(run);
     else applied.runs.push(finishCancelled(state, atMs, run, applied));
@@ -296,6 +300,8 @@ export interface UnstartedOccurrences {
   readonly reason: string | undefined;
   /** A missed job's early signals, for a retry after it has been evicted. */
   readonly signals?: EncodedValue | undefined;
+  /** Who cancelled a recurring timer's occurrence. */
+  readonly changes?: readonly RecordedChange[] | undefined;
 }
 
 /** Adds one history row for occurrences that never became a run. */
@@ -305,9 +311,9 @@ export function recordUnstartedOccurrences(
   itemIndex: number,
   unstarted: UnstartedOccurrences,
 ): void {
-  const { outcome, firstAtMs, lastAtMs, count, reason, signals } = unstarted;
+  const { outcome, firstAtMs, lastAtMs, count, reason, signals, changes } = unstarted;
   const keyRun = state.items.pendingKeyRun(itemIndex);
-  const cause = reason === undefined ? undefined : { reason };
+  const cause = reason === undefined ? undefined : { reason, ...(changes && { changes }) };
   const detail = signals === undefined ? cause : { ...cause, ledger: signals };
 
   const row: HistoryRow = {
@@ -351,7 +357,13 @@ function addHistory(state: State, itemIndex: number, row: HistoryRow, ownPayload
   // An evicted job is restored from its rows.
   const dependencies = ownPayload === null ? state.dependencies.stored(itemIndex) : undefined;
   const parentId = items.children.parentIdOf(itemIndex);
-  const links = (dependencies ?? parentId) && { ...(dependencies && { dependencies }), ...(parentId && { parentId }) };
+  const hasChanges = items.recordedChanges.has(itemIndex) && ownPayload === null && state.isJob(itemIndex);
+  const changes = hasChanges ? items.recordedChangesOf(itemIndex) : undefined;
+  const links = (dependencies ?? parentId ?? changes) && {
+    ...(dependencies && { dependencies }),
+    ...(parentId && { parentId }),
+    ...(changes && { changes }),
+  };
   const stored = links ? { ...dated, detail: { ...row.detail, ...links } } : dated;
   state.historySink?.add(itemIndex, stored, ownPayload);
 }

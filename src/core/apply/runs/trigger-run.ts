@@ -8,6 +8,7 @@ import { timerJobIdOf } from "../../model/runs/timer-job-id.ts";
 import type { State } from "../../state/state.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import { type Applied, type ItemChange, itemGone, type Rejection, rejected } from "../applied.ts";
+import { noteChanges } from "../items/apply-changes.ts";
 import { checkRetryCycle } from "../items/apply-dependencies.ts";
 import { movePendingRun, reactivate } from "../items/apply-job.ts";
 import { jobNotDead } from "../items/apply-timer-job.ts";
@@ -73,13 +74,16 @@ export function canReopen(state: State, itemIndex: number): boolean {
 }
 
 export function reopenRun(state: State, atMs: number, record: RunReopened, applied: Applied): Run | Rejection {
-  const { timer, by: startedBy = "", restart } = fieldsOf(record);
+  const { timer, by: startedBy = "", restart, changes } = fieldsOf(record);
   const itemIndex = state.items.resolve(timer);
   if (itemIndex === undefined) return itemGone;
 
   const change = { state, atMs, itemIndex, applied };
   const run = state.isJob(itemIndex) ? reopenJob(change, decodeRestart(restart)) : reopenTimerJob(change, record);
-  if (run.kind === "run" && startedBy !== "") run.metadata = { ...run.metadata, startedBy };
+  if (run.kind === "rejected") return run;
+
+  if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
+  noteChanges(state, itemIndex, changes, run);
   return run;
 }
 

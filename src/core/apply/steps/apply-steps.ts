@@ -36,6 +36,7 @@ import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
 import { type ItemChange, type ItemOutcome, type Rejection, rejected } from "../applied.ts";
+import { noteChanges } from "../items/apply-changes.ts";
 
 /** Where a signal goes: to a run or, if the job has none yet, to the ledger that its run will take over. */
 export interface SignalTarget {
@@ -108,7 +109,7 @@ export function wouldRedirectSignals(
 
 export function applySignal(change: ItemChange, record: RecordOf<"TIMER_SIGNALED">): ItemOutcome | Rejection {
   const { state, atMs, itemIndex, applied } = change;
-  const { run: runId, name, value } = fieldsOf(record);
+  const { run: runId, name, value, changes } = fieldsOf(record);
   const target = signalTargetOf(state, itemIndex, runId);
   if (target === undefined) return rejected("KRON_TIMER_STATE", "it has finished or been cancelled");
 
@@ -118,12 +119,13 @@ export function applySignal(change: ItemChange, record: RecordOf<"TIMER_SIGNALED
   const rejection = checkSignal(target, entry);
   if (rejection !== undefined) return rejection;
 
+  state.changes.touch(itemIndex, run);
+  noteChanges(state, itemIndex, changes, run);
   if (run === undefined) {
     state.items.setReopenLedger(itemIndex, withEntries(ledger, [entry], atMs));
     return { kind: "item", itemIndex };
   }
 
-  state.changes.touch(itemIndex, run);
   state.runs.update(run, { metadata: { ...run.metadata, ledger: withEntries(ledger, [entry], atMs) } });
   keepIfReplaced(state, run);
   if (wouldTimeOut(run, atMs) && (isWaitingForSignal(run, name) || leaveWaitOpen(state, atMs, run, run.retryAtMs))) {

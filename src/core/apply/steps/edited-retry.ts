@@ -26,6 +26,6 @@ export function checkEditedRetry(state: State, records: readonly LogRecord[]): R
   const [edit, retry] = records;
   const itemIndex = state.items.resolve(fieldsOf(edit).timer);
   if (itemIndex === undefined || !state.evictable.has(itemIndex)) return notFinished;
-  if (fieldsOf(retry).restart === undefined && isUnwantedChild(state, itemIndex)) return unwantedChild;
+  if (!fieldsOf(retry).restart && isUnwantedChild(state, itemIndex)) return unwantedChild;
   return checkRetryCycle(state, itemIndex) ?? checkRestart(state, itemIndex, decodeRestart(fieldsOf(edit).restart));
 }

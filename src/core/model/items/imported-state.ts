@@ -19,7 +19,9 @@ import {
   optional,
   upTo,
 } from "../field-checks.ts";
+import { maxFormat } from "../format.ts";
 import type { CancelMode } from "../record.ts";
+import { changesSinceFormat, type RecordedChange } from "../recorded-change.ts";
 import type { AttemptRecord } from "../runs/failures.ts";
 import { isFailure, isRunPayload, metadataChecks } from "../runs/imported-row.ts";
 import { isLoggedError, type LoggedError } from "../runs/logged-error.ts";
@@ -45,6 +47,7 @@ export interface ImportedState {
   readonly retries?: readonly number[];
   readonly traceparent?: string;
   readonly pauses?: readonly PauseChange[];
+  readonly changes?: readonly RecordedChange[];
   /** See `ItemTable.reopenLedgers`. */
   readonly ledger?: EncodedValue;
   readonly dependencies?: StoredDependent;
@@ -119,6 +122,7 @@ const stateChecks: ChecksOf<ImportedState> = {
   retries: optional((value) => listOf(isCount)(value) && (value as number[]).length === retryNumberCount),
   traceparent: optional(isText),
   pauses: optional(listOf(objectOf(pauseChecks))),
+  changes: metadataChecks.changes,
   ledger: metadataChecks.ledger,
   dependencies: metadataChecks.dependencies,
   parentId: optional(isText),
@@ -136,6 +140,15 @@ export function findInvalidState(state: unknown): string | undefined {
 }
 
 /** Whether a value from disk or from another process is an encoded `ImportedState`. */
-export function isEncodedState(value: unknown): boolean {
-  return isValidValue(value, maxStateBytes) && findInvalidState(decodeValue(value as EncodedValue)) === undefined;
+export function isEncodedState(value: unknown, format = maxFormat): boolean {
+  if (!isValidValue(value, maxStateBytes)) return false;
+
+  const state = decodeValue(value as EncodedValue);
+  return findInvalidState(state) === undefined && (format >= changesSinceFormat || !hasChanges(state as ImportedState));
+}
+
+/** `state` needn't have been validated yet. */
+export function hasChanges(state: ImportedState): boolean {
+  if (findInvalidState(state) !== undefined) return false;
+  return state.changes !== undefined || (state.runs ?? []).some(({ metadata }) => metadata.changes !== undefined);
 }
