@@ -17,7 +17,7 @@ import type { Clock } from "../../ports.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { CountedSpans, type RowSpan, SpanDraft } from "./counted-spans.ts";
 import { JobMatcher } from "./job-filter.ts";
-import type { AddCount, JobOwner, JobSelection } from "./job-index.ts";
+import type { AddCount, JobOwner, JobSelection } from "./job-selection.ts";
 import { findStoredSpans } from "./stored-spans.ts";
 
 type Selection = Pick<JobSelection, "states" | "covers">;
