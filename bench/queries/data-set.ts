@@ -1,6 +1,6 @@
 /** The jobs and timers that the `queries` workload reads: ten tasks, a thousand customers, and one job in a hundred dead. */
 
-import { Seeded } from "../../test/support/seeded.ts";
+import { stableHash } from "../../src/primitives/hash.ts";
 
 export interface Size {
   readonly finishedCount: number;
@@ -20,9 +20,13 @@ export const tasks = Array.from({ length: 10 }, (_, number) => `task-${number}`)
 export const batchSize = 1_000;
 const zones = ["UTC", "America/New_York", "Europe/Berlin", "Asia/Tokyo"];
 
-const random = new Seeded(1);
-const words = Array.from({ length: 2_000 }, () => random.int(0, 2 ** 30).toString(36));
-const lines = Array.from({ length: 500 }, () => Array.from({ length: 14 }, () => random.pick(words)).join(" "));
+/** The same sequence in every run. */
+let drawCount = 0;
+const draw = (): number => stableHash(String(drawCount++));
+const pick = (values: readonly string[]): string => values[draw() % values.length] as string;
+
+const words = Array.from({ length: 2_000 }, () => (draw() % 2 ** 30).toString(36));
+const lines = Array.from({ length: 500 }, () => Array.from({ length: 14 }, () => pick(words)).join(" "));
 
 /** Ten times the jobs get a tenth of the payload, so that filling them takes a minute rather than ten. */
 export function sizeOf(isTenfold: boolean, scale: number): Size {
@@ -32,7 +36,7 @@ export function sizeOf(isTenfold: boolean, scale: number): Size {
 }
 
 export function jobOf(prefix: string, number: number, { lineCount, finishedCount }: Size) {
-  const body = Array.from({ length: lineCount }, () => random.pick(lines)).join("\n");
+  const body = Array.from({ length: lineCount }, () => pick(lines)).join("\n");
   return {
     id: `${prefix}-${number}`,
     task: tasks[number % tasks.length] as string,
