@@ -3,7 +3,7 @@
 import { retentionMsOf } from "../../core/model/runs/history.ts";
 import type { OwnerSuccesses, SuccessRange } from "../../core/model/runs/success-range.ts";
 import type { State } from "../../core/state/state.ts";
-import { rowsPerRange } from "../../core/state/success-counts.ts";
+import { isFullyEvicted } from "../../core/state/success-counts.ts";
 import { SpanDraft } from "./counted-spans.ts";
 
 export interface StoredSpan {
@@ -11,20 +11,10 @@ export interface StoredSpan {
   readonly above: number;
 }
 
-/**
- * Returns a span for each range in which every success is an evicted job. A tombstone names one row, and no two name the
- * same one, so that's the case for one-time jobs when there are as many tombstones as rows. `ageMs` is the scheduler's
- * `history.age`.
- */
-export function findStoredSpans(
-  { tombstones, historyCount }: State,
-  ranges: readonly SuccessRange[],
-  ageMs: number,
-): StoredSpan[] {
-  const isExact = ({ above, through, oneTimeCount, owners }: SuccessRange): boolean =>
-    (through % rowsPerRange === 0 || through === historyCount) &&
-    oneTimeCount === tombstones.countCompletedAround(through) &&
-    (tombstones.lastRemovalRow <= above || !owners.some(isRecurring));
+/** Returns a span for each range in which every success is an evicted job. `ageMs` is the scheduler's `history.age`. */
+export function findStoredSpans(state: State, ranges: readonly SuccessRange[], ageMs: number): StoredSpan[] {
+  const isExact = (range: SuccessRange): boolean =>
+    isFullyEvicted(state, range) && (state.tombstones.lastRemovalRow <= range.above || !range.owners.some(isRecurring));
 
   return ranges.filter(isExact).map(({ above, through, oldestMs, ownKeptThroughMs, owners }) => {
     const draft = new SpanDraft(through);

@@ -5,12 +5,14 @@ export type StoredStaleness = Partial<Record<(typeof timeNames)[number], number>
 
 /** What a pass has to cover. */
 export interface StaleScope extends StoredStaleness {
-  /** The jobs and timers that have been removed, or undefined if any row may have been. */
+  /** The jobs and timers that have been removed, or undefined if any may have been. */
   readonly removedIds: ReadonlySet<string> | undefined;
+  /** Whether to read even the rows that nothing suggests are stale. */
+  readonly checksEveryRow: boolean;
 }
 
 const timeNames = ["removedAtMs", "expiresAtMs", "oldestSuccessMs", "oldestFailureMs", "oldestNotificationMs"] as const;
-/** Beyond this, it's about as cheap to read every row as to look each one up. */
+/** Beyond this, looking each one up costs more than it saves. */
 const maxRemovedIds = 256;
 const never = Number.POSITIVE_INFINITY;
 
@@ -30,8 +32,9 @@ export class Staleness {
   /** The age of the youngest job that has been removed since `openedAtMs`. It's 0 for anything that doesn't expire. */
   youngestRemovedMs = never;
   #times = noTimes();
-  /** These are never stored, so a pass reads every row if its removals came before the last snapshot and a restart. */
+  /** These are never stored, so they're unknown if the removals came before the last snapshot and a restart. */
   #removedIds: Set<string> | undefined = new Set();
+  #checksEveryRow = false;
   #erasing: StoredStaleness = {};
 
   get hasRemoval(): boolean {
@@ -54,13 +57,13 @@ export class Staleness {
     this.lastRemovedAtMs = atMs;
     if (atMs >= this.openedAtMs) this.youngestRemovedMs = Math.min(this.youngestRemovedMs, ageMs);
     this.#times.removedAtMs = Math.min(this.#times.removedAtMs, atMs);
-    if (id === undefined || this.#removedIds?.size === maxRemovedIds) this.suspectEveryRow();
+    if (id === undefined || this.#removedIds?.size === maxRemovedIds) this.#removedIds = undefined;
     else this.#removedIds?.add(id);
   }
 
   /** Makes the next pass read the whole history. */
   suspectEveryRow(): void {
-    this.#removedIds = undefined;
+    this.#checksEveryRow = true;
   }
 
   /** Notes a history row that will expire. Without `schedulerAgeMs`, a failure may be taken to expire too early. */
@@ -74,7 +77,7 @@ export class Staleness {
 
   /** Keeps the earlier of each time. */
   add(times: StoredStaleness): void {
-    if (times.removedAtMs !== undefined) this.suspectEveryRow();
+    if (times.removedAtMs !== undefined) this.#removedIds = undefined;
     for (const name of timeNames) {
       const atMs = times[name];
       if (typeof atMs === "number" && atMs < this.#times[name]) this.#times[name] = atMs;
@@ -83,11 +86,13 @@ export class Staleness {
 
   /** Sets the times aside while an erasure runs. They're still stored, in case it crashes. */
   beginErasure(): StaleScope {
-    const removedIds = this.#removedIds;
     this.#erasing = this.toStored();
+    const scope = { ...this.#erasing, removedIds: this.#removedIds, checksEveryRow: this.#checksEveryRow };
+
     this.#times = noTimes();
     this.#removedIds = new Set();
-    return { ...this.#erasing, removedIds };
+    this.#checksEveryRow = false;
+    return scope;
   }
 
   endErasure({ isErased }: { readonly isErased: boolean }): void {

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { cpSync, existsSync, mkdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, globSync, mkdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { equal, is, not, ok } from "uvu/assert";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";
@@ -438,6 +438,58 @@ test.slow("a pass reads about as much of a history that's ten times the size", a
 
   const [small, large] = [await measure(8), await measure(80)];
   ok(small > 0 && large < 1.5 * small, `${large} bytes, up from ${small}`);
+});
+
+test.slow("after a restart, or very many removals, a pass skips the files whose jobs are all still there", async () => {
+  let readBytes = 0;
+  const disk = watchJobHistory({ onRead: (bytes) => (readBytes += bytes) });
+  const options = { disk, profile: "edge", durability: "everysec", history: { size: "8MB" } } as const;
+
+  await scenario(options, async (app) => {
+    for (let from = 0; from < 28_000; from += 1_000) {
+      const labelOf = (at: number) => (from === 0 && at < 300 ? { group: `${marker}-${Number(at === 0)}` } : {});
+      await app.kron.enqueueMany(
+        Array.from({ length: 1_000 }, (_, at) => ({ task: "echo", payload: randomBytes(100), ...labelOf(at) })),
+      );
+      await app.clock.advance("1s");
+    }
+    await app.kron.checkpoint();
+    const sizes = globSync(join(app.dataDir, "history", "jobs-*")).map((path) => statSync(path).size);
+    const storedBytes = sizes.reduce((sum, size) => sum + size);
+
+    for (const group of [`${marker}-0`, `${marker}-1`]) {
+      await app.kron.jobs.removeMany({ group });
+      if (group.endsWith("1")) await app.open(options);
+      readBytes = 0;
+      await app.kron.checkpoint();
+      equal(app.find(group), []);
+      ok(readBytes < 0.8 * storedBytes, `${readBytes} of ${storedBytes} bytes`);
+    }
+  })();
+});
+
+test("a history file is rewritten without a sync that blocks the event loop", async () => {
+  const paths = new Map<unknown, string>();
+  const blockingSyncs: string[] = [];
+  const disk: Disk = {
+    ...nodeDisk,
+    openWrite(path, options) {
+      const file = nodeDisk.openWrite(path, options);
+      paths.set(file, path);
+      return file;
+    },
+    syncDataNow(file) {
+      blockingSyncs.push(paths.get(file) ?? "");
+      nodeDisk.syncDataNow(file);
+    },
+  };
+
+  await scenario({ disk }, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.kron.checkpoint();
+    equal([app.find(), blockingSyncs.filter((path) => path.includes(".seg"))], [[], []]);
+  })();
 });
 
 test(
