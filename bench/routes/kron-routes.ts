@@ -31,7 +31,7 @@ export async function openAppRoute(options: KronOptions, isolate?: "thread" | "p
   return toRoute(await startApp(options, isolate));
 }
 
-/** This process is one of three nodes, which all run jobs. */
+/** This process is one of three nodes, which all run the wide queue's jobs. Only this one has the serial queue, as with any other route. */
 export async function openClusterRoute({ directory }: Context): Promise<Route> {
   const secret = randomUUID();
   const peers: Record<string, string> = {};
@@ -120,7 +120,9 @@ function toArguments(role: Role): string[] {
 
 async function play(role: Role): Promise<void> {
   if (role.kind === "app") {
-    await startApp(role.options);
+    const kron = new Kron({ ...role.options, logger: false });
+    kron.task<Order>("wide", runJob);
+    await kron.start();
   } else if (role.kind === "worker") {
     const worker = new Worker(role.url, { token: role.token, concurrency, logger: false });
     worker.task<Order>("wide", runJob);

@@ -53,6 +53,15 @@ export class PrefetchedJobs<Job extends PrefetchedJob> {
     return this.#size;
   }
 
+  /** The keys that have jobs. */
+  get keys(): Iterable<string | undefined> {
+    return this.#buffers.keys();
+  }
+
+  sizeOf(key: string | undefined): number {
+    return this.#buffers.get(key)?.size ?? 0;
+  }
+
   get jobs(): Job[] {
     return [...this.#buffers.values()].flatMap((buffer) => Array.from(buffer.values(), ({ job }) => job));
   }

@@ -1,6 +1,6 @@
 /** A test-controlled server for `TaskWorker`. It implements `WorkerTransport` with no network or state machine. */
 
-import type { WorkerRegistrationInfo, WorkerTransport, WorkRequest } from "../../src/client/task-worker.ts";
+import type { WorkerRegistrationInfo, WorkerTransport, WorkRequest } from "../../src/client/worker-loop/transport.ts";
 import type {
   Claim,
   CursorResponse,

@@ -4,10 +4,14 @@ import assert from "node:assert/strict";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers.ts";
 import { maxPrefetchWaitMs } from "../../../src/attempts/prefetched-jobs.ts";
 import type { InputOf } from "../../../src/contract/operations.ts";
+import { parseQueueLimits } from "../../../src/core/options/queue-options.ts";
+import { encodeLimits } from "../../../src/core/policy/queue-limits.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { Callback } from "../../../src/handler/run-context.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp, type RigAppOptions } from "../../support/rig-app.ts";
+import { RigWorker } from "../../support/rig-worker.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";
 
@@ -23,7 +27,7 @@ interface Process {
   connect(): Promise<void>;
 }
 
-type Start = (rig: EngineRig, handler: Callback) => Promise<Process>;
+type Start<Started = Process> = (rig: EngineRig, handler: Callback) => Promise<Started>;
 
 function appWith(options: RigAppOptions): Start {
   return async (rig, handler) => {
@@ -33,13 +37,21 @@ function appWith(options: RigAppOptions): Start {
   };
 }
 
+const serialQueue = ["work", ["work"], ...encodeLimits(parseQueueLimits({ concurrency: 1 }))] as const;
+const startWorker = (rig: EngineRig, handler: Callback): Promise<RigWorker> =>
+  RigWorker.start(rig, { tasks: ["work", "other"], queues: [serialQueue] }, handler);
+
 const kinds: Readonly<Record<string, Start>> = {
   "a supervised app": appWith({ isOwn: true }),
   "an app on another machine": appWith({ isRemote: true }),
+  "a worker": startWorker,
 };
 
 /** Returns in the middle of a backlog of 1 ms jobs, on a disk that takes 5 ms for a write. */
-async function startBacklog(start: Start, handle: (id: string) => unknown = () => undefined) {
+async function startBacklog<Started extends Process>(
+  start: Start<Started>,
+  handle: (id: string) => unknown = () => undefined,
+) {
   const rig = new EngineRig();
   const work = new Work(rig, 1);
   const process = await start(rig, async (context) => {
@@ -74,10 +86,10 @@ async function startBacklog(start: Start, handle: (id: string) => unknown = () =
     return startedCount ?? 0;
   };
 
-  const finish = async (): Promise<string[]> => {
+  const finish = async (maxExecuting = 1): Promise<string[]> => {
     rig.log.release();
     await rig.clock.advance("2m");
-    assert.equal(work.peakExecuting, 1);
+    assert.ok(work.peakExecuting <= maxExecuting);
     assertLogVerifies(rig.store.entries());
     return order();
   };
@@ -137,7 +149,10 @@ for (const [kind, start] of Object.entries(kinds)) {
   }
 
   test(`${kind} starts the urgent job that a handler enqueues next`, async () => {
-    const backlog = await startBacklog(start, (id) => id === "job-40" && backlog.enqueue("urgent", { priority: -1 }));
+    const backlog = await startBacklog(
+      start,
+      (id): unknown => id === "job-40" && backlog.enqueue("urgent", { priority: -1 }),
+    );
     await backlog.writeUntil(() => backlog.order().includes("job-41"));
     assert.deepEqual(await backlog.finish(), ids.toSpliced(41, 0, "urgent"));
   });
@@ -208,6 +223,34 @@ for (const [kind, start] of Object.entries(kinds)) {
     assert.deepEqual(await finish(), ids);
   });
 }
+
+for (const [mishap, disturb] of Object.entries({
+  late: (rig: EngineRig) => rig.sleep(8),
+  lost: () => Promise.reject(new KronError("KRON_DISCONNECTED", "The response was lost")),
+})) {
+  test(`a worker keeps the order when a response is ${mishap}`, async () => {
+    const { rig, process, order, writeUntil, finish } = await startBacklog(startWorker);
+    const disturbOnce = (): unknown => {
+      process.intercept = () => undefined;
+      return disturb(rig);
+    };
+    process.intercept = (claims) => (claims.some(({ jobId }) => jobId === "job-50") ? disturbOnce() : undefined);
+
+    await writeUntil(() => order().includes("job-70"));
+    assert.deepEqual(await finish(), ids);
+  });
+}
+
+test("a worker's series doesn't hold up its other queues", async () => {
+  const { enqueue, acknowledge, order, writeUntil, finish } = await startBacklog(startWorker);
+  const startedCount = await acknowledge(enqueue("other", { task: "other" }));
+  await writeUntil(() => order().includes("other"));
+  assert.ok(order().indexOf("other") <= startedCount + 5);
+  assert.deepEqual(
+    (await finish(2)).filter((id) => id !== "other"),
+    ids,
+  );
+});
 
 test("an app that's too old to keep the order gets one job at a time", async () => {
   const { rig, finish } = await startBacklog(appWith({ isOwn: true, canRunSeries: false }));

@@ -1,10 +1,10 @@
 /** Delivers a worker's reports in batches, and resends each until the server has acknowledged or refused it. */
 
-import type { ProgressReport, Report, ReportResult } from "../contract/work-api.ts";
-import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
-import type { Logger } from "../ports.ts";
-import type { KronError } from "../primitives/errors.ts";
-import { deliverSeparably } from "./refusals.ts";
+import type { ProgressReport, Report, ReportResult } from "../../contract/work-api.ts";
+import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
+import type { Logger } from "../../ports.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import { deliverSeparably } from "../refusals.ts";
 
 export interface ReportSenderDeps {
   /** Outlasts outages, so it only rejects for a refusal. */
@@ -55,13 +55,10 @@ export class ReportSender {
     if (this.#queue.push(queued) === 1) this.#deps.onChanged();
   }
 
-  /**
-   * Sends what it can, and returns whether it sent anything. `heldCount` is how many requests may be waiting for a poll
-   * that they share, which mustn't hold up the others.
-   */
-  sendBatches(heldCount: number): boolean {
+  /** Sends what it can, and returns whether it sent anything. */
+  sendBatches(): boolean {
     const countBefore = this.#requestsInFlight;
-    while (this.#requestsInFlight < maxRequestsInFlight + heldCount && this.#queue.length > 0) {
+    while (this.#requestsInFlight < maxRequestsInFlight && this.#queue.length > 0) {
       const reports = this.#takeBatch();
 
       this.#requestsInFlight += 1;

@@ -1,16 +1,18 @@
 /**
- * Decides when a worker polls, and for what. There are three kinds of poll:
+ * Decides when a worker polls, and for what. There are four kinds of poll:
  *
  * - A `long` one waits for a job to become due, so an idle worker costs one open request.
  * - A `brief` one goes out with reports, and may also bring prefetched jobs. It can't be cancelled, so it hardly waits.
  * - A `prefetch` one is like that, but only asks for prefetched jobs, and doesn't wait. It sets no slots aside, so the
  *   worker keeps running the jobs that it has while the server writes the next ones.
+ * - A `series` one is like a `prefetch` one, for the queues that run one job at a time. They only need a slot each, so it
+ *   goes out beside the others.
  *
  * Only a long poll is ever cancelled. A response that's on its way is then lost, so those never bring prefetched jobs.
  */
 
 export interface PlannedPoll {
-  readonly kind: "long" | "brief" | "prefetch";
+  readonly kind: "long" | "brief" | "prefetch" | "series";
   /** How many slots it sets aside. */
   readonly max: number;
 }
@@ -18,6 +20,7 @@ export interface PlannedPoll {
 export interface WorkerLoad {
   /** The slots that have no running attempt. */
   readonly idleCount: number;
+  /** The prefetched jobs that are waiting for any free slot, which those in a series aren't. */
   readonly prefetchedCount: number;
   /** Whether reports are about to be sent. */
   readonly isReporting: boolean;
@@ -45,13 +48,28 @@ export class PollPlanner {
 
   /** Returns the poll to send now, if any. It's in flight until `finish`. */
   start(load: WorkerLoad): PlannedPoll | undefined {
-    const poll = this.#inFlight.size < maxPollsInFlight ? this.#plan(load) : undefined;
+    const poll = this.#inFlight.size - this.#seriesCount < maxPollsInFlight ? this.#plan(load) : undefined;
     if (poll !== undefined) this.#inFlight.add(poll);
+    return poll;
+  }
+
+  /** Like `start`, for a `series` poll. */
+  startSeries(): PlannedPoll | undefined {
+    if (this.#seriesCount === maxPollsInFlight) return undefined;
+
+    const poll = { kind: "series", max: 0 } as const;
+    this.#inFlight.add(poll);
     return poll;
   }
 
   finish(poll: PlannedPoll): void {
     this.#inFlight.delete(poll);
+  }
+
+  get #seriesCount(): number {
+    let count = 0;
+    for (const { kind } of this.#inFlight) if (kind === "series") count += 1;
+    return count;
   }
 
   #plan({ idleCount, prefetchedCount, isReporting, hasPrefetchSession }: WorkerLoad): PlannedPoll | undefined {
