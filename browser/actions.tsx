@@ -7,7 +7,7 @@ import { describeWaiting } from "../src/contract/text/job-text.ts";
 import { summarizeError } from "../src/contract/text/step-text.ts";
 import { bidiIsolate, formatDurationLabel, sentence, sentences } from "../src/text/prose.ts";
 import { ErrorMessage, formatApiError, type WithChildren } from "./components.tsx";
-import { callApi, toApiError } from "./connection.ts";
+import { callApi, isUnanswered, newRequestId, toApiError } from "./connection.ts";
 import { refreshAfter, useLive, usePageState } from "./live.ts";
 import { runHref } from "./route.ts";
 import { outcomeLabels, type TimeFormatter } from "./text.ts";
@@ -136,13 +136,13 @@ export interface TriggeredRun {
   readonly runId: string | undefined;
   /** The status message, or undefined until the server has responded to the click. */
   readonly message: VNode | undefined;
-  /** Calls `call` and tracks the run it triggers. */
-  start(call: () => Promise<{ readonly runId: string; readonly action?: string | undefined }>): void;
+  /** Calls `call` and tracks the run it triggers. After a call that got no response, the next has the same `requestId`. */
+  start(call: (requestId: string) => Promise<{ readonly runId: string; readonly action?: string | undefined }>): void;
 }
 
 type TriggerState =
   | { readonly kind: "sent" }
-  | { readonly kind: "rejected"; readonly reason: string }
+  | { readonly kind: "rejected"; readonly reason: string; readonly unansweredId: string | undefined }
   | { readonly kind: "triggered"; readonly runId: string; readonly atMs: number; readonly isDuplicate: boolean };
 
 /** Triggers runs of timer `id` and tracks the most recent one. */
@@ -172,10 +172,16 @@ export function useTriggeredRun(id: string): TriggeredRun {
     runId,
     message,
     start(call) {
+      const requestId = (state?.kind === "rejected" && state.unansweredId) || newRequestId();
       setState({ kind: "sent" });
-      refreshAfter(call()).then(
+      refreshAfter(call(requestId)).then(
         ({ runId, action }) => track(runId, action === "unchanged"),
-        (error: unknown) => setState({ kind: "rejected", reason: formatApiError(toApiError(error)) }),
+        (error: unknown) =>
+          setState({
+            kind: "rejected",
+            reason: formatApiError(toApiError(error)),
+            unansweredId: isUnanswered(error) ? requestId : undefined,
+          }),
       );
     },
   };

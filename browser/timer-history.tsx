@@ -1,15 +1,11 @@
-/** A timer's recent runs and pauses, each at the time that it happened. */
+/** A timer's recent runs, pauses, and other changes, each at the time that it happened. */
 
 import type { VNode } from "preact";
-import {
-  describePauseChange,
-  happenedAtMs,
-  isMissedOnPurpose,
-  isPassedOver,
-} from "../src/contract/text/history-text.ts";
+import { describeChange, happenedAtMs, isMissedOnPurpose, isPassedOver } from "../src/contract/text/history-text.ts";
 import { summarizeError } from "../src/contract/text/step-text.ts";
 import type { PauseChange } from "../src/core/model/items/pause-change.ts";
 import { outcomeReasons } from "../src/core/model/record.ts";
+import type { RecordedChange } from "../src/core/model/recorded-change.ts";
 import { type HistoryEntry, minLateMs } from "../src/core/views/views.ts";
 import { pluralize } from "../src/text/format.ts";
 import { bidiIsolate, capitalize, formatDurationLabel } from "../src/text/prose.ts";
@@ -22,14 +18,15 @@ import { outcomeLabels, type TimeFormatter } from "./text.ts";
 export function TimerHistory(props: {
   readonly entries: readonly HistoryEntry[];
   readonly pauses: readonly PauseChange[];
+  readonly changes: readonly RecordedChange[];
 }): VNode {
   const lines = [
     ...props.entries.map((entry, index) => ({
       atMs: happenedAtMs(entry),
       row: <EntryRow key={index} entry={entry} />,
     })),
-    ...props.pauses
-      .map((change, index) => ({ atMs: change.atMs, row: <PauseRow key={`pause ${index}`} change={change} /> }))
+    ...[...props.pauses, ...props.changes]
+      .map((change, index) => ({ atMs: change.atMs, row: <ChangeRow key={`change ${index}`} change={change} /> }))
       .reverse(),
   ];
   return <ExpandableLines>{lines.sort((a, b) => b.atMs - a.atMs).map(({ row }) => row)}</ExpandableLines>;
@@ -77,14 +74,16 @@ function EntryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   );
 }
 
-function PauseRow({ change }: { readonly change: PauseChange }): VNode {
+const changeIcons: Readonly<Record<string, IconName>> = { paused: "paused", cancelled: "cancelled" };
+
+function ChangeRow({ change }: { readonly change: PauseChange | RecordedChange }): VNode {
   return (
     <li>
-      <Icon name={change.action === "paused" ? "paused" : "started"} />
+      <Icon name={changeIcons[change.action] ?? "started"} />
       <span class="day long">
         <Time atMs={change.atMs} />
       </span>
-      <span class="truncate soft">{describePauseChange(change)}</span>
+      <span class="truncate soft">{describeChange(change)}</span>
     </li>
   );
 }

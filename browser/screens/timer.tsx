@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { TimerDetails } from "../../src/contract/results/timer-details.ts";
-import { describePauseChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
+import { describeChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
 import { confirmJobAction, describeWaiting, hasJobPage } from "../../src/contract/text/job-text.ts";
 import { otherLimitsApply } from "../../src/contract/text/queue-text.ts";
 import { describeEndingWait, describeWaitUntil } from "../../src/contract/text/step-text.ts";
@@ -34,7 +34,7 @@ import {
   Title,
   useQueryParam,
 } from "../components.tsx";
-import { ApiError, callApi, newRequestId } from "../connection.ts";
+import { ApiError, callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { href, hrefWithQuery, jobHref, type Route, redirect, runHref, searchHref, searchTerm } from "../route.ts";
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
@@ -73,7 +73,7 @@ export async function timerScreen(route: Route): Promise<ScreenView> {
 
 function Timer(data: TimerData): VNode {
   const {
-    row: { timer, definition, pauses = [] },
+    row: { timer, definition, pauses = [], changes = [] },
     entries,
     dueMs,
   } = data;
@@ -107,7 +107,7 @@ function Timer(data: TimerData): VNode {
   const wait = isJob ? data.runs[0]?.waitingFor : undefined;
   const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
-    triggered.start(() => (canReopen ? retry(id) : callApi("timer.trigger", { id, requestId: newRequestId() })));
+    triggered.start((requestId) => (canReopen ? retry(id, requestId) : callApi("timer.trigger", { id, requestId })));
 
   return (
     <>
@@ -146,7 +146,7 @@ function Timer(data: TimerData): VNode {
             <ConfirmButton
               variant="main"
               {...confirmJobAction("release", "scheduled", id)}
-              onConfirm={() => retry(id, true)}
+              onConfirm={(requestId) => retry(id, requestId, true)}
             >
               Release…
             </ConfirmButton>
@@ -184,7 +184,7 @@ function Timer(data: TimerData): VNode {
           >
             {entries.length === 0 && <p class="soft">No finished runs yet.</p>}
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
-            <TimerHistory entries={entries} pauses={pauses} />
+            <TimerHistory entries={entries} pauses={pauses} changes={changes} />
           </Section>
           {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && isActive ? (
             <SchedulePreview definition={definition} schedule={schedule} id={id} dueMs={dueMs} />
@@ -236,13 +236,13 @@ function Timer(data: TimerData): VNode {
 }
 
 /** Retries a one-time timer's job, or releases it with `keepProgress`. */
-async function retry(id: string, keepProgress?: true): Promise<{ readonly runId: string }> {
+async function retry(id: string, requestId: string, keepProgress?: true): Promise<{ readonly runId: string }> {
   const [item] = (
     await callApi("job.change", {
       action: "retry",
       ids: [id],
       ...(keepProgress && { keepProgress }),
-      requestId: newRequestId(),
+      requestId,
     })
   ).items;
   if (item?.runId !== undefined) return { runId: item.runId };
@@ -256,7 +256,7 @@ function Status({ row: { timer, pauses } }: TimerData): VNode | null {
   if (state === "paused") {
     const last = pauses?.at(-1);
     return (
-      <span class="warn">{last === undefined ? "Paused" : `${describePauseChange(last)} ${times.at(last.atMs)}`}.</span>
+      <span class="warn">{last === undefined ? "Paused" : `${describeChange(last)} ${times.at(last.atMs)}`}.</span>
     );
   }
 

@@ -218,12 +218,9 @@ function statusLines(
     ["group:", timer.group && printable(timer.group)],
     ["policies:", formatPolicies(definition)],
     ["created:", time(timer.createdAtMs)],
-    ...(row.pauses ?? [])
-      .slice(-2)
-      .map(
-        ({ action, atMs, by }) =>
-          [`${action}:`, time(atMs) + (by === undefined ? "" : ` by ${printable(by)}`)] as const,
-      ),
+    ...[...(row.pauses ?? []).slice(-2), ...(row.changes ?? [])].map(
+      ({ action, atMs, by }) => [`${action}:`, time(atMs) + (by === undefined ? "" : ` by ${printable(by)}`)] as const,
+    ),
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],
     ["duration:", timer.lastDurationMs === undefined ? undefined : formatElapsed(timer.lastDurationMs)],
     ["last_outcome:", timer.lastOutcome],

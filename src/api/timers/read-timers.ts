@@ -52,10 +52,12 @@ async function readTimer(
   const running = runs.find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
   const pauses = pauseHistoryOf(engine.state.items, itemIndex);
+  const changes = engine.state.items.recordedChangesOf(itemIndex);
 
   return {
     ...row,
     ...(pauses.length > 0 && { pauses }),
+    ...(changes && { changes }),
     timer: {
       ...row.timer,
       ...viewDelays(delays),

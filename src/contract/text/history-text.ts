@@ -29,15 +29,12 @@ export function isMissedOnPurpose(reason: string | undefined): boolean {
   return reason === "paused" || reason === "updated" || reason === "cancelled";
 }
 
-/** Returns text like `Paused by ada`. */
-export function describePauseChange({ action, by }: PauseChange): string {
-  return `${action === "paused" ? "Paused" : "Resumed"}${by === undefined ? "" : ` by ${bidiIsolate(by)}`}`;
-}
-
-/** Returns text like `Edited by ada: payload, priority`. */
-export function describeChange({ action, by, fields = [], signal }: RecordedChange): string {
+/** Returns text like `Paused by ada`, or `Edited by ada: payload, priority`. */
+export function describeChange(change: PauseChange | RecordedChange): string {
+  const { action, by, fields = [], signal } = { fields: undefined, signal: undefined, ...change };
+  const who = by === undefined ? "" : ` by ${bidiIsolate(by)}`;
   const what = signal === undefined ? fields.join(", ") : `"${bidiIsolate(signal)}"`;
-  return `${capitalize(action)} by ${bidiIsolate(by)}${what && `: ${what}`}`;
+  return `${capitalize(action)}${who}${what && `: ${what}`}`;
 }
 
 /** Returns text like ` (UTC+2)` if the clock shows this time twice, as it goes back. Otherwise, an empty string. */

@@ -297,4 +297,18 @@ for (const groups of ["aaaaaaaa", "bcdefghi"]) {
   });
 }
 
+test("the first job of a timer that repeats within ten seconds waits for its paused queue too", async () => {
+  await using kron = await createTestKron({ logger: false });
+  const jobIds: string[] = [];
+  const poll = kron.task("poll", ({ jobId }) => void jobIds.push(jobId));
+  await poll.queue.pause();
+  await poll.schedule("often", { cron: "*/10 * * * * *" });
+  await kron.clock.advance("45s");
+  await poll.queue.resume();
+  await kron.clock.advance("1s");
+
+  const outcomes = (await kron.timers.history("often")).map(({ outcome }) => outcome);
+  assert.deepEqual([jobIds, outcomes.includes("MISSED")], [["often@20260101T000010.000Z"], false]);
+});
+
 test.run();
