@@ -34,7 +34,7 @@ import {
   Title,
   useQueryParam,
 } from "../components.tsx";
-import { ApiError, callApi } from "../connection.ts";
+import { ApiError, callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { href, hrefWithQuery, jobHref, type Route, redirect, runHref, searchHref, searchTerm } from "../route.ts";
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
@@ -146,7 +146,7 @@ function Timer(data: TimerData): VNode {
             <ConfirmButton
               variant="main"
               {...confirmJobAction("release", "scheduled", id)}
-              onConfirm={(requestId) => retry(id, requestId, true)}
+              onConfirm={() => retry(id, newRequestId(), true)}
             >
               Release…
             </ConfirmButton>

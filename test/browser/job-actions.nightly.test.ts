@@ -112,16 +112,16 @@ test("a cut network leaves an edit undone or whole, and sending it again charges
   const rig = await shop.open("job/a");
   await startEdit(rig, "Rome");
 
-  await rig.page.route(/call=job\.update/, (route) => route.abort(), { times: 1 });
+  await rig.page.route(/call=job\.update/, (route) => route.abort());
   match(await refusalOf(rig, "Run"), "No response");
+  await rig.page.unrouteAll();
   const { state, payload, steps } = (await shop.jobs.get("a")) ?? {};
   equal([state, payload, steps], ["dead", "nowhere", ["charge"]]);
 
   await rig.page.route(/call=job\.update/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
-  await rig.button("Run").click();
-  await untilWaiting(shop.jobs, "a");
   await rig.confirm("Run");
   await rig.waitForText("Queued with the new payload.");
+  await untilWaiting(shop.jobs, "a");
   equal(shop.charges, ["nowhere", "Rome"]);
 });
 

@@ -333,7 +333,8 @@ test("resubmitting a payload after a lost response reuses the request ID", async
   const requestIds: string[] = [];
   await page.route(/call=job\.update/, (route) => {
     requestIds.push(route.request().postDataJSON().requestId);
-    return route.abort();
+    // The page resends a request that's cut off, but not one that a proxy refuses.
+    return route.fulfill({ status: 408 });
   });
   await open("search?q=4711");
   await page.locator("main li a").click();

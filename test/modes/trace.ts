@@ -20,7 +20,7 @@ export interface Note {
 /** Earlier times come from the clock, so they aren't compared. */
 const fixedTimesFromMs = Date.UTC(2090, 0);
 /** These say where or by whom something was done. */
-const volatileFields = new Set(["runId", "stack", "worker", "by"]);
+const volatileFields = new Set(["runId", "stack", "worker", "by", "changes"]);
 /** Tenants share a queue's limit, so another script may have the slot. */
 const sharedLimitText = "; concurrency limit of 1 across all processes (set in code)";
 let tenantCount = 0;

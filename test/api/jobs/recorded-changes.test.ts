@@ -4,6 +4,7 @@ import type { InputOf } from "../../../src/contract/operations.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { maxRecordedChanges } from "../../../src/core/model/recorded-change.ts";
 import { NonRetriableError, type RunContext } from "../../../src/index.ts";
+import { exportLines, importLines } from "../../support/in-process-export.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -140,6 +141,25 @@ test("a timer's job that dies again keeps its earlier changes", async () => {
   await call("job.act", { id: jobId, action: "retry" });
   await call("job.update", { id: jobId, options: { payload: 1 }, andRetry: true, by: "bob" });
   assert.deepEqual(await changes(jobId), ["ada retried", "bob edited payload", "bob retried"]);
+});
+
+test("an export carries the changes of pending, evicted, and timers' jobs", async () => {
+  const source = setUp();
+  await source.enqueue({ after: "1h" });
+  await source.enqueue({ id: "pending", after: "1h" });
+  const jobId = await source.triggerTimer({});
+  for (const each of ["pending", jobId]) await source.call("job.signal", { id: each, name: "other", by: "ada" });
+  await source.call("job.act", { id, action: "cancel", by: "bob" });
+  await source.evict();
+
+  const { engine, runHistory, clock } = source.rig;
+  const lines = await exportLines({ state: engine.state, history: runHistory, recurrences: engine.recurrences });
+  const { call, changes } = setUp();
+  await importLines(lines, call, { nowMs: clock.nowMs() });
+  assert.deepEqual(
+    [await changes(), await changes("pending"), await changes(jobId)],
+    [["bob cancelled"], ["ada signaled other"], ["ada signaled other"]],
+  );
 });
 
 test("a cancellation's version allows for progress, but not for other work", async () => {
