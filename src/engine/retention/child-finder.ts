@@ -6,6 +6,7 @@
 
 import { lookupId, splitScopedId, tenantOf, timerIdOfJob } from "../../core/model/ids.ts";
 import { type FinishedRun, type HistorySource, mayHaveMadeCalls, newestRun } from "../../core/model/runs/history.ts";
+import { jobIdOfRow } from "../../core/model/runs/timer-job-id.ts";
 import type { State } from "../../core/state/state.ts";
 import { asBuffer } from "../../core/values/built-ins.ts";
 import { hashOfId, RowIndex } from "./row-index.ts";
@@ -33,7 +34,8 @@ export class ChildFinder {
    */
   mayHaveChildren(id: string, row?: FinishedRun): boolean {
     const { items, tombstones, runs } = this.#state;
-    if (timerIdOfJob(id) !== undefined) return true;
+    // A timer's job that has been retried has a `keyRun`, so such a row is its only one.
+    if (timerIdOfJob(id) !== undefined) return row?.madeNoCalls !== true;
 
     const itemIndex = items.indexOf(id);
     const evicted = tombstones.get(id);
@@ -69,6 +71,9 @@ export class ChildFinder {
   async #mayHaveInvoked(id: string): Promise<boolean> {
     if (!this.mayHaveChildren(id)) return false;
 
+    const timerId = timerIdOfJob(id);
+    if (timerId !== undefined) return this.#mayTimerJobHaveInvoked(id, timerId);
+
     const { items, tombstones } = this.#state;
     const itemIndex = items.indexOf(id);
     const evicted = tombstones.get(id);
@@ -79,7 +84,19 @@ export class ChildFinder {
     if (!isOnlyRow) return true;
 
     const row = await this.#readRow(evicted?.lastRow ?? items.lastRow.get(itemIndex as number));
-    return row === undefined || (row.madeNoCalls !== true && mayHaveMadeCalls(row.detail));
+    return row === undefined || mayRowHaveCalls(row);
+  }
+
+  /** Only knows about a job that's unfinished, or has just been cancelled. For the rest, callers have a row. */
+  async #mayTimerJobHaveInvoked(id: string, timerId: string): Promise<boolean> {
+    const state = this.#state;
+    const itemIndex = state.items.indexOf(timerId);
+    const run =
+      itemIndex === undefined ? undefined : state.runs.ofItem(itemIndex).find((each) => state.jobIdOf(each) === id);
+    if (run !== undefined) return mayHaveMadeCalls(run.metadata);
+
+    const row = await newestRun(this.#history(), { timerId, includesExpired: true });
+    return row === undefined || jobIdOfRow(row) !== id || mayRowHaveCalls(row);
   }
 
   /** A request may have reused its ID. */
@@ -121,6 +138,10 @@ export class ChildFinder {
     this.#indexedThroughRow = range.below - 1;
     return this.#index;
   }
+}
+
+function mayRowHaveCalls(row: FinishedRun): boolean {
+  return row.madeNoCalls !== true && mayHaveMadeCalls(row.detail);
 }
 
 /** Includes the tenant. */

@@ -3,6 +3,7 @@ import { overlapPolicies } from "../../../src/core/model/items/definition.ts";
 import { History } from "../../../src/history/history.ts";
 import type { RunContext } from "../../../src/index.ts";
 import { createTestKron } from "../../../src/testing.ts";
+import { spyOnReads } from "../../support/history-reads.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("a timer's jobs");
@@ -86,6 +87,21 @@ test("a completed job is found without reading the timer's later runs", async ()
   } finally {
     History.prototype.read = read;
   }
+});
+
+test("removing one that made no calls doesn't search the history for its children", async () => {
+  await using kron = await createTestKron({ logger: false });
+  let isDown = false;
+  await kron.schedule("poll", { cron: "7 * * * *", retry: { base: "10m", jitter: false } }, () => assert.ok(!isDown));
+  await kron.clock.advance("2d");
+  isDown = true;
+  await kron.clock.advance("8m");
+
+  using reads = spyOnReads(History.prototype);
+  const [finishedId, retryingId] = ["poll@20260101T030700.000Z", "poll@20260103T000700.000Z"];
+  assert.equal((await kron.jobs.get(retryingId))?.state, "retrying");
+  for (const id of [finishedId, retryingId]) assert.equal((await kron.jobs.removeMany({ ids: [id] })).changedCount, 1);
+  assert.equal(reads.filters.filter(({ mayContain }) => mayContain !== undefined).length, 0);
 });
 
 test("a job that succeeds long after it died is found, and only by its own ID", async () => {
