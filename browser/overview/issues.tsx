@@ -4,7 +4,13 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../../src/contract/text/job-text.ts";
-import { culpritOf, describeCheck, describeIssue, isLeftoverTimer } from "../../src/core/health/describe.ts";
+import {
+  culpritOf,
+  describeCheck,
+  describeIssue,
+  isLeftoverTimer,
+  pauseTargetOf,
+} from "../../src/core/health/describe.ts";
 import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { shortId } from "../../src/text/prose.ts";
@@ -49,7 +55,7 @@ export function HealthSection({ queues }: { readonly queues: readonly QueueView[
         {(shown) =>
           shown.length === 0 ? (
             <Section name="Health checks" note={note}>
-              {error || <Checks checks={checks} />}
+              {error || <Checks checks={checks} isStale={isStale} />}
             </Section>
           ) : (
             <Section name="Issues" note={note}>
@@ -87,14 +93,15 @@ export function HealthSection({ queues }: { readonly queues: readonly QueueView[
   );
 }
 
-function Checks({ checks }: { readonly checks: readonly HealthCheck[] }): VNode {
+function Checks({ checks, isStale }: { readonly checks: readonly HealthCheck[]; readonly isStale: boolean }): VNode {
   return (
     <ul class="checks" aria-label="Health checks">
       {checks.map((check) => {
         const { title, value, rule } = describeCheck(check);
+        const unknown = isStale ? "Unknown" : check.status === "pending" && "Checking…";
         return (
           <li key={check.name}>
-            <span>{title}</span> {check.status === "pending" ? <span class="faint">Checking…</span> : <b>{value}</b>}{" "}
+            <span>{title}</span> {unknown ? <span class="faint">{unknown}</span> : <b>{value}</b>}{" "}
             <small>{rule}</small>
           </li>
         );
@@ -184,10 +191,13 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     </DialogButton>
   );
 
+  const target = pauseTargetOf(issue);
+  const pause = queue !== undefined && target !== undefined ? [pauseButtonOf(queue, issue, target.task)] : [];
   if (filter?.state === "dead" || filter?.state === "missed") {
     const selection = { queue: filter.queue, state: filter.state, query: queryOf(issue) };
-    return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…")];
+    return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…"), ...pause];
   }
+  if (pause.length > 0) return pause;
 
   if (id !== undefined && isLeftoverTimer(issue)) {
     const cancel = <CancelTimerButton key="cancel" id={id} onResult={onResult} />;
@@ -218,6 +228,14 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     return [<TaskPauseButton key="resume" queue={queue} task={issue.task} />];
   if ("cause" in issue && issue.cause === "waiting") return [<EditLimitsButton key="limits" queue={queue} />];
   return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];
+}
+
+/** Pauses the queue, or only `task`. If there's a pause already, it ends that one. */
+function pauseButtonOf(queue: QueueView, issue: HealthIssue, task: string | undefined): VNode {
+  const pausedTask = queue.pausedTasks?.find((pause) => pause.task === issue.task)?.task;
+  const part = queue.isPaused ? undefined : (pausedTask ?? task);
+  if (part === undefined) return <PauseButton key="pause" queue={queue} />;
+  return <TaskPauseButton key="pause" queue={queue} task={part} />;
 }
 
 function CancelTimerButton({ id, onResult }: { readonly id: string } & Pick<IssueProps, "onResult">): VNode {

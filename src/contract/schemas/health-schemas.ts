@@ -39,6 +39,13 @@ const issue = object({
   errorCount: optional(integer("How many have that error")),
   badCount: optional(integer("How many of the last `sampleCount` jobs are late, dead, or missed")),
   sampleCount: optional(integer()),
+  streak: optional(
+    object({
+      count: integer("How many jobs have failed since the task's last good attempt"),
+      isPaused: boolean(),
+      isQueueShared: boolean("Whether its queue has other tasks"),
+    }),
+  ),
   jobId: optional(string("The job that has been tried for the longest, or that keeps crashing")),
   cause: optional(string("What the jobs are doing instead of succeeding, such as `retrying` or `no-process`")),
   crashCount: optional(integer()),

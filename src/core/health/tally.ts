@@ -3,6 +3,8 @@
  * gets coarser but no job is forgotten.
  */
 
+import { type StoredStreak, Streak } from "./streak.ts";
+
 const slotMs = 15_000;
 const maxSlots = 32;
 const maxDurations = 9;
@@ -30,6 +32,7 @@ export type StoredTally = readonly [
   durationsMs: readonly number[],
   lastStartedAtMs: number,
   quickCount: number,
+  streak?: StoredStreak,
 ];
 
 export class Tally {
@@ -39,15 +42,18 @@ export class Tally {
   lastStartedAtMs: number;
   /** How many jobs in a row have succeeded quickly. */
   quickCount: number;
+  /** It only has the dead jobs. A health check adds those that are being retried to its own copy. */
+  readonly streak: Streak;
   readonly #durationsMs: number[];
 
-  constructor([slots, durationsMs, lastStartedAtMs, quickCount]: StoredTally = [[], [], 0, 0]) {
+  constructor([slots, durationsMs, lastStartedAtMs, quickCount, streak]: StoredTally = [[], [], 0, 0]) {
     this.slots = slots.map(([from, width, due, done, succeeded, lost]) => {
       return { fromMs: from * slotMs, toMs: (from + width) * slotMs, due, done, succeeded, lost, open: 0, late: 0 };
     });
     this.#durationsMs = [...durationsMs];
     this.lastStartedAtMs = lastStartedAtMs;
     this.quickCount = quickCount;
+    this.streak = new Streak(streak ?? [this.slots.findLast(({ done }) => done > 0)?.toMs ?? 0, 0, 0, 0]);
   }
 
   /** The median time from first attempt to success, or undefined if nothing has succeeded. */
@@ -69,13 +75,15 @@ export class Tally {
   /** Drops what a clock that was ahead has left in the future, where it would always count as the latest news. */
   forgetAfter(nowMs: number): void {
     while ((this.slots.at(-1)?.fromMs ?? 0) > nowMs + slotMs) this.slots.pop();
+    if (this.streak.goodAtMs > nowMs) this.streak.goodAtMs = nowMs;
   }
 
-  toStored(): StoredTally {
+  toStored(hasStreak = true): StoredTally {
     const slots = this.slots.map(({ fromMs, toMs, due, done, succeeded, lost }) => {
       return [fromMs / slotMs, (toMs - fromMs) / slotMs, due, done, succeeded, lost] as const;
     });
-    return [slots, [...this.#durationsMs], this.lastStartedAtMs, this.quickCount];
+    const fields = [slots, [...this.#durationsMs], this.lastStartedAtMs, this.quickCount] as const;
+    return hasStreak ? [...fields, this.streak.toStored()] : fields;
   }
 
   #slotAt(atMs: number): Slot {

@@ -5,7 +5,13 @@ import { displayWidth, wrapText } from "../../text/width.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
-import { awaitedSignal, canCopyJob, canEditPayload, selectedJobActions } from "../model/queue-commands.ts";
+import {
+  awaitedSignal,
+  canCopyJob,
+  canEditPayload,
+  pauseToggleOf,
+  selectedJobActions,
+} from "../model/queue-commands.ts";
 import { openJobsCall, selectedItem, selectedJob, selectedLeftoverTimerId, selectedQueue } from "../model/queues.ts";
 import type { Question } from "../source.ts";
 import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
@@ -53,7 +59,7 @@ function jobHints(model: Model): KeyHints {
 function queueHints(model: Model): KeyHints {
   const queue = selectedQueue(model);
   if (queue === undefined) return {};
-  return { p: queue.pause === undefined ? "pause" : "resume", e: "limits" };
+  return { p: pauseToggleOf(model, queue).isPaused ? "resume" : "pause", e: "limits" };
 }
 
 function viewKeys(model: Model): KeyHints {

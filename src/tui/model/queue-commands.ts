@@ -24,6 +24,7 @@ import {
   pausingPartText,
 } from "../../contract/text/queue-text.ts";
 import { awaitedSignalOf, confirmSignal } from "../../contract/text/step-text.ts";
+import { pauseTargetOf } from "../../core/health/describe.ts";
 import { formatQueuePart, type QueuePart } from "../../core/policy/queue.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { jobLines } from "../layout/job.ts";
@@ -225,11 +226,22 @@ export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult)
 
 /** Asks to resume a paused queue. Otherwise, opens the palette to edit the pause's duration and reason. */
 export function togglePause(model: Model, queue: QueueView): UpdateResult {
-  if (queue.pause === undefined) return openPalette(pinSelection(model, queue), "pause queue for:1h reason:");
-  return askToConfirm(
-    model,
-    confirmResume(queue, () => undefined),
-  );
+  const { isPaused, task } = pauseToggleOf(model, queue);
+  if (isPaused) {
+    const confirmation = confirmResume(queue, (key) => (key === "task" ? task : undefined));
+    return askToConfirm(model, confirmation);
+  }
+
+  const part = task === undefined ? "" : `task:${/\s/.test(task) ? `"${task}"` : task} `;
+  return openPalette(pinSelection(model, queue), `pause queue ${part}for:1h reason:`);
+}
+
+/** Returns what `p` pauses or resumes: the queue, or only a task if the selected issue is about its outage. */
+export function pauseToggleOf(model: Model, queue: QueueView): { readonly isPaused: boolean; readonly task?: string } {
+  const item = selectedItem(model);
+  const task = item?.kind === "issue" ? pauseTargetOf(item.issue)?.task : undefined;
+  if (queue.pause !== undefined || task === undefined) return { isPaused: queue.pause !== undefined };
+  return { isPaused: queue.pausedTasks?.some((pause) => pause.task === task) === true, task };
 }
 
 /** The palette's names for a queue's limits. */

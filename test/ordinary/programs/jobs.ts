@@ -81,6 +81,30 @@ const webhooks = program({
   deletion: { line: "webhook.enqueueMany", effects: ["post to hooli"] },
 });
 
+const readers = Array.from({ length: 24 }, (_, n) => `mail reader ${n}`);
+
+const newsletter = program({
+  name: "a newsletter whose provider drops half of its responses",
+  async app({ kron, call }) {
+    const send = ({ payload, idempotencyKey }: RunContext<string>) => call(payload, idempotencyKey);
+    const issue = kron.task("newsletter", { concurrency: 12 }, send);
+    await kron.start();
+
+    return async (mails: string[]) => {
+      await issue.enqueueMany(mails.map((payload) => ({ payload })));
+    };
+  },
+  requests: { "1m": (publish) => publish(readers), "10m": (publish) => publish(["mail the latecomer"]) },
+  flaky: readers.slice(12),
+  effects: [...readers, "mail the latecomer"],
+  during: "mail reader 0",
+  rename: [
+    ["const issue =", 'kron.task("newsletter", send); const issue ='],
+    ['"newsletter", {', '"digest", {'],
+  ],
+  deletion: { line: "issue.enqueueMany", effects: ["mail the latecomer"] },
+});
+
 const sealing = program({
   name: "a sweep that enqueues what a request forgot",
   db: { unsealed: new Set(["lease", "will"]) },
@@ -156,4 +180,4 @@ const chat = program({
   deletion: { line: "db.unanswered.push", effects: ["answer make that three", "answer thanks"] },
 });
 
-export const jobPrograms = [signup, bookings, webhooks, sealing, lazyModule, chat];
+export const jobPrograms = [signup, bookings, webhooks, newsletter, sealing, lazyModule, chat];
