@@ -6,17 +6,17 @@ import type { RunOutcome } from "../src/core/model/runs/outcome.ts";
 import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
-import { systemZones } from "../src/system/zone-source.ts";
+import { currentZoneName, listZoneNames, systemZones } from "../src/system/zone-source.ts";
 import { bidiIsolate, formatRoughDuration, shortId } from "../src/text/prose.ts";
 
 /** The time zones this browser supports. */
 export const zones = systemZones();
 
-export const allZoneNames = Intl.supportedValuesOf("timeZone");
+export const allZoneNames = listZoneNames();
 
 /** Returns `New York` for `America/New_York`. */
 export function zoneCity(zoneName: string): string {
-  return zoneName.slice(zoneName.lastIndexOf("/") + 1).replaceAll("_", " ");
+  return currentZoneName(zoneName).replace(/^.*\//, "").replaceAll("_", " ");
 }
 
 /** Returns a timer group's display name, such as `report` or `renew:*`. */

@@ -13,6 +13,7 @@ import type { Command, Option } from "commander";
 import { hasEndpoint } from "../../src/admin/presence.ts";
 import { dataDirectory } from "../../src/disk/ownership.ts";
 import { hostPath } from "../../src/system/process/host-path.ts";
+import { listZoneNames } from "../../src/system/zone-source.ts";
 import type { KronCommand } from "../command.ts";
 import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
@@ -118,7 +119,7 @@ async function lookUpCandidates(
       return (job?.restartPoints ?? []).map((name) => [name, ""]);
     }
     case "zones":
-      return ["UTC", ...Intl.supportedValuesOf("timeZone")].map((zone) => [zone, ""]);
+      return listZoneNames().map((zone) => [zone, ""]);
     default:
       return [];
   }

@@ -7,6 +7,7 @@ import { type Cron, usesHash } from "../../src/core/time/cron.ts";
 import { rejectAmbiguousCron } from "../../src/core/time/cron-parse.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
+import { currentZoneName } from "../../src/system/zone-source.ts";
 import { sentences, shortId } from "../../src/text/prose.ts";
 import {
   ButtonLink,
@@ -31,7 +32,7 @@ const examples = ["*/15 * * * *", "0 9 * * MON-FRI", "0 0 L * *", "0 8 * * MON#1
 
 /** Route: `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip&dayMatch=and&id=report`. Makes no server requests. */
 export async function cronScreen({ query }: Route, zoneName: string): Promise<ScreenView> {
-  const timezone = findZone(query.get("in"))?.name ?? zoneName;
+  const timezone = findZone(query.get("in"))?.name ?? currentZoneName(zoneName);
   const dst = dstPolicies.find((name) => name === query.get("dst")) ?? "vixie";
   const dayMatch = query.get("dayMatch") === "and" ? "and" : "or";
 
@@ -92,7 +93,7 @@ function CronTester(props: {
               value={timezone}
               onChange={({ currentTarget }) => replaceQuery({ in: currentTarget.value })}
             >
-              {[...new Set([timezone, "UTC", ...allZoneNames])].map((name) => (
+              {[...new Set([timezone, ...allZoneNames])].map((name) => (
                 <option key={name}>{name}</option>
               ))}
             </select>

@@ -12,6 +12,32 @@ import { didYouMean } from "../primitives/suggest.ts";
 /** IANA names are far shorter than this. Longer strings are rejected before they reach `Intl`. */
 const maxZoneNameLength = 64;
 
+/** `Intl` never changes a zone's ID, so it lists these under names that IANA has since replaced. */
+const currentNames: ReadonlyMap<string, string> = new Map([
+  ["Africa/Asmera", "Africa/Asmara"],
+  ["America/Coral_Harbour", "America/Atikokan"],
+  ["America/Godthab", "America/Nuuk"],
+  ["Asia/Calcutta", "Asia/Kolkata"],
+  ["Asia/Katmandu", "Asia/Kathmandu"],
+  ["Asia/Rangoon", "Asia/Yangon"],
+  ["Asia/Saigon", "Asia/Ho_Chi_Minh"],
+  ["Atlantic/Faeroe", "Atlantic/Faroe"],
+  ["Europe/Kiev", "Europe/Kyiv"],
+  ["Pacific/Enderbury", "Pacific/Kanton"],
+  ["Pacific/Ponape", "Pacific/Pohnpei"],
+  ["Pacific/Truk", "Pacific/Chuuk"],
+]);
+
+/** Returns `Asia/Kolkata` for `Asia/Calcutta`, and any current name as it is. */
+export function currentZoneName(name: string): string {
+  return currentNames.get(name) ?? name;
+}
+
+/** Lists the zones to choose from: UTC, and then the rest in alphabetical order. */
+export function listZoneNames(): string[] {
+  return ["UTC", ...Intl.supportedValuesOf("timeZone").map(currentZoneName).sort()];
+}
+
 /** Returns the time zones that this Node.js build supports. */
 export function systemZones(): Zones {
   return new Zones(intlOffsetSource());
@@ -71,7 +97,7 @@ function quoted(text: string): string {
 }
 
 function hintFor(zone: string): string {
-  const names = ["UTC", ...Intl.supportedValuesOf("timeZone")];
+  const names = listZoneNames();
   const city = `/${zone.toLowerCase().replaceAll(" ", "_")}`;
   const cityMatch = names.find((name) => name.toLowerCase().endsWith(city));
   if (cityMatch !== undefined) return `Did you mean ${JSON.stringify(cityMatch)}?`;

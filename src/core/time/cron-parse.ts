@@ -48,10 +48,16 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
 
   const words = splitWords(expression);
   rejectTrailingZone(expression, words);
+  rejectSpacedList(expression);
   const nickname = words[0];
   if (nickname?.text.startsWith("@") !== true) return parseFields(expression, words, hashSeed);
 
   const location = { offset: nickname.offset, length: nickname.text.length };
+  if (nickname.text === "@every") {
+    const hint = `Use the every option instead, as in every: ${quoteAscii(words[1]?.text ?? "5m")}, or --every on the command line`;
+    throw cronError(expression, location, "Expected times of day, got an interval", hint);
+  }
+
   if (words.length > 1) {
     throw cronError(expression, location, `Expected ${quoteAscii(nickname.text)} alone, got ${words.length} words`);
   }
@@ -83,6 +89,15 @@ function rejectTrailingZone(expression: string, words: readonly Word[]): void {
   const message = `A cron expression can't include a time zone, got ${quoteAscii(text)}`;
   const hint = "Put the zone in the timezone option instead, or in --tz on the command line";
   throw cronError(expression, { offset, length: text.length }, message, hint);
+}
+
+/** A space starts the next field, so the error would otherwise be about the wrong one. */
+function rejectSpacedList(expression: string): void {
+  const match = /(?<=\S)(?:,\s+|\s+,\s*)(?=\S)/.exec(expression);
+  if (match === null) return;
+
+  const location = { offset: match.index, length: match[0].length };
+  throw cronError(expression, location, "Unexpected space beside a comma", "Write a list without spaces, as in 1,15");
 }
 
 /** AWS's six fields end with the year, and one of its day fields is always `?`, which lands on our hour or month. */
