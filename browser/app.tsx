@@ -77,7 +77,8 @@ export function App(): VNode | null {
   document.documentElement.dataset.theme = readSetting("theme");
 
   if (login !== undefined) return <LoginScreen {...login} />;
-  if (session === undefined || pulse === undefined) {
+  // Another tenant's link is refused, which reconnecting won't change.
+  if (session === undefined || pulse === undefined || disconnection?.code === "KRON_FORBIDDEN") {
     return disconnection === undefined ? <div class="loading" /> : <main>{errorScreen(disconnection).content}</main>;
   }
 
@@ -168,10 +169,13 @@ function Page({ route }: { readonly route: Route }): VNode {
 
 function OfflineBanner(): VNode {
   const { times } = usePageState();
+  const problem = connection.disconnection?.code === "KRON_STORE_FAILED" ? "Can't reach the database" : "Offline";
   return (
     <div class="banner">
       <p>
-        <strong>Offline since {times.when(times.nowMs, { hasSeconds: true })}.</strong>{" "}
+        <strong>
+          {problem} since {times.when(times.nowMs, { hasSeconds: true })}.
+        </strong>{" "}
         <span aria-live="off">Showing data from {formatRoughDuration(connection.nowMs() - times.nowMs)} ago.</span>{" "}
         Reconnecting…
       </p>
@@ -199,7 +203,9 @@ function errorScreen(apiError: ApiError): ScreenView {
       <h1 class="lead">{title}.</h1>
       <p class="soft">{formatApiError(apiError)}</p>
       <p>
-        <a href={href("overview", { tenant: connection.session === undefined ? "" : undefined })}>Back to Overview</a>
+        <a href={href("overview", { tenant: connection.disconnection === undefined ? undefined : "" })}>
+          Back to Overview
+        </a>
       </p>
     </div>
   );

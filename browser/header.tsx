@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { localZoneName } from "../src/system/zone-source.ts";
+import { currentZoneName, localZoneName } from "../src/system/zone-source.ts";
 import { DialogButton } from "./actions.tsx";
 import { bindText, Icon } from "./components.tsx";
 import { callApi, connection } from "./connection.ts";
@@ -89,7 +89,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
 }
 
 function connectionStateOf({ pulse, isOffline }: PageState): string {
-  if (isOffline) return "Offline";
+  if (isOffline) return connection.disconnection?.code === "KRON_STORE_FAILED" ? "No database" : "Offline";
   if (pulse.lacksLeader) return "No leader";
   return pulse.isLive ? "Live" : "Snapshot";
 }
@@ -99,12 +99,12 @@ function ZoneSelect({ tenant }: { readonly tenant: string | undefined }): VNode 
   const { times } = usePageState();
   const { zones = [] } = useLive(tenant, () => callApi("overview", {}), 60_000).value ?? {};
   const names = [localZoneName(), times.zone.name, "UTC", ...zones.map(({ timezone }) => timezone)];
-  const common = new Set(names.flatMap((name) => findZone(name)?.name ?? []));
+  const common = new Set(names.flatMap((name) => findZone(currentZoneName(name))?.name ?? []));
 
   return (
     <select
       aria-label="Time zone"
-      value={times.zone.name}
+      value={currentZoneName(times.zone.name)}
       onChange={({ currentTarget }) => replaceQuery({ zone: currentTarget.value })}
     >
       {[...common].map((name) => (

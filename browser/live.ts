@@ -63,14 +63,14 @@ export function useLive<Value extends object>(
     let isLoading = false;
     let cooldownUntilMs = 0;
     let freshUntilMs = 0;
-    let revision: number | undefined;
+    let revision: string | undefined;
 
     const refresh = async (): Promise<void> => {
       const startedAtMs = performance.now();
       const isFirst = freshUntilMs === 0;
       let isComplete = true;
       isLoading = true;
-      revision = connection.pulse?.revision;
+      revision = currentRevision();
       freshUntilMs = startedAtMs + maxResultAgeMs;
       cooldownUntilMs = startedAtMs + minIntervalMs;
 
@@ -93,7 +93,7 @@ export function useLive<Value extends object>(
     };
 
     const onPulse = (): void => {
-      const isStale = connection.pulse?.revision !== revision || performance.now() > freshUntilMs;
+      const isStale = currentRevision() !== revision || performance.now() > freshUntilMs;
       if (isStale && !isLoading && connection.disconnection === undefined && performance.now() >= cooldownUntilMs)
         void refresh();
     };
@@ -115,6 +115,11 @@ export function useLive<Value extends object>(
   }, [key]);
 
   return live;
+}
+
+/** A crash changes what there is to show without writing anything. */
+function currentRevision(): string {
+  return `${connection.pulse?.revision} ${connection.pulse?.isLive}`;
 }
 
 /** Awaits a user action, then refreshes all live data immediately. */

@@ -94,6 +94,7 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
     logger: { error: (...args) => internalsOf(kron).logger.error(...args) },
     about: () => ({ title, source: internalsOf(kron).source ?? null }),
     authenticate: async ({ native }) => toViewer(await authorize(native as FrameworkRequest)),
+    pingStore: () => internalsOf(kron).pingStore(),
     async execute(name, input, callerTenant) {
       // A shutdown waits for in-flight requests, so an open page's event stream has to end.
       if (name === "pulse" && kron.state === "draining") throw new KronError("KRON_STOPPED", "Kron is shutting down");

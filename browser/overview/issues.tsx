@@ -101,8 +101,7 @@ function Checks({ checks, isStale }: { readonly checks: readonly HealthCheck[]; 
         const unknown = isStale ? "Unknown" : check.status === "pending" && "Checking…";
         return (
           <li key={check.name}>
-            <span>{title}</span> {unknown ? <span class="faint">{unknown}</span> : <b>{value}</b>}{" "}
-            <small>{rule}</small>
+            <span>{title}</span> {unknown ? <span class="faint">{unknown}</span> : <b>{value}</b>} <small>{rule}</small>
           </li>
         );
       })}

@@ -26,6 +26,7 @@ import { sleep } from "../system/waiting.ts";
 import { allowedOperations, type CallableName } from "./allowed-operations.ts";
 import type { ErrorBody, Login, Session } from "./browser-protocol.ts";
 import { securityHeaders, serveAsset } from "./page.ts";
+import { createStoreCheck } from "./store-check.ts";
 
 /** A framework-independent request. `Native` is the framework's own request type. */
 export interface DashboardRequest<Native> {
@@ -81,6 +82,8 @@ export interface Backend<Native, ViewerType extends Viewer = Viewer> {
   redeem?(link: unknown): string;
   /** Executes an operation for a viewer's tenant. IDs are tenant-qualified, and streaming operations resolve to an array. */
   execute(name: CallableName, input: object, callerTenant: Tenant, signal: AbortSignal): Promise<unknown>;
+  /** Resolves to whether the database responds. Only set with a store. */
+  readonly pingStore?: (() => Promise<boolean>) | undefined;
   /** Audits a call, with its error if it failed. The response waits for this. */
   record?(viewer: ViewerType, call: DashboardCall, error: unknown): Promise<void>;
 }
@@ -105,9 +108,11 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
   readonly #backend: Backend<Native, ViewerType>;
   readonly #calls = new TenantQuota(maxConcurrentCalls);
   readonly #streams = new TenantQuota(maxPulseStreams);
+  readonly #requireStore: () => Promise<void>;
 
   constructor(backend: Backend<Native, ViewerType>) {
     this.#backend = backend;
+    this.#requireStore = createStoreCheck(backend.clock, async () => (await backend.pingStore?.()) ?? true);
   }
 
   /** Never rejects. */
@@ -194,7 +199,15 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     }
   }
 
-  #callWithDeadline(name: CallableName, input: object, callerTenant: Tenant, signal: AbortSignal): Promise<unknown> {
+  async #callWithDeadline(
+    name: CallableName,
+    input: object,
+    callerTenant: Tenant,
+    signal: AbortSignal,
+  ): Promise<unknown> {
+    // The leader would go on answering from memory until its lease expires.
+    if (name === "pulse") await this.#requireStore();
+
     return new Promise((resolve, reject) => {
       const onTimeout = (): void =>
         reject(new KronError("KRON_REQUEST_TIMEOUT", `${name} timed out after ${deadlineMs} ms`));

@@ -15,7 +15,7 @@ import { systemClock } from "../system/system.ts";
 import { handleNodeRequest } from "./adapters.ts";
 import { type Backend, getAuthorization, Handler } from "./handler.ts";
 
-export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "execute" | "logger"> {
+export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "execute" | "logger" | "pingStore"> {
   /** 0 picks a free port. */
   readonly port: number;
   /** The local user's name. */

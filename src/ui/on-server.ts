@@ -30,13 +30,14 @@ export interface ServerDashboardDeps {
   readonly audit: AuditLog;
   readonly logger: Logger;
   readonly closing: AbortSignal;
+  readonly pingStore?: (() => Promise<boolean>) | undefined;
 }
 
 const anonymous = { actor: "anonymous", role: "none", tenant: null } as const;
 
 /** Creates the request listener for the dashboard. */
 export function createServerDashboard(deps: ServerDashboardDeps): RequestListener {
-  const { title, dataDir, methods, gate, audit, logger, closing } = deps;
+  const { title, dataDir, methods, gate, audit, logger, closing, pingStore } = deps;
   const caller = createLocalCaller((name) => methods.get(name) as IpcMethod);
 
   const auditRejection = (
@@ -53,6 +54,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
     hostNames: gate.hostNames,
     clock: systemClock(),
     logger,
+    pingStore,
     about: () => ({ title, source: dataDir }),
     authenticate({ native: { headers, socket }, header }) {
       // The handler has already checked the origin, taking proxies into account.

@@ -6,6 +6,9 @@ import { spawn } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
+import { parseStore } from "../../../src/config/store-options.ts";
+import { Database } from "../../../src/postgres/database.ts";
+import { pingDatabase } from "../../../src/postgres/store-ping.ts";
 import { messageOf } from "../../../src/primitives/errors.ts";
 import { createTempDirectory } from "../../../src/system/own-directory.ts";
 import { hostPath } from "../../../src/system/process/host-path.ts";
@@ -65,6 +68,8 @@ export async function serveDashboard(
   };
 
   const title = store === undefined ? basename(basename(dataDir) === ".kron" ? dirname(dataDir) : dataDir) : "";
+  // Its connection closes once it's idle, and doesn't keep the process alive.
+  const database = store === undefined ? undefined : Database.open(parseStore(store).connection, 1);
   const server = await listenOnLoopback({
     port,
     canChange,
@@ -74,6 +79,7 @@ export async function serveDashboard(
         output.message(`kron: ${message}: ${printable(messageOf(err))}`),
     },
     about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
+    pingStore: database && (() => pingDatabase(database)),
     // The local user isn't confined to a tenant.
     execute: (name, input, _callerTenant, signal) => source.execute(name, input, signal),
     onLink(link) {

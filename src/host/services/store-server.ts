@@ -8,6 +8,7 @@ import type { KronSettings } from "../../config/kron-options.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import type { StoreNode } from "../../postgres/store-node.ts";
+import { pingDatabase } from "../../postgres/store-ping.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
 import type { ServerEngine } from "../nodes/server-node.ts";
@@ -75,6 +76,7 @@ export class StoreServer {
       host,
       service,
       barrier,
+      pingStore: () => pingDatabase(node.table.database),
       serve: async (methods = []) => socket.add(methods),
       drain: () => engine.drain(),
       close: (timeoutMs) => this.#closeEngine(timeoutMs),
