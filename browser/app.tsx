@@ -13,7 +13,7 @@ import { formatApiError, type ScreenView } from "./components.tsx";
 import { type ApiError, connection } from "./connection.ts";
 import { Header, tabs } from "./header.tsx";
 import { HealthContext, useHealthPoll } from "./health.tsx";
-import { PageContext, useEvent, useForceUpdate, useLive, usePageState } from "./live.ts";
+import { isStoreDown, PageContext, useEvent, useForceUpdate, useLive, usePageState } from "./live.ts";
 import { overviewScreen } from "./overview/screen.tsx";
 import { PauseBanner } from "./pause-all.tsx";
 import { currentRoute, href, type Route } from "./route.ts";
@@ -169,7 +169,7 @@ function Page({ route }: { readonly route: Route }): VNode {
 
 function OfflineBanner(): VNode {
   const { times } = usePageState();
-  const problem = connection.disconnection?.code === "KRON_STORE_FAILED" ? "Can't reach the database" : "Offline";
+  const problem = isStoreDown() ? "Can't reach the database" : "Offline";
   return (
     <div class="banner">
       <p>

@@ -1,6 +1,7 @@
 /** Describes the context of a failure. Every sentence is derived from server data; nothing is guessed. */
 
 import type { FailureGroup, GroupKey, ProcessRow } from "../src/contract/results/dashboard-views.ts";
+import { formatLossWindow } from "../src/contract/text/process-text.ts";
 import { formatList, formatRoughDuration } from "../src/text/prose.ts";
 import { describeStart, type TimeFormatter, timerGroupName } from "./text.ts";
 
@@ -27,8 +28,13 @@ export function formatNames(timerGroups: readonly GroupKey[], count = timerGroup
 }
 
 /** Formats a process's state: `ready`, `unresponsive for 23 min`, or `lost 5 min ago`. */
-export function formatProcessState({ state, unresponsiveSinceMs, lostAtMs }: ProcessRow, times: TimeFormatter): string {
-  if (lostAtMs !== undefined) return `${state} ${formatRoughDuration(times.nowMs - lostAtMs)} ago`;
+export function formatProcessState(process: ProcessRow, times: TimeFormatter): string {
+  const { state, unresponsiveSinceMs, lostAtMs, noticedAtMs } = process;
+  if (lostAtMs !== undefined) {
+    const window = formatLossWindow({ atMs: lostAtMs, noticedAtMs }, (atMs) => times.brief(atMs));
+    return `${state} ${window ?? `${formatRoughDuration(times.nowMs - lostAtMs)} ago`}`;
+  }
+
   return unresponsiveSinceMs === undefined
     ? state
     : `${state} for ${formatRoughDuration(times.nowMs - unresponsiveSinceMs)}`;

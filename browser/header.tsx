@@ -7,7 +7,7 @@ import { DialogButton } from "./actions.tsx";
 import { bindText, Icon } from "./components.tsx";
 import { callApi, connection } from "./connection.ts";
 import { useHealth } from "./health.tsx";
-import { type PageState, useLive, usePageState } from "./live.ts";
+import { isStoreDown, type PageState, useLive, usePageState } from "./live.ts";
 import { PauseAllDialog } from "./pause-all.tsx";
 import { href, type Route, replaceQuery, searchHref } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
@@ -89,7 +89,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
 }
 
 function connectionStateOf({ pulse, isOffline }: PageState): string {
-  if (isOffline) return connection.disconnection?.code === "KRON_STORE_FAILED" ? "No database" : "Offline";
+  if (isOffline) return isStoreDown() ? "No database" : "Offline";
   if (pulse.lacksLeader) return "No leader";
   return pulse.isLive ? "Live" : "Snapshot";
 }

@@ -16,7 +16,7 @@ const maxHealthAgeMs = 30_000;
 export interface HealthState {
   /** Undefined until the first response. */
   readonly health?: Health | undefined;
-  /** True if the connection or the leader has been lost since, or `health` is older than `maxHealthAgeMs`. */
+  /** True if the connection, the leader, or Kron itself has gone since, or `health` is older than `maxHealthAgeMs`. */
   readonly isStale: boolean;
   /** Set if the latest request failed. */
   readonly apiError?: ApiError | undefined;
@@ -31,15 +31,17 @@ export function useHealthPoll(canFetch: boolean): HealthState {
   const key = currentRoute().query.get("tenant") ?? "";
   const live = useLive(canFetch ? key : undefined, async () => {
     const health = await callApi("health", {});
-    return { health, isComplete: !pulse.isLive || health.checks.every(({ status }) => status !== "pending") };
+    const { isLive } = pulse;
+    return { health, isLive, isComplete: !isLive || health.checks.every(({ status }) => status !== "pending") };
   });
 
   const health = live.key === key ? live.value?.health : undefined;
   const isOld = health !== undefined && times.nowMs - health.asOfMs > maxHealthAgeMs;
   const predatesLostLeader = pulse.lacksLeader && health !== undefined && assumesLeader(health);
+  const predatesStop = !pulse.isLive && live.value?.isLive === true;
   return {
     health,
-    isStale: isOffline || isOld || predatesLostLeader,
+    isStale: isOffline || isOld || predatesLostLeader || predatesStop,
     apiError: live.error?.key === key ? live.error.apiError : undefined,
   };
 }

@@ -117,6 +117,11 @@ export function useLive<Value extends object>(
   return live;
 }
 
+/** Whether the page is offline because its server can't reach the database. */
+export function isStoreDown(): boolean {
+  return connection.disconnection?.code === "KRON_STORE_FAILED";
+}
+
 /** A crash changes what there is to show without writing anything. */
 function currentRevision(): string {
   return `${connection.pulse?.revision} ${connection.pulse?.isLive}`;

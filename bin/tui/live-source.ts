@@ -27,6 +27,7 @@ import { callOperation, fetchTimerOrJob } from "../../src/ipc/call-operation.ts"
 import { isKronError } from "../../src/primitives/errors.ts";
 import { isPlainObject } from "../../src/primitives/guards.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
+import { CpuMeter } from "../../src/system/process/cpu-meter.ts";
 import { userName } from "../../src/system/process/process-name.ts";
 import { randomId, systemClock, systemRandom } from "../../src/system/system.ts";
 import { formatBytes, formatWorkCount, pluralize } from "../../src/text/format.ts";
@@ -97,8 +98,9 @@ export class LiveSource implements Source {
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
+    const cpu = new CpuMeter(systemClock());
     for await (const stats of this.#client.stream("stats", null, { window: 4, signal }))
-      yield await enrichStats(await withOutput(this.#client, stats, signal), this.#store);
+      yield await enrichStats(await withOutput(this.#client, stats, signal), this.#store, cpu);
   }
 
   async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventInfo> {
@@ -403,15 +405,22 @@ async function lastOutput(client: OperationClient, id: string, signal: AbortSign
 
 const maxNoteLength = 200;
 
-/** Adds each process's memory use to the stats. We look it up here to keep that cost out of the runtime. */
-async function enrichStats(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
+/** Adds each process's memory and CPU use to the stats. We look them up here to keep that cost out of the runtime. */
+async function enrichStats(stats: RuntimeStats, store: string | undefined, cpu: CpuMeter): Promise<RuntimeStats> {
   const { status } = stats;
   const printableFields = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
   // With a store or in a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
   if (store !== undefined || status.cluster !== null) return { ...stats, status: { ...status, ...printableFields } };
 
-  const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
-  return { ...stats, status: { ...status, ...printableFields, apps: apps ?? [], hosts: hosts ?? [] } };
+  const percents = await cpu.measure([status, ...status.apps, ...status.hosts].flatMap(({ pid }) => pid ?? []));
+  const withCpu = <View extends ProcessView>(view: View): View => {
+    const cpuPercent = percents.get(view.pid ?? 0);
+    return cpuPercent === undefined ? view : { ...view, cpuPercent };
+  };
+
+  const withUsage = (views: readonly ProcessView[]) => Promise.all(views.map(withCpu).map(withMemory));
+  const [apps, hosts] = await Promise.all([withUsage(status.apps), withUsage(status.hosts)]);
+  return { ...stats, status: { ...withCpu(status), ...printableFields, apps, hosts } };
 }
 
 /** Adds the recent output of a supervised app's instances. */

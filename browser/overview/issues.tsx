@@ -225,7 +225,8 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
   if (queue === undefined) return [];
   if (kind === "task-paused" && issue.task !== undefined)
     return [<TaskPauseButton key="resume" queue={queue} task={issue.task} />];
-  if ("cause" in issue && issue.cause === "waiting") return [<EditLimitsButton key="limits" queue={queue} />];
+  if ("cause" in issue && issue.cause === "waiting" && !queue.isShared)
+    return [<EditLimitsButton key="limits" queue={queue} />];
   return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];
 }
 

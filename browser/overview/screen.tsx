@@ -4,16 +4,17 @@ import type { VNode } from "preact";
 import type { ActivityEvent } from "../../src/contract/results/activity-view.ts";
 import type { Overview, ProcessList } from "../../src/contract/results/dashboard-views.ts";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
+import { formatLossWindow } from "../../src/contract/text/process-text.ts";
 import { describeUnserved } from "../../src/contract/text/queue-text.ts";
 import { describeHealth, describeResolved } from "../../src/core/health/describe.ts";
 import { dayMs } from "../../src/core/time/units.ts";
-import { formatRoughDuration } from "../../src/text/prose.ts";
+import { formatRoughDuration, sentences } from "../../src/text/prose.ts";
 import { ActivityChart } from "../activity/chart.tsx";
 import { describeEvent } from "../activity/event-text.ts";
 import { Code, Link, type ScreenView, Section, Time } from "../components.tsx";
 import { ApiError, callApi, toApiError } from "../connection.ts";
 import { type HealthState, useHealth } from "../health.tsx";
-import { type PageState, usePageState } from "../live.ts";
+import { isStoreDown, type PageState, usePageState } from "../live.ts";
 import { href } from "../route.ts";
 import { formatLocalClock } from "../text.ts";
 import { HeldQueues } from "./held-queues.tsx";
@@ -98,7 +99,7 @@ function describeStatus(
   queues: readonly QueueView[],
 ): readonly [string, string] {
   const { health, isStale, apiError } = state;
-  if (isOffline) return ["Status unknown.", "The dashboard can't reach Kron."];
+  if (isOffline) return ["Status unknown.", `The dashboard can't reach ${isStoreDown() ? "the database" : "Kron"}.`];
   if (!pulse.isLive) return ["Kron isn't running.", "No timers or jobs will start until it does."];
   if (health === undefined) return apiError ? ["Status unknown.", "The health checks didn't run."] : ["Checking…", ""];
   if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
@@ -146,7 +147,6 @@ function Last24Hours({
   const { resolved = [] } = useHealth().health ?? {};
 
   const events: ActivityEvent[] = starts.map(({ atMs, name }) => ({ kind: "restart", atMs, process: name }));
-  for (const { atMs, name } of losses) events.push({ kind: "lost", atMs, process: name });
   for (const { name: queue, pause, override } of queues) {
     if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs, queue, by: pause.by });
     if (override !== undefined) events.push({ kind: "limits", atMs: override.atMs, queue, by: override.by });
@@ -155,6 +155,11 @@ function Last24Hours({
   const lines = [
     ...resolved.map((issue) => ({ atMs: issue.resolvedAtMs, text: describeResolved(issue) })),
     ...events.map((event) => ({ atMs: event.atMs, text: describeEvent(event) })),
+    ...losses.map((loss) => {
+      const { atMs, noticedAtMs = atMs, name } = loss;
+      const window = formatLossWindow(loss, (ms) => times.brief(ms));
+      return { atMs: noticedAtMs, text: sentences(describeEvent({ kind: "lost", atMs, process: name }), window) };
+    }),
   ]
     .filter(({ atMs }) => atMs > times.nowMs - dayMs)
     .sort((a, b) => b.atMs - a.atMs);

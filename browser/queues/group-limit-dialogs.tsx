@@ -17,7 +17,8 @@ interface GroupProps {
 }
 
 /** Without `group`, the dialog asks for one, which is how you reach a group that isn't listed. */
-export function GroupLimitsButton(props: GroupProps): VNode {
+export function GroupLimitsButton(props: GroupProps): VNode | null {
+  if (props.queue.isShared) return null;
   return (
     <DialogButton variant="text" renderDialog={(close) => <GroupLimitsDialog {...props} close={close} />}>
       {props.group === undefined ? "Set a group's limits…" : "Edit…"}

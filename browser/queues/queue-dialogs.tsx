@@ -83,7 +83,8 @@ function ResumeDialog({ queue, close }: QueueProps & DialogProps): VNode {
   );
 }
 
-export function EditLimitsButton({ queue, variant }: ButtonProps): VNode {
+export function EditLimitsButton({ queue, variant }: ButtonProps): VNode | null {
+  if (queue.isShared) return null;
   return (
     <DialogButton variant={variant} renderDialog={(close) => <EditLimitsDialog queue={queue} close={close} />}>
       Edit limits…

@@ -10,14 +10,17 @@ import { Section } from "../components.tsx";
 import { usePageState } from "../live.ts";
 
 export function QueueLimits({ details: { queue, usage } }: { readonly details: QueueDetails & QueueLoad }): VNode {
-  const { times } = usePageState();
+  const { times, pulse } = usePageState();
   const { running, slots, sharedSlots, limits, override } = queue;
   // Other queues may be using the slots that they share.
   const hasOwnSlots = slots !== undefined && sharedSlots === undefined;
   const names = limitNames.filter((name) => name !== "concurrency" || limits[name] || sharedSlots === undefined);
 
   return (
-    <Section name="Limits" note={hasOwnSlots && `${formatCount(running)} of ${pluralize(slots, "slot")} in use`}>
+    <Section
+      name="Limits"
+      note={pulse.isLive && hasOwnSlots && `${formatCount(running)} of ${pluralize(slots, "slot")} in use`}
+    >
       <ul class="lines">
         {sharedSlots !== undefined && (
           <Limit label="Shared slots per process" limit={sharedSlots} usedCount={usage?.sharedSlots} />

@@ -3,7 +3,7 @@
 import { defaultJobState, describeWork, sumCounts } from "../../src/contract/text/queue-text.ts";
 import { noTenant } from "../../src/core/model/ids.ts";
 import { type ScreenView, Title } from "../components.tsx";
-import { callApi } from "../connection.ts";
+import { callApi, connection } from "../connection.ts";
 import { JobList } from "../queues/job-list.tsx";
 
 /** Route: `#/jobs?state=dead&q=…`. */
@@ -11,7 +11,7 @@ export async function jobsScreen(): Promise<ScreenView> {
   const counts = sumCounts(await callApi("queue.list", { tenant: noTenant }));
   const content = (
     <>
-      <Title name="Jobs" description={describeWork(counts)} />
+      <Title name="Jobs" description={describeWork(counts, connection.pulse?.isLive === true)} />
       <JobList defaultState={defaultJobState(counts, undefined)} />
     </>
   );

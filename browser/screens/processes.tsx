@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/contract/results/dashboard-views.ts";
-import { summarizeProcesses } from "../../src/contract/text/process-text.ts";
+import { formatLossWindow, summarizeProcesses } from "../../src/contract/text/process-text.ts";
 import { type ClusterView, type NodeView, nodeLabel } from "../../src/core/views/cluster-view.ts";
 import { formatClockSkew, formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, formatList, sentences } from "../../src/text/prose.ts";
@@ -103,9 +103,13 @@ function RecentChanges({ list: { starts, losses } }: { readonly list: ProcessLis
   const lines = [
     ...starts.map((start) => {
       const text = start.kind === "runtime" || start.name ? describeStart(start) : capitalize(describeStart(start));
-      return { atMs: start.atMs, icon: "started", text } as const;
+      return { atMs: start.atMs, icon: "started", text: `${text} ${times.at(start.atMs)}` } as const;
     }),
-    ...losses.map(({ atMs, name }) => ({ atMs, icon: "waiting", text: `${bidiIsolate(name)} was lost` }) as const),
+    ...losses.map((loss) => {
+      const { atMs, name } = loss;
+      const when = formatLossWindow(loss, (ms) => times.when(ms)) ?? times.at(atMs);
+      return { atMs, icon: "waiting", text: `${bidiIsolate(name)} was lost ${when}` } as const;
+    }),
   ].sort((a, b) => b.atMs - a.atMs);
   if (lines.length === 0) return null;
 
@@ -115,9 +119,7 @@ function RecentChanges({ list: { starts, losses } }: { readonly list: ProcessLis
         {lines.slice(0, maxChanges).map(({ atMs, icon, text }) => (
           <li key={`${atMs} ${text}`}>
             <Icon name={icon} />
-            <span class="rest">
-              {text} {times.at(atMs)}
-            </span>
+            <span class="rest">{text}</span>
             <span class="end faint">{times.relative(atMs)}</span>
           </li>
         ))}

@@ -85,7 +85,7 @@ function Queue({ details }: DetailsProps): VNode {
 }
 
 function Summary({ details, status }: DetailsProps & { readonly status: QueueStatus }): VNode {
-  const { times } = usePageState();
+  const { times, pulse } = usePageState();
   const { pause, pauseAll } = details.queue;
   const { issue, label } = status;
   const text = issue && describeIssue(issue, times.nowMs);
@@ -98,7 +98,7 @@ function Summary({ details, status }: DetailsProps & { readonly status: QueueSta
       )}
       {text?.cause ??
         sentences(
-          describeWork(details.queue),
+          describeWork(details.queue, pulse.isLive),
           (pause ?? pauseAll) === undefined && describeOldestDelay(details, times),
         )}{" "}
       {text?.error && <code>{bidiIsolate(text.error)}</code>}

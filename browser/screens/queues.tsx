@@ -23,7 +23,7 @@ import { ActivitySparkline } from "../activity/sparkline.tsx";
 import { Code, Filter, Icon, Name, type ScreenView, StableList, Title } from "../components.tsx";
 import { callApi, currentTenant } from "../connection.ts";
 import { statusIcon, useFreshHealth } from "../health.tsx";
-import { useLive } from "../live.ts";
+import { useLive, usePageState } from "../live.ts";
 import { PauseButton } from "../queues/queue-dialogs.tsx";
 import { currentRoute, href, hrefWithQuery, queueHref } from "../route.ts";
 
@@ -58,6 +58,7 @@ function NoQueues(): VNode {
 }
 
 function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
+  const { pulse } = usePageState();
   const health = useFreshHealth();
   const activity = useLive("", () => callApi("activity", { byQueue: true })).value;
   const series = new Map(activity?.queues.map((queue) => [queue.name, queue]));
@@ -67,7 +68,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
 
   const description = sentences(
     describeStatuses(queues.map((queue) => queueStatus(queue, health))),
-    describeWork(totals),
+    describeWork(totals, pulse.isLive),
     Boolean(tenants?.length) && "Counts include every tenant's jobs.",
   );
   const totalRate = activity?.queues.reduce((sum, { recent }) => sum + (recent.completedPerMinute ?? 0), 0);
@@ -140,6 +141,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
 }
 
 function Headings(): VNode {
+  const { pulse } = usePageState();
   return (
     <thead>
       <tr>
@@ -147,7 +149,7 @@ function Headings(): VNode {
         <th class="medium status">Status</th>
         {columns.map(([state, classes]) => (
           <th key={state} class={classes}>
-            {capitalize(state)}
+            {state === "running" && !pulse.isLive ? "Was running" : capitalize(state)}
           </th>
         ))}
         <th class="gap throughput">
@@ -175,7 +177,8 @@ function QueueRow(props: {
   readonly hasActivity: boolean;
 }): VNode {
   const { queue, status, series, hasActivity } = props;
-  const { name, slots, oldestWaitingMs } = queue;
+  const { name, oldestWaitingMs } = queue;
+  const slots = usePageState().pulse.isLive ? queue.slots : undefined;
   const { issue } = status;
   const { completedPerMinute, errorRate } = series?.recent ?? {};
   const drain = drainsIn(queue, series?.recent);

@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { Worker } from "../../src/client.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { ServerRig, silent } from "../client/server-rig.ts";
+import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
 import { token as clusterToken, startCluster } from "../cluster/server-cluster.ts";
 import { send } from "../server/http/http-rig.ts";
 import { freshDirectory, noop } from "../support/runtimes.ts";
@@ -38,7 +38,7 @@ test("a login that fails says why, and a second window follows one that succeeds
     await server.start();
     const workerToken = await createToken(server, "robot", "--role", "worker");
     const acmeToken = await createToken(server, "ada", "--role", "reader", "--tenant", "acme");
-    const adminToken = await createToken(server, "root", "--role", "admin");
+    const rootToken = await createToken(server, "root", "--role", "admin");
     const url = `http://${server.address}/ui`;
     await rig.page.goto(`${url}#/queues?tenant=globex`);
 
@@ -58,15 +58,45 @@ test("a login that fails says why, and a second window follows one that succeeds
     await second.getByRole("link", { name: "Kron acme" }).waitFor();
     await rig.button("Log out").click();
     await second.getByLabel("Token").waitFor();
-    await logIn(rig, adminToken);
+    await logIn(rig, rootToken);
     await second.getByRole("button", { name: "Pause all…" }).waitFor();
 
     await rig.button("Log out").click();
     await rig.page.getByLabel("Token").waitFor();
     await server.stop();
-    await logIn(rig, adminToken);
+    await logIn(rig, rootToken);
     await rig.waitForText("No response from Kron");
   } finally {
+    await server.dispose();
+  }
+});
+
+test("a tenant gets back from another tenant's link, can't edit a shared queue, and hears that its token is gone", async (rig) => {
+  const server = new ServerRig();
+  await server.start();
+  const worker = new Worker(server.address, { token: adminToken, logger: silent });
+  worker.task("mail", noop);
+  try {
+    await worker.runOnce({ wait: 0 });
+    const url = `http://${server.address}/ui`;
+    await rig.page.goto(`${url}#/queue/mail`);
+    await logIn(rig, await createToken(server, "ada", "--role", "operator", "--tenant", "acme"));
+    await rig.button("Pause…").waitFor();
+    assert.is(await rig.button("Edit limits…").count(), 0);
+
+    await rig.page.goto(`${url}#/queues?tenant=globex`);
+    await rig.page.locator("header").waitFor({ state: "detached" });
+    await rig.waitForText(`You don't have access to tenant "globex"`);
+    await rig.link("Back to Overview").click();
+    await rig.waitForText("Live");
+
+    await kronAsync(["token", "revoke", "ada", "--data-dir", join(server.directory, "data")]);
+    await rig.page.getByLabel("Token").waitFor();
+    await rig.page.evaluate("dispatchEvent(new Event('online'))");
+    await rig.page.waitForLoadState("networkidle");
+    await rig.waitForText("unknown, expired, or revoked");
+  } finally {
+    await worker.shutdown({ drain: 0 });
     await server.dispose();
   }
 });

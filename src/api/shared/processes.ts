@@ -49,7 +49,10 @@ export async function listProcesses(
 
 /** Returns the losses of the last 24 hours, newest first. */
 export function lossesOf(context: DashboardContext, tenant: Tenant): ProcessList["losses"] {
-  return findLosses(context, tenant).map((loss) => ({ name: nameOfLoss(loss), atMs: loss.atMs }));
+  return findLosses(context, tenant).map((loss) => {
+    const { atMs, noticedAtMs } = loss;
+    return { name: nameOfLoss(loss), atMs, ...(noticedAtMs && { noticedAtMs }) };
+  });
 }
 
 function nameOfLoss({ workerId, process }: LostProcess): string {
@@ -81,8 +84,9 @@ export function isSilent({ state }: ProcessRow): boolean {
 }
 
 function lostRowOf(loss: LostProcess): ProcessRow {
-  const { kind, process, atMs } = loss;
-  return { kind, name: nameOfLoss(loss), state: "lost", pid: process?.pid, tasks: [], runningCount: 0, lostAtMs: atMs };
+  const { kind, process, atMs: lostAtMs, noticedAtMs } = loss;
+  const name = nameOfLoss(loss);
+  return { kind, name, state: "lost", pid: process?.pid, tasks: [], runningCount: 0, lostAtMs, noticedAtMs };
 }
 
 function localProcesses(context: DashboardContext): ProcessRow[] {
@@ -112,7 +116,7 @@ function localProcesses(context: DashboardContext): ProcessRow[] {
     state: state === "running" ? "ready" : state,
     // Prefetched jobs are running as far as the log knows, but are still waiting for a slot.
     running: engine.localRunCount - engine.dispatcher.prefetch.size + (ownApp?.running ?? 0),
-    startedAtMs: startedAtMs ?? null,
+    startedAtMs: ownApp?.startedAtMs ?? startedAtMs ?? null,
   };
 
   return [
@@ -172,12 +176,16 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: Rea
   });
 }
 
-/** Returns the recorded process starts, newest first. A log's very first start is omitted, since it isn't a restart. */
+/**
+ * Returns the recorded process starts, newest first. A log's very first start is omitted, since it isn't a restart, and
+ * so is an app's taking over as the scheduler.
+ */
 export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessStart[] {
+  const apps = new Set(restarts.all.flatMap(({ kind, process }) => (kind === "application" && process) || []));
   const starts = restarts.all.flatMap(({ kind, atMs, lastMs, process }): ProcessStart[] => {
     const name = tenant === null ? formatProcessName(parseProcess(process)) : undefined;
     if (kind === "application") return [{ kind, atMs, name }];
-    return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
+    return lastMs === 0 || apps.has(process) ? [] : [{ kind: "runtime", atMs, name }];
   });
 
   for (const { id, number, registeredAtMs } of workers.values()) {

@@ -133,6 +133,8 @@ export interface ProcessRow {
   /** Set if it's unresponsive, or is a lost worker with a task that no other has. */
   readonly unresponsiveSinceMs?: number | undefined;
   readonly lostAtMs?: number | undefined;
+  /** See `LostProcess.noticedAtMs`. */
+  readonly noticedAtMs?: number | undefined;
   /** A worker's `name` is its ID, so this is the name of its process. */
   readonly processName?: string | undefined;
 }
@@ -148,7 +150,7 @@ export interface ProcessList {
   /** The latest starts, newest first. */
   readonly starts: readonly ProcessStart[];
   /** The latest losses in the last 24 hours, newest first. */
-  readonly losses: readonly { readonly name: string; readonly atMs: number }[];
+  readonly losses: readonly { readonly name: string; readonly atMs: number; readonly noticedAtMs?: number }[];
   /** The queues that have jobs, or that a live process has tasks for, but that no process runs. */
   readonly unservedQueues: readonly string[];
 }

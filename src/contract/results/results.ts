@@ -192,6 +192,8 @@ export interface ProcessView {
   readonly unresponsiveSinceMs?: number;
   /** Filled in by the CLI, because looking it up would slow the runtime down. */
   readonly rssBytes?: number;
+  /** Its recent use of one core, in percent. Filled in by the terminal UI. */
+  readonly cpuPercent?: number;
   /** An instance's last lines of output. Filled in by the terminal UI, so that a status never contains them. */
   readonly output?: readonly string[];
 }
@@ -202,8 +204,10 @@ export interface LostProcess {
   /** Null for a worker that didn't say. */
   readonly process: ProcessName | null;
   readonly workerId?: string;
-  /** When it was last heard from or, if that's unknown, when Kron noticed. */
+  /** When it was last known to be alive. */
   readonly atMs: number;
+  /** Set if Kron itself was down, so that the process was lost at some point between `atMs` and this. */
+  readonly noticedAtMs?: number;
   /** True for an hour, unless it comes back, or a new process of the same name starts. */
   readonly isMissing: boolean;
 }
@@ -225,6 +229,8 @@ export interface RuntimeStatus extends RuntimeView {
   /** The drain timeout: how long running attempts get to finish during a graceful shutdown. */
   readonly drainMs: number;
   readonly rssBytes: number;
+  /** See `ProcessView.cpuPercent`. */
+  readonly cpuPercent?: number;
   readonly apps: readonly ProcessView[];
   readonly hosts: readonly ProcessView[];
   /** This process's name, and up to 100 losses from the last 24 hours, newest first. An older version has neither. */

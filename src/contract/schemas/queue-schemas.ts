@@ -61,6 +61,8 @@ export interface QueueView extends QueueCounts {
   readonly groupLimitCount?: number;
   /** Live processes and workers that handle at least one of its tasks. */
   readonly processCount: number;
+  /** Set in a tenant's view of a queue that every tenant shares, whose limits it can't change. */
+  readonly isShared?: boolean;
   /** The most attempts that its limits allow across those processes. Absent if they set no maximum. */
   readonly slots?: number;
   /**
@@ -180,6 +182,7 @@ export const queueView = schemaOf<QueueView>()(
     pausedTasks: optional(array(taskPause)),
     groupLimits: optional(array(groupLimits, "Up to 100 groups' own limits, or only those of the requested group")),
     groupLimitCount: optional(integer("How many groups have limits of their own")),
+    isShared: optional(boolean("Set for a tenant if the queue is shared, so that it can't change the limits")),
     processCount: integer("Live processes and workers that handle at least one of its tasks"),
     slots: optional(integer("The most attempts that its limits allow across those processes")),
     sharedSlots: optional(integer("How many slots a process has for all of its queues, if this one uses them")),

@@ -19,6 +19,15 @@ export function nameOfLost({ process, workerId = "a process" }: LostProcess): st
   return process === null ? workerId : formatProcessOnHost(process);
 }
 
+/** Returns text like `between 14:21 and 14:23`, unless the loss's time is known as precisely as `format` would show it. */
+export function formatLossWindow(
+  { atMs, noticedAtMs = atMs }: { readonly atMs: number; readonly noticedAtMs?: number | undefined },
+  format: (atMs: number) => string,
+): string | undefined {
+  const [from, to] = [atMs, noticedAtMs].map((ms) => format(ms));
+  return from === to ? undefined : `between ${from} and ${to}`;
+}
+
 /** An app that has stopped responding still has the state that it last reported. */
 export function stateOfProcess({ state, unresponsiveSinceMs }: ProcessView): string {
   return unresponsiveSinceMs === undefined ? state : "unresponsive";

@@ -251,7 +251,12 @@ export function describeUnknownGroup(group: string, { isKnown, similar }: GroupM
 }
 
 /** Summarizes the work in one queue or several. */
-export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "running">): string {
+export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "running">, isLive: boolean): string {
+  if (!isLive && running > 0) {
+    const stopped = `${pluralize(running, "job was", "jobs were")} running when Kron stopped.`;
+    return sentences(waiting > 0 && `${pluralize(waiting, "job is", "jobs are")} waiting.`, stopped);
+  }
+
   if (waiting === 0)
     return running === 0 ? "Nothing is waiting or running." : `${pluralize(running, "job is", "jobs are")} running.`;
 

@@ -6,9 +6,6 @@
  * leaves behind.
  */
 
-/** A streak as it's stored in a snapshot. */
-export type StoredStreak = readonly [goodAtMs: number, count: number, fromMs: number, toMs: number];
-
 export class Streak {
   /** When the latest attempt that didn't fail started. */
   goodAtMs: number;
@@ -17,7 +14,7 @@ export class Streak {
   fromMs: number;
   toMs: number;
 
-  constructor([goodAtMs, count, fromMs, toMs]: StoredStreak) {
+  constructor({ goodAtMs, count, fromMs, toMs }: Pick<Streak, "goodAtMs" | "count" | "fromMs" | "toMs">) {
     this.goodAtMs = goodAtMs;
     this.count = count;
     this.fromMs = fromMs;
@@ -38,9 +35,5 @@ export class Streak {
     this.toMs = Math.max(this.toMs, failedAtMs);
     this.count += 1;
     return true;
-  }
-
-  toStored(): StoredStreak {
-    return [this.goodAtMs, this.count, this.fromMs, this.toMs];
   }
 }

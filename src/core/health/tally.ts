@@ -3,7 +3,7 @@
  * gets coarser but no job is forgotten.
  */
 
-import { type StoredStreak, Streak } from "./streak.ts";
+import { Streak } from "./streak.ts";
 
 const slotMs = 15_000;
 const maxSlots = 32;
@@ -32,7 +32,6 @@ export type StoredTally = readonly [
   durationsMs: readonly number[],
   lastStartedAtMs: number,
   quickCount: number,
-  streak?: StoredStreak,
 ];
 
 export class Tally {
@@ -42,18 +41,18 @@ export class Tally {
   lastStartedAtMs: number;
   /** How many jobs in a row have succeeded quickly. */
   quickCount: number;
-  /** It only has the dead jobs. A health check adds those that are being retried to its own copy. */
-  readonly streak: Streak;
+  /** It only has the dead jobs, and isn't stored. A health check adds those that are being retried to its own copy. */
+  streak: Streak;
   readonly #durationsMs: number[];
 
-  constructor([slots, durationsMs, lastStartedAtMs, quickCount, streak]: StoredTally = [[], [], 0, 0]) {
+  constructor([slots, durationsMs, lastStartedAtMs, quickCount]: StoredTally = [[], [], 0, 0]) {
     this.slots = slots.map(([from, width, due, done, succeeded, lost]) => {
       return { fromMs: from * slotMs, toMs: (from + width) * slotMs, due, done, succeeded, lost, open: 0, late: 0 };
     });
     this.#durationsMs = [...durationsMs];
     this.lastStartedAtMs = lastStartedAtMs;
     this.quickCount = quickCount;
-    this.streak = new Streak(streak ?? [this.slots.findLast(({ done }) => done > 0)?.toMs ?? 0, 0, 0, 0]);
+    this.streak = estimateStreak(this.slots);
   }
 
   /** The median time from first attempt to success, or undefined if nothing has succeeded. */
@@ -78,12 +77,15 @@ export class Tally {
     if (this.streak.goodAtMs > nowMs) this.streak.goodAtMs = nowMs;
   }
 
-  toStored(hasStreak = true): StoredTally {
+  copy(): Tally {
+    return Object.assign(new Tally(this.toStored()), { streak: new Streak(this.streak) });
+  }
+
+  toStored(): StoredTally {
     const slots = this.slots.map(({ fromMs, toMs, due, done, succeeded, lost }) => {
       return [fromMs / slotMs, (toMs - fromMs) / slotMs, due, done, succeeded, lost] as const;
     });
-    const fields = [slots, [...this.#durationsMs], this.lastStartedAtMs, this.quickCount] as const;
-    return hasStreak ? [...fields, this.streak.toStored()] : fields;
+    return [slots, [...this.#durationsMs], this.lastStartedAtMs, this.quickCount];
   }
 
   #slotAt(atMs: number): Slot {
@@ -109,4 +111,12 @@ export class Tally {
     older.toMs = newer.toMs;
     for (const counter of counters) older[counter] += newer[counter];
   }
+}
+
+/** Rebuilds a streak after a restart. It leaves out the jobs that share a slot with the last success. */
+function estimateStreak(slots: readonly Slot[]): Streak {
+  const goodAtMs = slots.findLast(({ done }) => done > 0)?.toMs ?? 0;
+  const bad = slots.filter(({ fromMs, lost }) => fromMs >= goodAtMs && lost > 0);
+  const count = bad.reduce((sum, { lost }) => sum + lost, 0);
+  return new Streak({ goodAtMs, count, fromMs: bad[0]?.fromMs ?? 0, toMs: bad.at(-1)?.toMs ?? 0 });
 }

@@ -48,7 +48,7 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
 
   const words = splitWords(expression);
   rejectTrailingZone(expression, words);
-  rejectSpacedList(expression);
+  if (words.length > 5) rejectSpacedList(expression);
   const nickname = words[0];
   if (nickname?.text.startsWith("@") !== true) return parseFields(expression, words, hashSeed);
 

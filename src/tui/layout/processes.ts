@@ -3,6 +3,7 @@
 import type { LostProcess, ProcessView, RuntimeStats } from "../../contract/results/results.ts";
 import { whyDelayed } from "../../contract/text/job-text.ts";
 import {
+  formatLossWindow,
   formatProcessOnHost,
   formatTaskProcesses,
   nameOfLost,
@@ -61,8 +62,9 @@ function lostRows(lost: readonly LostProcess[], columns: number, nowMs: number):
     .slice(0, maxLostRows)
     .map((loss) => {
       const pid = loss.process === null ? "" : `, pid ${loss.process.pid},`;
+      const age = (atMs: number): string => shortDuration(nowMs - atMs);
       return row([
-        `  ${nameOfLost(loss)}${pid} ${shortDuration(nowMs - loss.atMs)} ago`,
+        `  ${nameOfLost(loss)}${pid} ${formatLossWindow(loss, age) ?? age(loss.atMs)} ago`,
         loss.isMissing ? "bad" : "dim",
       ]);
     });
@@ -106,6 +108,7 @@ function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBy
     line({
       pid: String(status.pid),
       state: [status.state, toneOf(status.state)],
+      CPU: status.cpuPercent !== undefined && `${status.cpuPercent}%`,
       memory: formatBytes(status.rssBytes),
       up: shortDuration(nowMs - status.startedAtMs),
       runs: `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
@@ -174,6 +177,7 @@ const processColumns: readonly ProcessColumn[] = [
   ["EXIT", 7, ({ lastExit }) => lastExit && (lastExit.signal ?? lastExit.code ?? "error")],
   ["CALLBACKS", 9, ({ callbacks }) => callbacks],
   ["RUNNING", 7, ({ running }) => running],
+  ["CPU", 4, ({ cpuPercent }) => (cpuPercent === undefined ? undefined : `${cpuPercent}%`)],
   ["MEMORY", 10, ({ rssBytes }) => rssBytes && formatBytes(rssBytes)],
   ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && shortDuration(nowMs - attachedAtMs)],
 ];

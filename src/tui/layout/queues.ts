@@ -352,6 +352,7 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
     {
       title: "PAYLOAD",
       shrinksTo: 12,
+      isFiller: isFailing,
       minColumns: 70,
       isOptional: true,
       value: ({ payloadPreview = "" }) => [payloadPreview, "dim"],

@@ -18,6 +18,8 @@ export interface Column<Item> {
   readonly isOptional?: boolean;
   /** Whether to hide the column if shrinking the others isn't enough. The rightmost goes first. */
   readonly isExpendable?: boolean;
+  /** Whether it only gets the room that the other columns leave, and is hidden if that's less than `shrinksTo`. */
+  readonly isFiller?: boolean;
   /** Whether to shorten its values so that they can still be told apart, instead of cutting off their ends. */
   readonly isName?: boolean;
 }
@@ -46,14 +48,20 @@ export function table<Item>(all: readonly Column<Item>[], items: readonly Item[]
     return { ...column, values, width: Math.max(longest, column.title.length, column.minWidth ?? 0) };
   });
 
+  const overflow = (): number => sized.reduce((sum, { width }) => sum + width + gap, 2 - gap) - columns;
+  for (const column of sized.filter(({ isFiller }) => isFiller)) {
+    const room = column.width - Math.max(0, overflow());
+    if (room < Math.min(column.width, column.shrinksTo ?? column.width)) sized.splice(sized.indexOf(column), 1);
+    else column.width = room;
+  }
+
   const narrowest = (): number =>
     sized.reduce((sum, { width, shrinksTo = width }) => sum + Math.min(width, shrinksTo) + gap, 2 - gap);
   for (const column of sized.toReversed()) {
     if (column.isExpendable && narrowest() > columns) sized.splice(sized.indexOf(column), 1);
   }
 
-  let excess = sized.reduce((sum, { width }) => sum + width + gap, 2 - gap) - columns;
-  for (; excess > 0; excess--) {
+  for (let excess = overflow(); excess > 0; excess--) {
     const [widest] = sized
       .filter(({ width, shrinksTo = width }) => width > shrinksTo)
       .sort((a, b) => b.width - a.width);

@@ -69,6 +69,7 @@ test("an outage outlasts its jobs and a restart, until they're dismissed", async
   const first = openLab(options);
   await withLab(async (lab) => {
     await breakProvider(lab);
+    await lab.clock.advance("15s");
     await lab.kron.enqueueMany(jobs("charge", 52));
     await lab.clock.advance("2m");
     await lab.kron.checkpoint();
