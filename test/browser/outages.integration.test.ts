@@ -29,6 +29,7 @@ test("on PostgreSQL", async (rig) => {
     await rig.open(app.urlOf("overview"));
     await rig.waitForText("The last 12 jobs to be tried have all failed.");
     await rig.page.getByRole("list", { name: "Issues" }).getByRole("button", { name: "Pause…" }).click();
+    await rig.page.getByLabel("Reason").fill("The bank is down");
     await rig.confirm("Pause queue");
     assert.ok((await kron.queue("charge").status()).isPaused);
 

@@ -43,6 +43,15 @@ test("never reports health that's stale or hasn't been measured", () => {
     not.match(text(unknown), /No issues|Healthy/);
 });
 
+test("p pauses only the failing task of a shared queue", () => {
+  const streak = { count: 52, isPaused: false, isQueueShared: true };
+  const issue = { ...unhealthy.issues[0], kind: "failing", cause: "retrying", streak } as HealthIssue;
+  const model = after(overview, withHealth({ ...unhealthy, issues: [issue] }));
+  equal(actionsOf(model, "p", "enter", "y"), [
+    { kind: "queue.pause", input: { queue: "billing", task: "invoice", for: "1h" } },
+  ]);
+});
+
 test("an issue opens exactly its jobs, or its timer", () => {
   const filter = { queue: "billing", state: "dead", query: "task:invoice", tenant: "", cursor: undefined };
   equal(subscriptionsFor(after(overview, ...keys("enter"))).jobs, filter);
