@@ -188,7 +188,8 @@ class Connection extends EventTarget {
     } else {
       this.login = {
         kind: apiError.login,
-        rejection: readSetting("token") === "" ? undefined : apiError,
+        // The first rejection discards the token, so any later attempt is without one.
+        rejection: readSetting("token") === "" ? this.login?.rejection : apiError,
         isBlocked: apiError.proxyStatus === 403,
       };
       this.session = undefined;

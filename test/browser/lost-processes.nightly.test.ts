@@ -18,7 +18,7 @@ test("nothing is healthy or running while the app is down, and its loss isn't da
   const dataDir = freshDirectory();
   const flags = ["--data-dir", dataDir];
   const app = await apps.start("shop", { dataDir });
-  await kronAsync(["job", "add", "video", '"hang"', ...flags]);
+  await kronAsync(["enqueue", "video", '"hang"', ...flags]);
 
   const ui = new KronProcess(["ui", ...flags]);
   try {
