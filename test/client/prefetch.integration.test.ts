@@ -41,4 +41,25 @@ test("each job runs once, in its first attempt, across workers that shut down in
   client.close();
 });
 
+test("a queue with a concurrency of 1 keeps its order across workers, and around an urgent job", async () => {
+  const client = new Client(rig.address, { token: adminToken });
+  const numbers = Array.from({ length: 600 }, (_, number) => number);
+  await client.enqueueMany(numbers.map((payload) => ({ task: "serial", payload })));
+
+  const seen: number[] = [];
+  for (const stopAt of [300, numbers.length + 1]) {
+    const worker = new Worker(rig.address, { token: adminToken, logger: silent });
+    let shutdown: Promise<void> | undefined;
+    worker.task<number>("serial", { concurrency: 1 }, async ({ payload }) => {
+      if (seen.push(payload) === stopAt) shutdown = worker.shutdown();
+      if (payload === 200) await client.enqueue("serial", -1, { priority: -1 });
+    });
+    await worker.run();
+    await shutdown;
+  }
+
+  assert.deepEqual(seen, numbers.toSpliced(201, 0, -1));
+  client.close();
+});
+
 test.run();
