@@ -58,6 +58,23 @@ test.slow("every view says why, and none shows a job that's waiting, late, or mi
   equal(app.sent, []);
 });
 
+test.slow("cancelling it after an outage isn't blamed for the misses, and raises no issue", async () => {
+  await using app = new Releases();
+  await app.deploy(declaring("old"));
+  await app.stop("5d");
+  const kron = await app.deploy();
+
+  await kron.timers.cancel("old");
+  await app.clock.advance("30m");
+  const items = await kron.timers.history("old");
+  equal(
+    items.map(({ outcome, count, reason }) => [outcome, count, reason]),
+    [["MISSED", 5, "orphaned"]],
+  );
+  equal([(await kron.timers.get("old"))?.delays, (await kron.health()).issues], [undefined, []]);
+  await app.verify();
+});
+
 test.slow("its unfinished job still finishes, and it can still be triggered", async () => {
   await using app = new Releases();
   const finished: string[] = [];
