@@ -1,6 +1,7 @@
 /** A job's facts as lines of text, for the CLI and the terminal UI. */
 
 import type { FactValue, JobFact } from "../../src/contract/text/job-facts.ts";
+import { describeDelays } from "../../src/core/views/delay-text.ts";
 import { formatJson } from "./output.ts";
 import { truncateText } from "./printable.ts";
 import type { LabeledValue } from "./table.ts";
@@ -16,6 +17,7 @@ export function formatJobFacts(facts: readonly JobFact[], format: FactFormat): L
 
 function formatValue(fact: FactValue, { formatTime, maxLength }: FactFormat): string {
   if (fact.kind === "time") return [formatTime(fact.atMs), fact.event ?? []].flat().join("  ");
+  if (fact.kind === "delays") return describeDelays(fact.job, formatTime) ?? "";
   if (fact.kind === "text") return truncateText(fact.text, maxLength);
 
   const json = truncateText(formatJson(fact.value), maxLength);

@@ -44,7 +44,7 @@ export async function fetchJobs(
 
 /** Returns the labeled lines in a job's Details section, which leaves out what the rest of its screen says. */
 export function jobDetailRows(source: FactSource, zone: DisplayZone): LabeledValue[] {
-  const facts = listJobFacts(source, ["id", "state", "waitingFor", "hold", "failures"]);
+  const facts = listJobFacts(source, ["id", "state", "delays", "waitingFor", "hold", "failures"]);
   return formatJobFacts(facts, { formatTime: (atMs) => formatLocalTime(atMs, zone), maxLength: maxValueLength });
 }
 

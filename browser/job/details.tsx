@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import type { JobView } from "../../src/contract/results/job-views.ts";
 import { type FactName, type FactSource, type JobFact, listJobFacts } from "../../src/contract/text/job-facts.ts";
+import { whyDelayed } from "../../src/contract/text/job-text.ts";
 import { shortId } from "../../src/text/prose.ts";
 import { DescriptionList, Section, Time } from "../components.tsx";
 import { usePageState } from "../live.ts";
@@ -10,7 +11,7 @@ import { jobHref, queueHref, searchTerm, timerHref } from "../route.ts";
 
 /** These have their own places on the page. */
 const shownElsewhere: readonly FactName[] = [
-  ...(["state", "waitingFor", "hold", "failures"] as const),
+  ...(["state", "delays", "waitingFor", "hold", "failures"] as const),
   ...(["cursor", "payload", "followUp", "result", "idempotencyKey"] as const),
 ];
 
@@ -35,6 +36,7 @@ function Value({ fact: { name, value }, job }: { readonly fact: JobFact; readonl
         <Time atMs={value.atMs}>{times.when(value.atMs, { hasSeconds: true })}</Time>
       </>
     );
+  if (value.kind === "delays") return whyDelayed(job, times) ?? "";
   if (value.kind === "json") return <code>{JSON.stringify(value.value)}</code>;
 
   const href = hrefOf(name, value.text, job);

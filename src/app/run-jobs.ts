@@ -38,13 +38,7 @@ export async function runJobs(instance: unknown, clock: TestClock, options: unkn
 /** Returns the longest that any job is known to be waiting for the clock, or 0 if none is. */
 async function findLongestWaitMs(kron: KronInternals, nowMs: number): Promise<number> {
   let untilMs = nowMs;
-  for await (const { id, timerId = id, tenant, dueAtMs = 0, delayedBy } of listJobs(kron, [
-    "scheduled",
-    "retrying",
-    "waiting",
-  ])) {
-    const row = delayedBy ? await kron.execute("timer.get", { id: timerId, includeJobs: true }, tenant) : undefined;
-    const delays = row?.timer.delays ?? [];
+  for await (const { dueAtMs = 0, delays = [] } of listJobs(kron, ["scheduled", "retrying", "waiting"])) {
     const endsMs = delays.map((delay) => skippableUntilMs(delay, nowMs));
     untilMs = Math.max(untilMs, dueAtMs, endsMs.length === 0 ? 0 : Math.min(...endsMs));
   }

@@ -5,6 +5,7 @@
  */
 
 import { waitReasons } from "../../core/model/runs/run-details.ts";
+import type { Delayed } from "../../core/views/delay-text.ts";
 import type { HistoryEntry, RunView } from "../../core/views/views.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import { bidiIsolate } from "../../text/prose.ts";
@@ -17,6 +18,7 @@ import { currentRunOf, describeWait, followUpNote } from "./step-text.ts";
 export type FactValue =
   | { readonly kind: "text"; readonly text: string }
   | { readonly kind: "time"; readonly atMs: number; readonly event?: string }
+  | { readonly kind: "delays"; readonly job: Delayed }
   | { readonly kind: "json"; readonly value: unknown; readonly note?: string };
 
 export interface JobFact {
@@ -52,7 +54,8 @@ type Fact = readonly [label: string, read: (source: FactSource) => FactValue | F
 const facts: Readonly<Record<FactName, Fact | undefined>> = {
   id: ["Job", ({ job }) => text(job.id)],
   tenant: ["Tenant", ({ job }) => text(job.tenant)],
-  state: ["Status", ({ job }) => text(describeState(job))],
+  state: ["Status", ({ job }) => text(job.isCancelling ? `${job.state} (cancelling)` : job.state)],
+  delays: ["Delayed", ({ job }) => (job.delayedBy === undefined ? undefined : { kind: "delays", job })],
   waitingFor: ["Wait", ({ job }) => text(job.waitingFor && describeWait(job.waitingFor))],
   hold: ["Held", ({ job }) => text(job.hold && describeHold(job.hold))],
   parentId: ["Parent", ({ job }) => text(job.parentId)],
@@ -118,12 +121,6 @@ function time(atMs: number | undefined): FactValue | undefined {
 
 function json(value: unknown): FactValue | undefined {
   return value === undefined ? undefined : { kind: "json", value };
-}
-
-function describeState({ state, delayedBy, isCancelling }: JobView): string {
-  if (isCancelling) return `${state} (cancelling)`;
-  if (delayedBy === undefined) return state;
-  return state === "blocked" ? `${state} (${delayedBy})` : `${state} (delayed: ${delayedBy})`;
 }
 
 function describeTrigger({ isManual, startedBy, missedCount }: HistoryEntry | RunView): string {
