@@ -14,8 +14,9 @@ const id = "a";
 function setUp() {
   const { rig, runtime } = new ServiceRig({ idleTurns: 16 });
   const context = { ...runtime, engine: rig.engine, commands: rig.commands, history: rig.runHistory };
+  const execute = <Name extends HandlerName>(name: Name, input: InputOf<Name>) => executeOperation(context, name, input, null);
   const call = async <Name extends HandlerName>(name: Name, input: InputOf<Name>) => {
-    const result = executeOperation(context, name, input, null);
+    const result = execute(name, input);
     await rig.settle(result);
     await rig.clock.advance(1);
     return result;
@@ -30,7 +31,7 @@ function setUp() {
   rig.task("flaky", () => Promise.reject(new Error("Down")));
 
   return {
-    ...{ rig, call, charges },
+    ...{ rig, execute, call, charges },
     enqueue: (job: Record<string, unknown>) => call("job.enqueue", { jobs: [{ task: "order", id, ...job }] }),
     async changes(name = id) {
       const { changes = [] } = (await call("job.get", { id: name })) ?? {};
@@ -154,8 +155,8 @@ test("an export carries the changes of pending, evicted, and timers' jobs", asyn
 
   const { engine, runHistory, clock } = source.rig;
   const lines = await exportLines({ state: engine.state, history: runHistory, recurrences: engine.recurrences });
-  const { call, changes } = setUp();
-  await importLines(lines, call, { nowMs: clock.nowMs() });
+  const { rig, execute, changes } = setUp();
+  await rig.settle(importLines(lines, execute, { nowMs: clock.nowMs() }));
   assert.deepEqual(
     [await changes(), await changes("pending"), await changes(jobId)],
     [["bob cancelled"], ["ada signaled other"], ["ada signaled other"]],
