@@ -23,7 +23,7 @@ import {
   useTriggeredRun,
 } from "../actions.tsx";
 import { ButtonLink, Icon, LoadError, Section, StableList, Time } from "../components.tsx";
-import { callApi, newRequestId } from "../connection.ts";
+import { callApi } from "../connection.ts";
 import { issueIcon, useHealth } from "../health.tsx";
 import { PageContext, usePageState } from "../live.ts";
 import { JobActionDialog, type JobSelection, ResultMessage } from "../queues/job-actions.tsx";
@@ -208,7 +208,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     if (kind === "dead-timer")
       return [dismiss, jobButton("retry", { queue: undefined, state: "dead", query: searchTerm("id", id) }, "Retry…")];
 
-    const start = (): void => triggered.start(() => callApi("timer.trigger", { id, requestId: newRequestId() }));
+    const start = (): void => triggered.start((requestId) => callApi("timer.trigger", { id, requestId }));
     const run = (
       <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
         {triggered.isBusy ? "Running…" : "Run now"}

@@ -16,6 +16,7 @@ import { ApiError, callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";
 import { type LimitEdits, LimitFields, parseLimitEdits } from "./limit-fields.tsx";
+import { pauseQueue } from "./pause-queue.ts";
 
 interface QueueProps {
   readonly queue: QueueView;
@@ -42,6 +43,7 @@ function PauseOrResumeDialog(props: QueueProps & DialogProps): VNode {
 
 function PauseDialog({ queue, close }: QueueProps & DialogProps): VNode {
   const { name } = queue;
+  const { times } = usePageState();
   const { reason, untilMs, fields } = usePauseFields();
 
   return (
@@ -50,7 +52,7 @@ function PauseDialog({ queue, close }: QueueProps & DialogProps): VNode {
       description={describePausing(queue)}
       confirmLabel="Pause queue"
       close={close}
-      onConfirm={() => callApi("queue.pause", { queue: name, reason, until: untilMs })}
+      onConfirm={() => pauseQueue({ queue: name, reason, until: untilMs }, times)}
     >
       {fields}
     </ConfirmDialog>

@@ -9,6 +9,8 @@ import type { RuntimeStats, TaskView } from "../contract/results/results.ts";
 import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../contract/text/job-text.ts";
 import type { Health } from "../core/health/health.ts";
+import type { PauseChange } from "../core/model/items/pause-change.ts";
+import type { RecordedChange } from "../core/model/recorded-change.ts";
 import type { RunOutcome } from "../core/model/runs/outcome.ts";
 import type { RestartOptions } from "../core/model/runs/restart.ts";
 import type { QueuePart } from "../core/policy/queue.ts";
@@ -41,7 +43,7 @@ export type Action =
       /** The job as it was when the user was asked. */
       readonly version?: string;
     }
-  | { readonly kind: "job.copy"; readonly id: string; readonly task: string }
+  | { readonly kind: "job.copy"; readonly id: string; readonly task: string; readonly version?: string }
   | {
       readonly kind: "job.signal";
       readonly id: string;
@@ -209,7 +211,7 @@ export interface TimersWindow extends Pick<TimerTable, "offset" | "total" | "sca
 /** A finished occurrence in a timer's history. */
 /** A run, a batch of occurrences that didn't run, or a pause or resume. */
 export interface HistoryInfo extends Pick<HistoryEntry, "isManual" | "durationMs" | "attempts" | "count"> {
-  readonly outcome: RunOutcome | "PAUSED" | "RESUMED";
+  readonly outcome: RunOutcome | Uppercase<(PauseChange | RecordedChange)["action"]>;
   /** When it happened. See `happenedAtMs`. */
   readonly atMs: number;
   /** A one-line reason, result, or error. */

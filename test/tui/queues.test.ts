@@ -209,7 +209,9 @@ test("offers the dashboard's actions in each state, for one job or for the whole
 test("a job's view acts on its current state", () => {
   const job = jobAt(0, "waiting");
   const model = after(listOf("waiting"), ...keys("enter"), jobResponse({ ...job, state: "retrying" }));
-  equal(actionsOf(model, "r"), [{ kind: "job.change", action: "retryNow", state: "retrying", id: job.id }]);
+  equal(actionsOf(model, "r"), [
+    { kind: "job.change", action: "retryNow", state: "retrying", id: job.id, version: "seen" },
+  ]);
   equal(
     (actionsOf(model, "x") as Action[]).map(({ kind }) => kind),
     ["job.previewCancel"],

@@ -142,10 +142,10 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
   const action = selectedJobActions(model)[key];
   if (job === undefined || action === undefined) return withoutEffects(model);
 
-  if (action === "retry") return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state });
+  const version = openVersion(model);
+  if (action === "retry")
+    return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state, ...(version && { version }) });
 
-  // These end whichever wait or hold the job is in by then.
-  const version = (action === "runNow" || action === "release") && model.view === "job" && model.job?.data?.version;
   const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job), ...(version && { version }) };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !needsConfirmation(job, action)) return runAction(model, change);
@@ -154,6 +154,11 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
   const confirmation = { prompt: title, details: [description], action: change };
   if (action !== "cancel") return askToConfirm(model, confirmation);
   return runAction(model, { kind: "job.previewCancel", id: change.id, confirmation });
+}
+
+/** Returns the version of the job that's on screen. A list's rows have none. */
+function openVersion({ view, job }: Model): string | undefined {
+  return view === "job" ? job?.data?.version : undefined;
 }
 
 /** Whether `c` applies to the selected job. */
@@ -166,15 +171,16 @@ function copyJob(model: Model): UpdateResult {
   const job = selectedJob(model);
   if (job?.task === undefined || !canCopyJob(model)) return withoutEffects(model);
 
-  const action = { kind: "job.copy", id: jobId(job), task: job.task } as const;
+  const version = openVersion(model);
+  const action = { kind: "job.copy", id: jobId(job), task: job.task, ...(version && { version }) } as const;
   const { title, description } = confirmCopy(action.id);
   return askToConfirm(model, { prompt: title, details: [description], action });
 }
 
-/** Whether `e` applies to the open job. A timer's job gets its payload from its timer. */
+/** Whether `e` applies to the open job. */
 export function canEditPayload(model: Model): boolean {
   const job = model.view === "job" ? selectedJob(model) : undefined;
-  return job !== undefined && job.timerId === undefined && canEditAndRun(job);
+  return job !== undefined && canEditAndRun(job);
 }
 
 function editPayload(model: Model): UpdateResult {
@@ -187,7 +193,8 @@ function editPayload(model: Model): UpdateResult {
 export function retryWithPayload(model: Model, json: string): UpdateResult {
   const job = selectedJob(model);
   if (job === undefined || !canEditPayload(model)) return showNotice(model, "Open a dead job first", { isError: true });
-  return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state, json });
+  const version = openVersion(model);
+  return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state, json, ...(version && { version }) });
 }
 
 /** Returns the signal that the open job is waiting for. In a list, the selection could move while the user types. */

@@ -14,7 +14,8 @@ const id = "a";
 function setUp() {
   const { rig, runtime } = new ServiceRig({ idleTurns: 16 });
   const context = { ...runtime, engine: rig.engine, commands: rig.commands, history: rig.runHistory };
-  const execute = <Name extends HandlerName>(name: Name, input: InputOf<Name>) => executeOperation(context, name, input, null);
+  const execute = <Name extends HandlerName>(name: Name, input: InputOf<Name>) =>
+    executeOperation(context, name, input, null);
   const call = async <Name extends HandlerName>(name: Name, input: InputOf<Name>) => {
     const result = execute(name, input);
     await rig.settle(result);
