@@ -125,6 +125,13 @@ for (const [kind, start] of Object.entries(kinds)) {
     assert.deepEqual(await finish(), ids);
   });
 
+  test(`${kind} gives nothing back for a job that joins the back`, async () => {
+    const { rig, enqueue, acknowledge, finish } = await startBacklog(start);
+    await acknowledge(enqueue("last"));
+    assert.deepEqual(await finish(), [...ids, "last"]);
+    assert.ok(!ids.some((id) => rig.runEvents(id).some((event) => event.startsWith("RUN_RELEASED"))));
+  });
+
   for (const isHeard of [true, false]) {
     const when = isHeard ? "" : ", even if it doesn't hear the recall";
 
