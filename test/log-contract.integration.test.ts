@@ -12,7 +12,7 @@ import { PostgresLog } from "../src/postgres/postgres-log.ts";
 import { LeaderLease } from "../src/postgres/tables/leader-lease.ts";
 import type { LogTable } from "../src/postgres/tables/log-table.ts";
 import { readLog } from "../src/postgres/tables/read-log.ts";
-import { isKronError, type KronError } from "../src/primitives/errors.ts";
+import { codeOf, type KronError } from "../src/primitives/errors.ts";
 import { loadMembers, type Member } from "../src/raft/log/members.ts";
 import { ReplicatedLog } from "../src/raft/log/replicated-log.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
@@ -140,10 +140,6 @@ async function postgresLog(): Promise<OpenLog> {
 }
 
 const hasRecords = (entry: Entry): boolean => entry.length > 1;
-
-function codeOf(error: unknown): unknown {
-  return isKronError(error) ? error.code : error;
-}
 
 const logs = [
   ["journal", journalLog, undefined],

@@ -5,11 +5,11 @@ import type { ScheduleResult } from "../../src/contract/results/change-results.t
 import type { EventFeed, EventsQuery, PrerequisiteReport } from "../../src/contract/results/results.ts";
 import { scopedId } from "../../src/core/model/ids.ts";
 import type { TimerRow, TimerView } from "../../src/core/views/views.ts";
-import { isKronError, type KronErrorCode } from "../../src/primitives/errors.ts";
 import { historyEvents } from "../../src/server/http/kron-python.ts";
 import { EventStream } from "../../src/server/http/server-handlers.ts";
 import type { EngineRig } from "../support/engine-rig.ts";
 import { readBuffered } from "../support/read-buffered.ts";
+import { assertRejects } from "../support/runtimes.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
@@ -34,14 +34,6 @@ function schedule(
 
 async function itemOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
   return (await api.call("timer.get", { id, orNull: true }, null))?.timer;
-}
-
-async function assertRejects(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
-  const error: unknown = await promise.then(
-    () => "expected a rejection",
-    (thrown: unknown) => thrown,
-  );
-  assert.ok(isKronError(error, code), String(error));
 }
 
 test("schedule() reports its action, accepts only task targets, and rejects an existing ID with ifAbsent", async () => {

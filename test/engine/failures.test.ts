@@ -4,16 +4,11 @@ import { maxFormat } from "../../src/core/model/format.ts";
 import { Kind } from "../../src/core/model/record.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
+import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { WorkerRig } from "../support/worker-rig.ts";
 
 const test = suite("log failures");
-
-const codeOf = (promise: Promise<unknown>): Promise<string> =>
-  promise.then(
-    () => "none",
-    (error: KronError) => error.code,
-  );
 
 test("disk full: rejects changes, lets running attempts finish, and recovers when space frees up", async () => {
   const rig = new EngineRig();

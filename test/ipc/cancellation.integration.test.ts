@@ -8,16 +8,13 @@ import { rmSync } from "node:fs";
 import { equal, is, ok } from "uvu/assert";
 import type { IpcMethod, IpcStream } from "../../src/ipc/server.ts";
 import type { Link } from "../../src/ports.ts";
-import { isKronError, KronError } from "../../src/primitives/errors.ts";
+import { KronError } from "../../src/primitives/errors.ts";
+import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { createDirectory, rejection, serve } from "./ipc-rig.ts";
 
 const test = suite("IPC cancellation and disconnects");
 
-const codeOf = async (promise: Promise<unknown>): Promise<string> => {
-  const error = await rejection(promise);
-  return isKronError(error) ? error.code : String(error);
-};
 const never = new Promise<never>(() => undefined);
 
 /** Creates a method that never responds. `aborted` resolves to the error code of its next abort. */

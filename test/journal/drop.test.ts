@@ -2,7 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { type DropResult, SealedSegments } from "../../src/journal/segments.ts";
-import { isKronError } from "../../src/primitives/errors.ts";
+import { codeOf } from "../support/runtimes.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, numbersOf, open, type TestJournal, turns } from "./harness.ts";
@@ -21,17 +21,6 @@ const test = suite("journal drop");
 const active = `${directory}/kron.aof`;
 const syncMarker = `${directory}/kron.sync`;
 const count = 24;
-
-/** Resolves to the error code that `operation` rejects with, or undefined if it succeeds. */
-async function codeOf(operation: Promise<unknown>): Promise<string | undefined> {
-  try {
-    await operation;
-  } catch (error) {
-    if (isKronError(error)) return error.code;
-    throw error;
-  }
-  return undefined;
-}
 
 /** Advances the clock on each event loop iteration, so that idle timers fire, until `promise` settles. */
 async function settle<T>(opened: TestJournal, promise: Promise<T>): Promise<T> {
@@ -203,7 +192,7 @@ test("reports any disk error during a drop, loses nothing, and can retry unless 
     const what = `call ${call} (${baseline.trace[call - 1]})`;
     const code = await codeOf(opened.journal.dropBefore(oldest));
     const isSync = baseline.trace[call - 1] === "syncData";
-    equal([code, opened.sink.failures.length], isSync ? ["KRON_JOURNAL_FAILED", 1] : [undefined, 0], what);
+    equal([code, opened.sink.failures.length], isSync ? ["KRON_JOURNAL_FAILED", 1] : ["none", 0], what);
     if (isSync) equal(sealedFirstIndexes(after), sealedFirstIndexes(disk), "nothing was removed");
     else {
       equal(

@@ -3,9 +3,11 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import type { InternalOptions } from "../../src/config/kron-options.ts";
-import { Kron, type KronError } from "./shipped.ts";
+import type { KronError, KronErrorCode } from "../../src/primitives/errors.ts";
+import { Kron } from "./shipped.ts";
 
 const root = mkdtempSync(join(tmpdir(), "kron-test-"));
 let directoryCount = 0;
@@ -40,18 +42,31 @@ export async function readStored<Result>(dataDir: string, read: (kron: Kron) => 
   return read(kron).finally(() => kron.shutdown());
 }
 
-/**
- * Returns the code of the `KronError` that `call` throws, or `none` if it succeeds. Matches by name, so it works for
- * both the bundle and `src`.
- */
-export async function codeOf(call: () => unknown): Promise<string> {
+type Call = Promise<unknown> | (() => unknown);
+
+/** Returns the code of the `KronError` that `call` fails with, or `none` if it succeeds. Rethrows any other error. */
+export async function codeOf(call: Call): Promise<string> {
+  return (await errorOf(call))?.code ?? "none";
+}
+
+/** Asserts that `call` fails with this code and, if it's given, a matching message. Returns the error. */
+export async function assertRejects(call: Call, code: KronErrorCode, message?: RegExp): Promise<KronError> {
+  const error = await errorOf(call);
+  assert.ok(error, `expected ${code}, but the call succeeded`);
+  assert.is(error.code, code, String(error));
+  if (message !== undefined) assert.match(error.message, message);
+  return error;
+}
+
+/** Matches by name, so it works for both the bundle and `src`. */
+async function errorOf(call: Call): Promise<KronError | undefined> {
   try {
-    await call();
+    await (typeof call === "function" ? call() : call);
   } catch (error) {
-    if ((error as Error).name === "KronError") return (error as KronError).code;
+    if ((error as Error).name === "KronError") return error as KronError;
     throw error;
   }
-  return "none";
+  return undefined;
 }
 
 /** Resolves with the next run event of this type. */

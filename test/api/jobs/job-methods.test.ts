@@ -1,7 +1,8 @@
 import { equal, is, ok } from "uvu/assert";
 import type { JobList } from "../../../src/contract/results/job-views.ts";
 import type { HistoryEntry } from "../../../src/core/views/views.ts";
-import { codeOf, isKronError, KronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
+import { codeOf, KronError } from "../../../src/primitives/errors.ts";
+import { assertRejects } from "../../support/runtimes.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -10,15 +11,6 @@ const test = suite("job operations");
 async function activeJobs(service: ServiceRig) {
   const { items } = (await service.call("job.list", { state: ["waiting", "running", "retrying"] })) as JobList;
   return Object.fromEntries(items.map((job) => [job.state, job.id]));
-}
-
-async function assertRejects(promise: Promise<unknown>, code: KronErrorCode): Promise<KronError> {
-  const error: unknown = await promise.then(
-    () => undefined,
-    (thrown: unknown) => thrown,
-  );
-  ok(isKronError(error, code), String(error));
-  return error;
 }
 
 /** Creates three runs: one running until it's aborted, one retrying, and one waiting for its first attempt. */

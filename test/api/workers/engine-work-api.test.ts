@@ -4,7 +4,7 @@ import type { Claim } from "../../../src/contract/work-api.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { parseRunId, type Run } from "../../../src/core/model/runs/run.ts";
 import { viewRun } from "../../../src/engine/views.ts";
-import { isKronError } from "../../../src/primitives/errors.ts";
+import { codeOf, isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { attemptRefOf, WorkerRig } from "../../support/worker-rig.ts";
@@ -492,7 +492,3 @@ test("an attempt keeps its timeout through updates and a restart, and the next a
 });
 
 test.run();
-
-function codeOf(error: unknown): unknown {
-  return isKronError(error) ? error.code : error;
-}

@@ -2,18 +2,13 @@ import * as assert from "uvu/assert";
 import { overlapPolicies } from "../../../src/core/model/items/definition.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import type { HistoryFilter } from "../../../src/core/model/runs/history.ts";
-import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { assertRejects } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("cancelling and retrying jobs");
 
 const abort = (rig: EngineRig, id: string) => rig.changeJob(id, "cancel", { abort: true });
-
-async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
-  const error = await rig.settle(promise.then(String, (thrown: unknown) => thrown));
-  assert.ok(isKronError(error, code), String(error));
-}
 
 test("cancel() kills an attempt that doesn't stop, and records the termination method", async () => {
   const rig = new EngineRig();
@@ -107,7 +102,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     rig.history("t").map(({ outcome }) => outcome),
     ["SUCCEEDED", "DEAD"],
   );
-  await assertRejects(rig, rig.changeJob(deadRun.jobId, "retry"), "KRON_JOB_STATE");
+  await rig.settle(assertRejects(rig.changeJob(deadRun.jobId, "retry"), "KRON_JOB_STATE"));
 });
 
 test("concurrent retries of a dead run create a single run under every overlap policy", async () => {
@@ -162,7 +157,7 @@ test("retry() doesn't run a timer's dead job if its payload can't be read", asyn
   const read = rig.runHistory.read.bind(rig.runHistory);
   Object.assign(rig.runHistory, { missingRows: 1, read: (filter: HistoryFilter) => read({ ...filter, below: 2 }) });
 
-  await assertRejects(rig, rig.changeJob(jobId, "retry"), "KRON_JOB_STATE");
+  await rig.settle(assertRejects(rig.changeJob(jobId, "retry"), "KRON_JOB_STATE"));
   assert.is(rig.history("t").length, 2);
 });
 
@@ -178,7 +173,7 @@ test("retry() completes a dead job, after which further retries are rejected", a
   await rig.settle(rig.changeJob("t", "retry"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");
-  await assertRejects(rig, rig.changeJob("t", "retry"), "KRON_JOB_STATE");
+  await rig.settle(assertRejects(rig.changeJob("t", "retry"), "KRON_JOB_STATE"));
 });
 
 test("retry() rejects a dead job after any later success, to avoid repeating its side effects", async () => {
@@ -189,7 +184,7 @@ test("retry() rejects a dead job after any later success, to avoid repeating its
   await rig.clock.advance("1s");
   await rig.settle(rig.commands.trigger("t", { payload: encodePayload(2) }));
   await rig.clock.advance("1s");
-  await assertRejects(rig, rig.changeJob("t", "retry"), "KRON_JOB_STATE");
+  await rig.settle(assertRejects(rig.changeJob("t", "retry"), "KRON_JOB_STATE"));
   assert.equal([rig.view("t").state, rig.view("t").payload], ["completed", 2]);
 });
 

@@ -3,8 +3,8 @@ import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts
 import { parseJobRegistration } from "../../../src/engine/commands/enqueue/parse-job.ts";
 import { Enqueuer } from "../../../src/engine/commands/enqueuer.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
-import type { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";
 
@@ -247,11 +247,6 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
         jobs.map(([id, task]) => parseJobRegistration(id, { task }, rig.engine.recurrences, rig.clock.nowMs())),
       ),
     );
-  const codeOf = (call: Promise<unknown>) =>
-    call.then(
-      () => "accepted",
-      (error: KronError) => error.code,
-    );
   await enqueue(["42", "receipt"]);
   await rig.add("nightly", { task: "invoice", every: "1d" });
   await rig.add("callback", { after: "1d" });
@@ -268,7 +263,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
   for (const call of rejected) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
   assert.is(rig.engine.state.items.indexOf("new"), undefined);
   const concurrent = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
-  assert.equal(await Promise.all(concurrent.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
+  assert.equal(await Promise.all(concurrent.map(codeOf)), ["none", "KRON_ID_TAKEN"]);
   const accepted = [
     () => enqueue(["42", "receipt"]),
     () => rig.add("nightly", { task: "receipt", every: "1d" }),
@@ -276,7 +271,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => rig.declare("callback", { task: "receipt", after: 0 }),
     () => rig.settle(rig.commands.changeJob("42", { action: "cancel" })).then(() => enqueue(["42", "invoice"])),
   ];
-  for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));
+  for (const call of accepted) assert.is(await codeOf(call()), "none", String(call));
 });
 
 test("an imported timer keeps its original anchor, and reimporting a finished job doesn't repeat it", async () => {

@@ -2,8 +2,8 @@ import * as assert from "uvu/assert";
 import type { OverlapPolicy } from "../../../src/core/model/items/definition.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import type { ScheduleOptions, TimerOptions } from "../../../src/core/options/timer-options.ts";
-import { isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("overlap policies");
@@ -15,16 +15,6 @@ async function everySecond(overlap: OverlapPolicy, overrides: TimerOptions = {})
   await rig.add("t", { cron: "* * * * * *", overlap, ...overrides } as ScheduleOptions, work.run);
   await rig.clock.advance(6_100);
   return { rig, work };
-}
-
-async function codeOf(promise: Promise<unknown>): Promise<string> {
-  try {
-    await promise;
-  } catch (error) {
-    if (isKronError(error)) return error.code;
-    throw error;
-  }
-  return "none";
 }
 
 test("delay: occurrences during a run are skipped when it finishes", async () => {

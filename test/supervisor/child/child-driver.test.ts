@@ -13,6 +13,7 @@ import {
   type ChildProcessListener,
 } from "../../../src/supervisor/child/child-driver.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { assertRejects } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("child driver");
@@ -125,10 +126,10 @@ test("a failed reload() rejects with the reason and keeps the old process", asyn
   const [old] = rig.processes as [FakeProcess];
   const exited = rig.driver.reload();
   rig.last.exit(crash);
-  await assertRejects(exited, /exited with code 7/);
+  await assertRejects(exited, "KRON_APP_FAILED", /exited with code 7/);
   assert.is(rig.driver.current, old);
 
-  const late = assertRejects(rig.driver.reload(), /wasn't ready within 30s/);
+  const late = assertRejects(rig.driver.reload(), "KRON_APP_FAILED", /wasn't ready within 30s/);
   const [, , slow] = rig.processes as [FakeProcess, FakeProcess, FakeProcess];
   await rig.clock.advance(30_000);
   await late;
@@ -213,9 +214,9 @@ test("restart() rejects if the new process dies, and reload() rejects while stop
   const restarted = rig.driver.restart();
   rig.last.exit();
   rig.last.exit(crash);
-  await assertRejects(restarted, /exited during startup/);
+  await assertRejects(restarted, "KRON_APP_FAILED", /exited during startup/);
   void rig.driver.stop();
-  await assertRejects(rig.driver.reload(), /isn't running/);
+  await assertRejects(rig.driver.reload(), "KRON_APP_FAILED", /isn't running/);
 });
 
 test("force() kills all processes, including replaced ones", async () => {
@@ -366,15 +367,4 @@ async function ready(): Promise<Rig> {
   rig.driver.start();
   rig.last.listener.ready();
   return rig;
-}
-
-async function assertRejects(promise: Promise<unknown>, pattern: RegExp): Promise<void> {
-  try {
-    await promise;
-  } catch (error) {
-    assert.ok(isKronError(error, "KRON_APP_FAILED"), String(error));
-    assert.match((error as Error).message, pattern);
-    return;
-  }
-  assert.unreachable("expected a rejection");
 }
