@@ -127,7 +127,10 @@ export function hasFollowUp({ items }: State, itemIndex: number): boolean {
   return items.liveRuns.get(itemIndex) > 1 || items.nextAtMs.get(itemIndex) !== 0;
 }
 
-/** Returns the error from an item's latest failed attempt. */
+/** Returns the error from an item's latest failed attempt. A job's error belongs to its current or last run. */
 export function lastErrorOf(state: State, itemIndex: number): LoggedError | undefined {
-  return currentRunOf(state, itemIndex)?.failures?.latest().error ?? state.items.lastErrors.get(itemIndex);
+  const { status, lastErrors } = state.items;
+  const error = currentRunOf(state, itemIndex)?.failures?.latest().error;
+  const isPendingJob = state.isJob(itemIndex) && !isFinishedStatus(status.get(itemIndex));
+  return isPendingJob ? error : (error ?? lastErrors.get(itemIndex));
 }

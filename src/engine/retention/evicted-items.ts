@@ -55,10 +55,9 @@ export function evictedItemOf(tombstone: Tombstone, rows: readonly FinishedRun[]
   const lastRun = rows.find(({ run }) => run !== 0);
   const current = findCurrentRow(rows) ?? last;
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
-  const errorRow = rows.find(({ outcome, detail }) => outcome === "SUCCEEDED" || detail?.failures !== undefined);
 
   const ownTags = last.tags.filter((tag) => target.kind !== "task" || target.tags?.includes(tag) !== true);
-  const lastError = errorRow?.detail?.failures?.at(-1)?.error ?? null;
+  const lastError = last.detail?.failures?.at(-1)?.error ?? null;
   const occurrences = rows.filter((row) => !row.isManual && row.scheduledAtMs <= row.dueAtMs + 1);
   const lastScheduledAtMs = Math.max(0, ...occurrences.map((row) => row.scheduledAtMs));
   const lastToken = Math.max(...rows.map(({ detail }) => detail?.token ?? 0));

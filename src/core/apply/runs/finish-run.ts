@@ -337,11 +337,15 @@ export function recordUnstartedOccurrences(
   addHistory(state, itemIndex, row);
 }
 
+/** From this format on, a job only keeps its last run's error, which is all that's known of it once it's evicted. */
+const ownErrorsSinceFormat = 9;
+
 function addHistory(state: State, itemIndex: number, row: HistoryRow, ownPayload: EncodedValue | null = null): void {
   const { items } = state;
   const failure = row.detail?.failures?.at(-1);
   if (failure !== undefined) state.setLastError(itemIndex, failure.error);
-  else if (row.outcome === "SUCCEEDED") state.setLastError(itemIndex, undefined);
+  else if (row.outcome === "SUCCEEDED" || (state.format >= ownErrorsSinceFormat && state.isJob(itemIndex)))
+    state.setLastError(itemIndex, undefined);
 
   items.lastOutcome.set(itemIndex, outcomeCode(row.outcome));
   if (row.outcome !== "SKIPPED_OVERLAP" && row.outcome !== "CANCELLED") items.dismissedAtMs.set(itemIndex, 0);
