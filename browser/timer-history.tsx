@@ -66,9 +66,7 @@ function EntryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
     <li>
       <Icon name={icon} />
       <span class="day long">{runId === undefined ? when : <Link href={runHref(timerId, runId)}>{when}</Link>}</span>
-      <span class={`truncate ${iconTone(icon) || "soft"}`} title={text}>
-        {text}
-      </span>
+      <span class={`rest ${iconTone(icon) || "soft"}`}>{text}</span>
       <span class="end faint">{durationMs !== undefined && formatDurationLabel(durationMs)}</span>
     </li>
   );
@@ -83,7 +81,7 @@ function ChangeRow({ change }: { readonly change: PauseChange | RecordedChange }
       <span class="day long">
         <Time atMs={change.atMs} />
       </span>
-      <span class="truncate soft">{describeChange(change)}</span>
+      <span class="rest soft">{describeChange(change)}</span>
     </li>
   );
 }

@@ -7,7 +7,7 @@ import type { JobSummary, TableTimer } from "../../src/contract/results/dashboar
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/contract/results/results.ts";
 import { fillPage } from "../../src/contract/search-query.ts";
 import { requireErased } from "../../src/contract/text/erasure-text.ts";
-import { happenedAtMs, listedAtMs } from "../../src/contract/text/history-text.ts";
+import { changesAmong, happenedAtMs, listedAtMs } from "../../src/contract/text/history-text.ts";
 import { hasJobPage, isEarlierRun } from "../../src/contract/text/job-text.ts";
 import { formatLimits } from "../../src/contract/text/queue-text.ts";
 import { formatSelectionResult, formatTimerCount } from "../../src/contract/text/selection-text.ts";
@@ -277,7 +277,9 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         lines: [...(delay ? [["delayed", delay] as const] : []), ...definitionLines(row, zone)],
         history: [
           ...history.map((entry) => toHistoryInfo(entry, zone)),
-          ...(row.pauses ?? []).map(toPauseInfo).reverse(),
+          ...changesAmong(row.pauses ?? [], history, historyLimit)
+            .map(toPauseInfo)
+            .reverse(),
         ].sort((a, b) => b.atMs - a.atMs),
         runs: runs.map(withTenant),
         output: hasOutput ? await lastOutput(client, id, signal) : undefined,

@@ -34,7 +34,7 @@ export function PausedGroups({ queue }: { readonly queue: QueueView }): VNode | 
           });
           return (
             <li key={`${tenant} ${group}`}>
-              <span class="truncate" title={describePause(pause, times)}>
+              <span class="rest">
                 <a class="link" href={jobsHref}>
                   {formatGroup(group)}
                 </a>

@@ -35,12 +35,12 @@ export function QueueTasks({ queue, tasks }: Pick<QueueDetails, "queue" | "tasks
           const pauses = pausedTasks.filter((each) => each.task === task);
           return (
             <li key={task}>
-              <span class="truncate">
+              <span class="rest">
                 <a class="link" href={hrefWithQuery({ q: searchTerm("task", task), after: "" })}>
                   {task}
                 </a>
                 {pauses.map((pause) => (
-                  <span key={pause.tenant} class="block warn truncate" title={describe(pause)}>
+                  <span key={pause.tenant} class="block warn">
                     {describe(pause)}
                   </span>
                 ))}

@@ -95,7 +95,10 @@ function Job({ facts, details, record }: JobProps): VNode {
   const { times, session } = usePageState();
   const { job, run, history, idempotencyKey } = details;
   const { id, queue, state } = job;
-  const [result, setResult] = useState<VNode | string>();
+  const [result, setResult] = useState<{
+    readonly message: VNode | string;
+    readonly lastFinishedAtMs?: number | undefined;
+  }>();
   const activity = useLive(state === "waiting" ? queue : undefined, () => callApi("activity", { queue })).value;
   const waitMs = estimateWaitMs(details, activity?.recent.completedPerMinute);
 
@@ -104,13 +107,17 @@ function Job({ facts, details, record }: JobProps): VNode {
   const live = useLive(runId, () => callApi("run.explain", { id: job.timerId ?? id, runId }));
   const explanation = live.key === runId ? live.value : undefined;
   const earlier = runId === current?.runId ? undefined : explanation?.entry;
+  const isUnknownRun =
+    runId !== current?.runId && live.error?.key === runId && live.error?.apiError.code === "KRON_RUN_NOT_FOUND";
   const view = earlier ?? current;
   const payload = earlier === undefined ? details.payload : explanation?.payload;
 
   const showResult = (message: VNode | string): void => {
     replaceQuery({ shown: "" });
-    setResult(message);
+    setResult({ message, lastFinishedAtMs: history[0]?.finishedAtMs });
   };
+  // A message such as "Queued" only holds until the job has run. A cancellation ends a run too, but stays true.
+  const isResultStale = state !== "cancelled" && result?.lastFinishedAtMs !== history[0]?.finishedAtMs;
 
   const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
   const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
@@ -153,7 +160,8 @@ function Job({ facts, details, record }: JobProps): VNode {
         badge={badge}
         description={
           <>
-            <ResultMessage>{result}</ResultMessage> {explainJob(details, times, waitMs)}
+            <ResultMessage>{isResultStale ? undefined : result?.message}</ResultMessage>{" "}
+            {explainJob(details, times, waitMs)}
           </>
         }
       >
@@ -161,6 +169,11 @@ function Job({ facts, details, record }: JobProps): VNode {
       </Title>
       <div class="columns">
         <div>
+          {isUnknownRun && (
+            <p class="box warn" role="status">
+              This job has no run {shortId(runId ?? "")}. It may have aged out of history. Showing the job as it is now.
+            </p>
+          )}
           {earlier !== undefined && (
             <p class="box soft">
               Showing an earlier run, which finished {times.at(earlier.finishedAtMs)}.{" "}

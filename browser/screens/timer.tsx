@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { TimerDetails } from "../../src/contract/results/timer-details.ts";
-import { describeChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
+import { changesAmong, describeChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
 import { confirmJobAction, describeWaiting, hasJobPage } from "../../src/contract/text/job-text.ts";
 import { otherLimitsApply } from "../../src/contract/text/queue-text.ts";
 import { describeEndingWait, describeWaitUntil } from "../../src/contract/text/step-text.ts";
@@ -184,7 +184,17 @@ function Timer(data: TimerData): VNode {
           >
             {entries.length === 0 && <p class="soft">No finished runs yet.</p>}
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
-            <TimerHistory entries={entries} pauses={pauses} changes={changes} />
+            <TimerHistory
+              entries={entries}
+              pauses={changesAmong(pauses, entries, historyCount)}
+              changes={changesAmong(changes ?? [], entries, historyCount)}
+            />
+            {entries.length === historyCount && (
+              <p class="faint below">
+                These are the latest {historyCount}.{" "}
+                <Link href={searchHref(searchTerm("id", id))}>Search all runs</Link>
+              </p>
+            )}
           </Section>
           {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && isActive ? (
             <SchedulePreview definition={definition} schedule={schedule} id={id} dueMs={dueMs} />

@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import type { JobStep } from "../../../src/contract/results/job-steps.ts";
 import type { FailedCall } from "../../../src/contract/results/job-views.ts";
 import { childrenTerm, describeChildren, onlyChildOf } from "../../../src/contract/text/children-text.ts";
-import { formatStepDuration, numberOfTry, previewResult } from "../../../src/contract/text/step-record.ts";
+import { formatTryDuration, numberOfTry, previewResult } from "../../../src/contract/text/step-record.ts";
 import { triesOf } from "../../../src/contract/text/step-scale.ts";
 import type { ChildrenView } from "../../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson } from "../../../src/text/format.ts";
@@ -35,7 +35,7 @@ export function StepDetails({ step, facts }: { readonly step: JobStep; readonly 
         <p key={String(index)} class="soft">
           {step.tries > 1 && <b>Try {numberOfTry(step, index)}: </b>}
           <Time atMs={each.startedAtMs}>{times.when(each.startedAtMs, { hasSeconds: true })}</Time>
-          {each.durationMs !== undefined && `, for ${formatStepDuration(each)}`}
+          {each.durationMs !== undefined && `, for ${formatTryDuration(each)}`}
           {each.error !== undefined && (
             <span class={`block spaces ${each === step ? "bad" : "warn"}`} dir="auto">
               {withoutBidiControls(`${each.error.name}: ${each.error.message}`)}

@@ -19,6 +19,18 @@ export function happenedAtMs(entry: Entry): number {
   return isPassedOver(entry) ? entry.scheduledAtMs : (entry.startedAtMs ?? entry.finishedAtMs);
 }
 
+/** Returns the changes to list among `entries`, the latest `limit`. An earlier one would hide the runs in between. */
+export function changesAmong<Change extends { readonly atMs: number }>(
+  changes: readonly Change[],
+  entries: readonly Entry[],
+  limit: number,
+): readonly Change[] {
+  if (entries.length < limit) return changes;
+
+  const sinceMs = Math.min(...entries.map(happenedAtMs));
+  return changes.filter(({ atMs }) => atMs >= sinceMs);
+}
+
 /** Returns the time to list a search result under. */
 export function listedAtMs({ atMs, entry }: Pick<SearchItem, "atMs" | "entry">): number {
   return entry !== undefined && isPassedOver(entry) ? entry.scheduledAtMs : atMs;

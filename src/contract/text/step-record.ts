@@ -4,13 +4,13 @@
  */
 
 import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
+import { maxResultBytes, maxRoundResultBytes } from "../../core/model/runs/ledger-rows.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import type { Tone } from "../../text/palette.ts";
 import {
   bidiIsolate,
   formatDurationLabel,
   formatRoughDuration,
-  sentence,
   sentences,
   truncateWithEllipsis,
 } from "../../text/prose.ts";
@@ -29,6 +29,7 @@ const tones: Readonly<Record<JobStep["outcome"], Tone>> = {
 };
 
 const maxPreviewChars = 200;
+const resultLimits = `Kron keeps up to ${maxResultBytes / 1_024} KiB for a step, and ${maxRoundResultBytes / 1_024} KiB for a round.`;
 
 /** Returns the steps in the order that they began. */
 export function inStartOrder(steps: readonly JobStep[]): JobStep[] {
@@ -49,11 +50,12 @@ export function summarizeSteps({ steps, totalMs, workingMs, omittedCount }: JobS
   const ran = steps.filter((step) => workingMsOf(step) > 0);
   const slowest = ran.length > 1 && ran.reduce((a, b) => (workingMsOf(b) > workingMsOf(a) ? b : a));
   const round = slowest && steps.some((step) => step.round > 1) ? ` in round ${formatCount(slowest.round)}` : "";
+  const tries = slowest && slowest.tries > 1 ? ` over ${formatCount(slowest.tries)} tries` : "";
   const [total, working, waiting] = [totalMs, workingMs, totalMs - workingMs].map(formatDurationLabel);
   return sentences(
     totalMs > 0 && `${total} in all: ${working} working, and ${waiting} waiting.`,
     slowest &&
-      `The slowest step is "${bidiIsolate(slowest.name)}"${round}, at ${formatDurationLabel(workingMsOf(slowest))}.`,
+      `The slowest step is "${bidiIsolate(slowest.name)}"${round}, at ${formatDurationLabel(workingMsOf(slowest))}${tries}.`,
     omittedCount > 0 && `${pluralize(omittedCount, "earlier entry is", "earlier entries are")} no longer kept.`,
   );
 }
@@ -66,8 +68,13 @@ export function toneOfStep({ kind, outcome }: JobStep): Tone {
   return kind === "restart" ? "warn" : tones[outcome];
 }
 
-/** Returns its last try's duration, or nothing for an entry that's only a moment. */
-export function formatStepDuration({ durationMs }: StepTry): string {
+/** Returns how long a step ran over all of its tries, or how long a wait took. */
+export function formatStepDuration(step: JobStep): string {
+  return formatTryDuration(workingMsOf(step) > 0 ? { ...step, durationMs: workingMsOf(step) } : step);
+}
+
+/** Returns nothing for an entry that's only a moment. */
+export function formatTryDuration({ durationMs }: StepTry): string {
   return durationMs === undefined ? "" : formatDurationLabel(durationMs);
 }
 
@@ -113,7 +120,7 @@ export function previewResult(
   toJson: (value: unknown) => string = JSON.stringify,
 ): string {
   if (omittedResultBytes !== undefined)
-    return sentence(`Its result was too large to keep (${formatCount(omittedResultBytes)} bytes)`);
+    return `Its result (${formatCount(omittedResultBytes)} bytes) wasn't kept. ${resultLimits}`;
   if (result === undefined) return "";
 
   const text = typeof result === "string" ? result : toJson(result);

@@ -18,8 +18,9 @@ import { formatDurationLabel, sentences } from "../../text/prose.ts";
 import { displayWidth, wrapText } from "../../text/width.ts";
 import type { Model } from "../model/model.ts";
 import type { JobInfo } from "../source.ts";
+import { abbreviate } from "./abbreviate.ts";
 import { activityOf } from "./activity.ts";
-import { cell, clockTime, dayTime, heading, type Row, row, timesOf, wrapRows } from "./row.ts";
+import { cell, dayTime, heading, type Row, row, timesOf, wrapRows } from "./row.ts";
 
 const labelWidth = 10;
 /** Every frame lays out every line. */
@@ -77,13 +78,20 @@ function stepRows({ zone, nowMs }: Model, { record }: JobInfo, columns: number):
 
   const width = Math.floor(columns / 6);
   const lines = stepLines(record.steps.slice(-maxStepRows), nowMs, width);
+  const names = lines.map(({ name }) => name);
   const rows = lines.flatMap(({ heading: round, atMs, name, bar, duration, text, tone, notes }) => {
     const [time, took] = [`  ${dayTime(atMs, zone)}  `, `${cell(duration, 11, "right")}  `];
     // What doesn't fit beside the bar goes below it, since an error or a count is no use cut short.
     const fits = time.length + 2 * width + 1 + took.length + displayWidth(text) <= columns;
     return [
       ...(round === undefined ? [] : [row([`  ${round}`, "strong"])]),
-      row([time, "dim"], `${cell(name, width)} `, [bar, tone], [took, "dim"], [fits ? text : "", tone]),
+      row(
+        [time, "dim"],
+        `${cell(abbreviate(name, names, width), width)} `,
+        [bar, tone],
+        [took, "dim"],
+        [fits ? text : "", tone],
+      ),
       ...(fits ? [] : [row([`    ${text}`, tone])]),
       ...notes.map((note) => row([`    ${note}`, "dim"])),
     ];
@@ -119,8 +127,8 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
 
 function logRows({ zone }: Model, { run, history }: JobDetails, columns: number): Row[] {
   return ((run ?? history[0])?.log ?? []).flatMap(({ atMs, level, message }) =>
-    wrapText(message, columns - 12, { breaksWords: true }).map((part, at) =>
-      row([`  ${cell(at === 0 ? clockTime(atMs, zone) : "", 10)}`, "dim"], [part, levelTones[level] ?? "plain"]),
+    wrapText(message, columns - 18, { breaksWords: true }).map((part, at) =>
+      row([`  ${cell(at === 0 ? dayTime(atMs, zone) : "", 16)}`, "dim"], [part, levelTones[level] ?? "plain"]),
     ),
   );
 }

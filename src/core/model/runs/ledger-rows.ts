@@ -10,7 +10,7 @@ import { type StepError, toStepError } from "./step-report.ts";
 import type { RowType, TraceRow } from "./trace.ts";
 
 /** The limits on what `keepStepResults` keeps: each result or value, and those of one round. */
-const maxResultBytes = 64 * 1024;
+export const maxResultBytes = 64 * 1024;
 export const maxRoundResultBytes = 256 * 1024;
 
 const typesByKind: Readonly<Partial<Record<EntryKind, RowType>>> = {

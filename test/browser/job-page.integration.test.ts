@@ -1,0 +1,71 @@
+/** Checks in Chromium that a job's page, the job list, and a timer's history agree with the engine. */
+
+import { equal, is, match } from "uvu/assert";
+import { NonRetriableError, type RunContext } from "../../src/index.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { inBrowser } from "./browser-suite.ts";
+import { DashboardApp } from "./dashboard-app.ts";
+
+const test = suite("a job's page", 120_000);
+const browserTest = inBrowser(test);
+
+browserTest("it lists the children that failed, and claims nothing that has stopped being true", async (rig) => {
+  await using app = new DashboardApp({ dataDir: freshDirectory() });
+  const { kron } = app;
+  const { page } = rig;
+  const pageTask = kron.task("page", ({ payload }: RunContext<number>) => {
+    if (payload >= 77) throw new NonRetriableError("Torn");
+  });
+  const name = `render-${"a-very-long-name-".repeat(4)}4711`;
+  kron.task("book", ({ invokeMany }) =>
+    invokeMany(
+      name,
+      pageTask,
+      Array.from({ length: 80 }, (_, payload) => ({ payload })),
+    ),
+  );
+  kron.task("doomed", () => Promise.reject(new NonRetriableError("No")));
+  await app.start();
+  await (await kron.enqueue("book", null, { id: "book" })).finished();
+  await (await kron.enqueue("doomed", null, { id: "doomed" })).finished();
+  const { items: dead } = await kron.jobs.list({ task: "page", state: ["dead"] });
+
+  await rig.open(app.urlOf("job/book?shown=run_00000zzzzz"));
+  await rig.waitForText("This job has no run run_00000zzzzz");
+  await rig.button(name).click();
+  await rig.link("#79 dead").waitFor();
+  is(await page.getByRole("list", { name: "Children" }).getByText("dead").count(), dead.length);
+  await rig.assertUsable();
+
+  await rig.link(`${dead.length} failed`).click();
+  for (const { id } of dead) await rig.waitForText(id.slice(-10));
+  match(decodeURIComponent(page.url()), "is:dead");
+
+  await rig.open(app.urlOf("job/doomed"));
+  await rig.button("Retry…").click();
+  await rig.confirm("Retry job");
+  await rig.waitForText("Earlier runs");
+  await rig.waitForText("It won't run again");
+  equal([(await kron.jobs.get("doomed"))?.state, await page.getByText("Queued").count()], ["dead", 0]);
+});
+
+browserTest("all matching jobs stay selected on the next page", async (rig) => {
+  await using app = new DashboardApp({ dataDir: freshDirectory() });
+  const { kron } = app;
+  const { page } = rig;
+  await app.start();
+  await kron.enqueueMany(Array.from({ length: 120 }, () => ({ task: "mail", after: "1d" })));
+
+  await rig.open(app.urlOf("jobs?state=scheduled"));
+  await page.getByLabel("Select this page").check();
+  await rig.button("Select all 120 matching").click();
+  await rig.link("Next").click();
+  await rig.link("Previous").waitFor();
+  await page.locator("tbody input").first().uncheck();
+  await rig.button("Cancel jobs…").click();
+  await rig.confirm("Cancel 119 jobs");
+  is(await kron.jobs.count({ state: ["scheduled"] }), 1);
+});
+
+test.run();
