@@ -43,25 +43,26 @@ export async function openClusterRoute({ directory }: Context): Promise<Route> {
 }
 
 /** This process has the `Client`. The server and the `Worker` each have their own. */
-export async function openServerRoute({ directory }: Context): Promise<Route> {
+export async function openServerRoute({ directory }: Context, store?: string): Promise<Route> {
   const address = `127.0.0.1:${await freePort()}`;
   const url = `http://${address}`;
-  spawn(process.execPath, [cliPath, "server", "start", "--data-dir", directory, "--http", address], {
+  const token = randomUUID();
+  spawn(process.execPath, [cliPath, "server", "start", ...storageFlags(directory, store), "--http", address], {
+    env: { ...process.env, KRON_CLUSTER_TOKEN: token },
     stdio: "ignore",
   });
   const isReady = () => fetch(`${url}/readyz`).then(({ ok }) => ok);
   await until(() => isReady().catch(() => false), "the server is ready");
 
-  const token = readFileSync(join(directory, "kron.cluster-token"), "utf8");
   fork(selfPath, toArguments({ kind: "worker", url, token }));
   return toRoute(new Client(url, { token }));
 }
 
 /** The supervised app does the measuring. */
-export async function measureSupervised({ directory }: Context, jobCount: number): Promise<Sample> {
+export async function measureSupervised({ directory }: Context, jobCount: number, store?: string): Promise<Sample> {
   const samplePath = join(directory, "sample.json");
   const appArguments = toArguments({ kind: "supervised", jobCount, samplePath });
-  const args = [cliPath, "supervise", selfPath, "--data-dir", join(directory, "data"), "--", ...appArguments];
+  const args = [cliPath, "supervise", selfPath, ...storageFlags(directory, store), "--", ...appArguments];
   const supervisor = spawn(process.execPath, args, { stdio: "ignore" });
   await until(() => existsSync(samplePath), "the app has measured itself", 300_000);
 
@@ -69,6 +70,10 @@ export async function measureSupervised({ directory }: Context, jobCount: number
   supervisor.kill();
   await until(() => supervisor.exitCode !== null, "the supervisor has stopped");
   return JSON.parse(readFileSync(samplePath, "utf8"));
+}
+
+function storageFlags(directory: string, store: string | undefined): string[] {
+  return store === undefined ? ["--data-dir", join(directory, "data")] : ["--store", store];
 }
 
 async function startApp(options: KronOptions, isolate?: "thread" | "process"): Promise<Kron> {

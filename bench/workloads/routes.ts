@@ -12,6 +12,7 @@ const routes: Readonly<Record<string, (context: Context) => Promise<Route>>> = {
   kron: ({ directory }) => openAppRoute({ dataDir: join(directory, "data") }),
   "kron-postgres": ({ postgresUrl }) => openAppRoute({ store: postgresUrl }),
   "kron-server": openServerRoute,
+  "kron-server-postgres": (context) => openServerRoute(context, context.postgresUrl),
   "kron-cluster": openClusterRoute,
 };
 
@@ -19,7 +20,9 @@ const kronRows = {
   kron: "Kron, embedded",
   "kron-supervise": "`kron supervise`",
   "kron-postgres": "Kron on PostgreSQL",
+  "kron-supervise-postgres": "`kron supervise` on PostgreSQL",
   "kron-server": "Kron's server",
+  "kron-server-postgres": "Kron's server on PostgreSQL",
   "kron-cluster": "Kron's cluster",
 };
 
@@ -37,6 +40,7 @@ The server has one process for its \`Client\` and one for its \`Worker\`. The cl
   async measure(row, context) {
     const count = jobCount * context.scale;
     const open = routes[row];
-    return open === undefined ? measureSupervised(context, count) : measureRoute(await open(context), count);
+    if (open !== undefined) return measureRoute(await open(context), count);
+    return measureSupervised(context, count, row === "kron-supervise-postgres" ? context.postgresUrl : undefined);
   },
 };
