@@ -46,7 +46,7 @@ export class EnqueueSender {
   readonly #combiner = new EnqueueCombiner<SingleJob, Results[number]>({
     send: (jobs) => this.#send(jobs),
     canCombine,
-    canShare: (a, b) => a.bearer === b.bearer && a.traceparent === b.traceparent,
+    canShare: (a, b) => a.bearer === b.bearer,
   });
 
   constructor(deps: EnqueueSenderDeps) {
@@ -76,7 +76,9 @@ export class EnqueueSender {
 
   #send(singles: readonly SingleJob[]): Promise<Results> {
     const { traceparent, bearer, token } = singles[0] as SingleJob;
-    const request = { jobs: singles.map(({ job }) => job), traceparent };
+    const request = singles.every((single) => single.traceparent === traceparent)
+      ? { jobs: singles.map(({ job }) => job), traceparent }
+      : { jobs: singles.map((single) => ({ ...single.job, traceparent: single.traceparent })) };
 
     let tryCount = 0;
     return this.#deps.send(request, {

@@ -206,19 +206,26 @@ test("span links propagate from attached apps and clients to apps and workers", 
   const working = worker.task("in-worker", ({ payload }) => ok(payload !== "bad")).run();
   using client = new Client(rig.address, { token: adminToken });
   await within("app", () => app.enqueue("in-worker", "bad", { id: "a", retry: false }));
-  await within("client", () => client.enqueue("in-app", 1, { id: "b" }));
+  // These share a request.
+  await Promise.all([
+    within("client", () => client.enqueue("in-app", 1, { id: "b" })),
+    within("neighbor", () => client.enqueue("in-app", 1, { id: "b2" })),
+    client.enqueue("in-app", 1, { id: "b3" }),
+  ]);
   await within("client", () => client.schedule("c", { task: "in-worker", after: 0 }));
   await client.schedule("d", { task: "in-app", every: "1h" });
   await within("client", () => client.timers.trigger("d"));
   const body = JSON.stringify({ jobs: [{ task: "in-app", id: "e" }], traceparent: "wrong" });
   const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
   is((await fetch(`http://${rig.address}/v1/jobs`, { method: "POST", headers, body })).status, 200);
-  await until(() => attempts().length === 5, "all attempts have finished");
+  await until(() => attempts().length === 7, "all attempts have finished");
   await Promise.all([worker.shutdown(), working, app.shutdown()]);
   await rig.dispose();
   equal(summarizeSpans(), [
     "a FAILED app",
     "b SUCCEEDED client",
+    "b2 SUCCEEDED neighbor",
+    "b3 SUCCEEDED",
     "c SUCCEEDED client",
     "d SUCCEEDED client",
     "e SUCCEEDED",
