@@ -72,8 +72,8 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
       </h1>
       <div class="columns overview">
         <div>
-          <HeldQueues queues={knownQueues} />
           <HealthSection queues={knownQueues} />
+          <HeldQueues queues={knownQueues} />
           <ActivityChart />
           {!(overview instanceof ApiError) && <Next24Hours overview={overview} />}
           <Last24Hours
