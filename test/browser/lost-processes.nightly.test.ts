@@ -39,7 +39,7 @@ test("nothing is healthy or running while the app is down, and its loss isn't da
     await apps.start("shop", { dataDir });
     await rig.open(`${origin}/#/processes`);
     await rig.waitForText("was lost");
-    const { lost } = JSON.parse((await kronAsync(["status", "--json", ...flags])).stdout);
+    const { lost } = JSON.parse((await kronAsync(["runtime", "status", "--json", ...flags])).stdout).runtime;
     assert.ok(lost[0].atMs <= killedAtMs && killedAtMs <= lost[0].noticedAtMs);
   } finally {
     ui.child.kill("SIGINT");

@@ -85,7 +85,7 @@ test("a tenant gets back from another tenant's link, can't edit a shared queue, 
     assert.is(await rig.button("Edit limits…").count(), 0);
 
     await rig.page.goto(`${url}#/queues?tenant=globex`);
-    await rig.page.locator("header").waitFor({ state: "detached" });
+    await rig.page.getByRole("banner").waitFor({ state: "detached" });
     await rig.waitForText(`You don't have access to tenant "globex"`);
     await rig.link("Back to Overview").click();
     await rig.waitForText("Live");

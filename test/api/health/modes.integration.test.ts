@@ -10,7 +10,7 @@ import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { allocatePeers, createNode, deploy, modes, skipReasonOf, stopAll } from "../../support/modes.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
-import { brokenHandler, summarize } from "./scenarios.ts";
+import { brokenHandler, jobs, summarize } from "./scenarios.ts";
 
 const test = suite("health in every mode", 180_000);
 const { handler: bounce } = brokenHandler("Bounced");
@@ -21,7 +21,7 @@ async function runHealth(flags: readonly string[]): Promise<[exitCode: number | 
 }
 
 for (const mode of modes) {
-  const name = `${mode}: a critical task's dead job is an issue until it's dismissed`;
+  const name = `${mode}: a critical task's dead job is an issue until it's dismissed, and an outage until it's over`;
   const skipReason = skipReasonOf(mode);
   if (skipReason !== undefined) test.skip(name, skipReason);
   else {
@@ -37,6 +37,14 @@ for (const mode of modes) {
         await kron.jobs.dismiss(job.id);
         await until(async () => (await kron.health()).status === "ok", "every check passes");
         assert.ok((await kron.health()).resolved.some(({ kind }) => kind === "dead-jobs"));
+
+        const bank = brokenHandler("503 from the bank");
+        kron.task("charge", { retry: { base: "1h" }, severity: "warning" }, bank.handler);
+        await kron.enqueueMany(jobs("charge", 12));
+        await until(async () => `${summarize(await kron.health())}` === "warning failing charge", "the outage shows");
+        bank.isFixed = true;
+        await kron.enqueue("charge");
+        await until(async () => (await kron.health()).status === "ok", "a success clears it");
       } finally {
         await close();
       }
