@@ -15,6 +15,7 @@ import { inStartOrder } from "../../src/contract/text/step-record.ts";
 import { describeSignalResult } from "../../src/contract/text/step-text.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
 import type { PauseChange } from "../../src/core/model/items/pause-change.ts";
+import type { RecordedChange } from "../../src/core/model/recorded-change.ts";
 import { traceOf } from "../../src/core/model/runs/logged-error.ts";
 import { isFixedDelay } from "../../src/core/plan/recurrence.ts";
 import { formatQueuePart } from "../../src/core/policy/queue.ts";
@@ -144,16 +145,18 @@ export class LiveSource implements Source {
       case "job.signal": {
         const { id, name, json, version } = action;
         const value = parsePayloadOption(json, "the value");
-        return describeSignalResult(name, await client.call(action.kind, { id, name, value, version }));
+        return describeSignalResult(name, await client.call(action.kind, { id, name, value, version, by: userName() }));
       }
       case "job.copy": {
         const copyId = `${action.task.slice(0, 100)}:copy:${randomId(systemRandom(), 6)}`;
-        await client.call(action.kind, { id: action.id, copyId });
+        await client.call(action.kind, { id: action.id, copyId, version: action.version });
         return `Enqueued ${copyId}.`;
       }
-      case "queue.pause":
-        await client.call(action.kind, { ...action.input, by: userName() });
-        return `Paused ${pauseSubjectOf(action.input)}.`;
+      case "queue.pause": {
+        const { changed } = await client.call(action.kind, { ...action.input, by: userName() });
+        const subject = pauseSubjectOf(action.input);
+        return changed ? `Paused ${subject}.` : `${capitalize(subject)} is already paused for at least that long.`;
+      }
       case "queue.resume": {
         const { kind, ...input } = action;
         const { changed } = await client.call(kind, input);
@@ -277,8 +280,8 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         lines: [...(delay ? [["delayed", delay] as const] : []), ...definitionLines(row, zone)],
         history: [
           ...history.map((entry) => toHistoryInfo(entry, zone)),
-          ...changesAmong(row.pauses ?? [], history, historyLimit)
-            .map(toPauseInfo)
+          ...changesAmong([...(row.pauses ?? []), ...(row.changes ?? [])], history, historyLimit)
+            .map(toChangeInfo)
             .reverse(),
         ].sort((a, b) => b.atMs - a.atMs),
         runs: runs.map(withTenant),
@@ -505,8 +508,8 @@ function toHistoryInfo(entry: HistoryEntry, zone: DisplayZone): HistoryInfo {
   return { ...entry, atMs: happenedAtMs(entry), note, failures };
 }
 
-function toPauseInfo({ action, atMs, by }: PauseChange): HistoryInfo {
-  const outcome = action === "paused" ? "PAUSED" : "RESUMED";
+function toChangeInfo({ action, atMs, by }: PauseChange | RecordedChange): HistoryInfo {
+  const outcome = action.toUpperCase() as Uppercase<typeof action>;
   const note = by === undefined ? "" : `by ${printable(by)}`;
   return { outcome, atMs, note, isManual: false, durationMs: undefined, attempts: 0, count: 1, failures: [] };
 }
