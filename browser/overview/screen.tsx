@@ -104,10 +104,10 @@ function describeStatus(
   if (health === undefined) return apiError ? ["Status unknown.", "The health checks didn't run."] : ["Checking…", ""];
   if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
 
-  const unserved = describeUnserved(health, queues);
-  if (unserved !== undefined) return [unserved, "It becomes an issue if the jobs keep waiting."];
-
   const { verdict, detail } = describeHealth(health);
+  const unserved = describeUnserved(queues);
+  if (unserved !== undefined)
+    return health.issueCount === 0 ? [unserved, "It becomes an issue if the jobs keep waiting."] : [verdict, unserved];
   if (pulse.pause === undefined) return [verdict, detail];
   const { untilMs } = pulse.pause;
   return [untilMs === undefined ? "Everything is paused." : `Paused until ${times.when(untilMs)}.`, verdict];

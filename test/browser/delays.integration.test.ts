@@ -100,9 +100,7 @@ test("a server names the worker that it lost, with one verdict on every screen",
       await rig.open(`${url}/ui#/${route}`);
       await expectDelays(rig, delays);
     }
-    // Health may have an issue for the lost worker by now, which then takes the headline.
-    const headline = rig.page.locator("main h1");
-    await headline.filter({ hasText: /1 queue has no process|attention/ }).waitFor();
+    await rig.waitForText("1 queue has no process.");
   } finally {
     worker.kill("SIGKILL");
     await client.close();

@@ -82,9 +82,9 @@ export function describeHolds(queue: QueueView, times: Times): string[] {
   return holds.map((delay) => sentence(capitalize(describeDelay(delay, (atMs) => times.when(atMs)))));
 }
 
-/** Returns the headline for a health report without issues, if queues lack a process nonetheless. */
-export function describeUnserved(health: Health, queues: readonly QueueView[]): string | undefined {
-  const count = health.issueCount === 0 ? queues.filter(lacksProcess).length : 0;
+/** Returns a headline if queues lack a process, which health may still be counting as healthy. */
+export function describeUnserved(queues: readonly QueueView[]): string | undefined {
+  const count = queues.filter(lacksProcess).length;
   return count === 0 ? undefined : `${pluralize(count, "queue has", "queues have")} no process.`;
 }
 

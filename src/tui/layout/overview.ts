@@ -68,12 +68,12 @@ export function overviewRows(model: Model, columns: number, height: number): Row
 }
 
 function verdictRow({ health: last, connection, nowMs, queues = [] }: Model, health: Health | undefined): Row {
-  const unserved = health && describeUnserved(health, queues);
-  if (unserved !== undefined) return row([` ${unserved}`, "warn"]);
+  const unserved = health && describeUnserved(queues);
+  if (unserved !== undefined && health?.issueCount === 0) return row([` ${unserved}`, "warn"]);
 
   if (health !== undefined) {
     const { verdict, detail } = describeHealth(health);
-    return row([` ${verdict}`, verdictTones[health.status]], [` ${detail}`, "dim"]);
+    return row([` ${verdict}`, verdictTones[health.status]], [` ${unserved ?? detail}`, "dim"]);
   }
 
   if (last === undefined && connection.kind !== "lost") return row([" Checking…", "info"]);
