@@ -156,9 +156,9 @@ export const dashboardOperations = {
   },
   "job.explain": {
     ...read,
-    summary: "Get a job with its attempts, and every condition that it's waiting for",
+    summary: "Get a job with its attempts, and why it hasn't started",
     input: object({ id }),
-    output: typed<JobDetails>("`{ job, payload, tags, idempotencyKey, run, history, conditions, … }`"),
+    output: typed<JobDetails>("`{ job, payload, tags, idempotencyKey, run, history, delays, aheadCount, … }`"),
   },
   "queue.details": {
     ...read,
