@@ -47,7 +47,7 @@ browserTest("it lists the children that failed, and claims nothing that has stop
   await rig.confirm("Retry job");
   await rig.waitForText("Earlier runs");
   await rig.waitForText("It won't run again");
-  equal([(await kron.jobs.get("doomed"))?.state, await page.getByText("Queued").count()], ["dead", 0]);
+  equal([(await kron.jobs.get("doomed"))?.state, await page.locator(".result").innerText()], ["dead", ""]);
 });
 
 browserTest("all matching jobs stay selected on the next page", async (rig) => {
