@@ -42,7 +42,7 @@ test("the items", () => {
   assertAccountedFor(state.items, {
     exported: `${columns.join(" ")} definition revision status anchorMs nextAtMs liveRuns runningRuns waitingRuns
       historyCount lastRow ids payloads lastErrors lastErrorBytes failingSinceMs traceparents runCounts requestedAtMs
-      reopenLedgers reopenLedgerBytes tags pauseHistories groups children`,
+      reopenLedgers reopenLedgerBytes tags pauseHistories recordedChanges groups children`,
     leftOut: {},
   });
 });

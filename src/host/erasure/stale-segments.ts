@@ -2,8 +2,9 @@
 
 import { retentionMsOf } from "../../core/model/runs/history.ts";
 import { outcomeCode } from "../../core/model/runs/outcome.ts";
+import { rangeNumberOf } from "../../core/model/runs/success-range.ts";
 import type { StaleScope } from "../../core/state/staleness.ts";
-import { isFullyEvicted, rangeNumberOf } from "../../core/state/success-counts.ts";
+import { isFullyEvicted } from "../../core/state/success-counts.ts";
 import type { Archive } from "../../history/archive.ts";
 import type { History } from "../../history/history.ts";
 import { blockFilterOf, hasOnlySuccesses, readHeader, type Summary, seriesNames } from "../../history/summary.ts";

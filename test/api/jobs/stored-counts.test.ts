@@ -9,7 +9,7 @@ import { JobMatcher } from "../../../src/api/search/job-filter.ts";
 import type { QueryContext } from "../../../src/api/shared/query-context.ts";
 import { encodeDefinition } from "../../../src/core/model/items/definition-codec.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { rowsPerRange } from "../../../src/core/state/success-counts.ts";
+import { rowsPerRange } from "../../../src/core/model/runs/success-range.ts";
 import { Kron } from "../../../src/kron.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { importedRowOf } from "../../support/imported-rows.ts";

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import type { ItemDefinition } from "../../../src/core/model/items/item-definition.ts";
-import { maxOwnerCounts, rowsPerRange, SuccessCounts } from "../../../src/core/state/success-counts.ts";
+import { rowsPerRange } from "../../../src/core/model/runs/success-range.ts";
+import { maxOwnerCounts, SuccessCounts } from "../../../src/core/state/success-counts.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("success counts");

@@ -1,5 +1,13 @@
 import type { Tenant } from "../ids.ts";
 
+/** Each range starts after a multiple of this. */
+export const rowsPerRange = 4_096;
+
+/** Numbers the ranges from 0, and returns the one that has this row. */
+export function rangeNumberOf(seq: number): number {
+  return Math.floor((seq - 1) / rowsPerRange);
+}
+
 /** The successes among the rows in (above, through]. */
 export interface SuccessRange {
   readonly above: number;

@@ -1,6 +1,6 @@
 import { type FinishedState, finishedStateOf, outcomeCode, statusAfter } from "../../model/runs/outcome.ts";
+import { rangeNumberOf } from "../../model/runs/success-range.ts";
 import { wordColumn } from "../column.ts";
-import { rangeNumberOf } from "../success-counts.ts";
 import { ReservationCounts } from "./reservations.ts";
 import { type Entry, isSuccessAt, placeAt, readEntry, type Tombstone } from "./tombstone-entries.ts";
 

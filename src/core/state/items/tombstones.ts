@@ -11,7 +11,7 @@
  */
 
 import { type FinishedState, finishedStateOf, outcomeCode, Status } from "../../model/runs/outcome.ts";
-import { rangeNumberOf } from "../success-counts.ts";
+import { rangeNumberOf } from "../../model/runs/success-range.ts";
 import {
   hasEnded,
   isInRanges,
