@@ -5,7 +5,6 @@ import type { ActivityEvent } from "../../src/contract/results/activity-view.ts"
 import type { Overview, ProcessList } from "../../src/contract/results/dashboard-views.ts";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
 import { formatLossWindow } from "../../src/contract/text/process-text.ts";
-import { describeUnserved } from "../../src/contract/text/queue-text.ts";
 import { describeHealth, describeResolved } from "../../src/core/health/describe.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { formatRoughDuration, sentences } from "../../src/text/prose.ts";
@@ -64,7 +63,7 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
   if (!(overview instanceof ApiError) && overview.isEmpty && !hasIssues) return <FirstRun />;
 
   const knownQueues = queues instanceof ApiError ? [] : queues;
-  const [verdict, detail] = describeStatus(page, healthState, knownQueues);
+  const [verdict, detail] = describeStatus(page, healthState);
   return (
     <>
       <h1 class="lead">
@@ -93,11 +92,7 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
 }
 
 /** Returns the headline's two sentences. */
-function describeStatus(
-  { pulse, times, isOffline }: PageState,
-  state: HealthState,
-  queues: readonly QueueView[],
-): readonly [string, string] {
+function describeStatus({ pulse, times, isOffline }: PageState, state: HealthState): readonly [string, string] {
   const { health, isStale, apiError } = state;
   if (isOffline) return ["Status unknown.", `The dashboard can't reach ${isStoreDown() ? "the database" : "Kron"}.`];
   if (!pulse.isLive) return ["Kron isn't running.", "No timers or jobs will start until it does."];
@@ -105,9 +100,6 @@ function describeStatus(
   if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
 
   const { verdict, detail } = describeHealth(health);
-  const unserved = describeUnserved(queues);
-  if (unserved !== undefined)
-    return health.issueCount === 0 ? [unserved, "It becomes an issue if the jobs keep waiting."] : [verdict, unserved];
   if (pulse.pause === undefined) return [verdict, detail];
   const { untilMs } = pulse.pause;
   return [untilMs === undefined ? "Everything is paused." : `Paused until ${times.when(untilMs)}.`, verdict];

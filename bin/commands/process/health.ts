@@ -48,11 +48,11 @@ export async function measureHealth(client: Caller, tenant: string | undefined, 
 /** Prints the verdict, then each open issue with its cause and next step. */
 export function printIssues(context: CommandContext, result: Health): void {
   const { output } = context;
-  const { asOfMs, status, issues, issueCount } = result;
+  const { asOfMs, issues, issueCount } = result;
   const time = (ms: number): string => formatTimeInline(ms, displayZone(context), asOfMs);
 
-  const { verdict, detail } = describeHealth(result);
-  output.line(sentences(output.colored(status === "ok" ? "good" : "strong", verdict), detail));
+  const { verdict, detail, tone } = describeHealth(result);
+  output.line(sentences(output.colored(tone === "good" ? tone : "strong", verdict), detail));
   for (const issue of issues) {
     const { cause, error, nextStep } = describeIssue(issue, asOfMs);
     output.line();

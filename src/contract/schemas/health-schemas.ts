@@ -90,6 +90,7 @@ export const health = schemaOf<Health>()(
     resolved: array(object({ ...identity, resolvedAtMs: instant() }), "The last 24 hours, newest first"),
     queueCount: integer(),
     unhealthyQueueCount: integer(),
+    noProcessQueueCount: optional(integer("Queues with a waiting job that no process can run")),
     timerCount: integer(),
     unhealthyTimerCount: integer(),
   }),

@@ -82,12 +82,6 @@ export function describeHolds(queue: QueueView, times: Times): string[] {
   return holds.map((delay) => sentence(capitalize(describeDelay(delay, (atMs) => times.when(atMs)))));
 }
 
-/** Returns a headline if queues lack a process, which health may still be counting as healthy. */
-export function describeUnserved(queues: readonly QueueView[]): string | undefined {
-  const count = queues.filter(lacksProcess).length;
-  return count === 0 ? undefined : `${pluralize(count, "queue has", "queues have")} no process.`;
-}
-
 /** Sums up a list of queues from their own statuses, so that the two can't disagree. */
 export function describeStatuses(statuses: readonly QueueStatus[]): string {
   const queues = pluralize(statuses.length, "queue");

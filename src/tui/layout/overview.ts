@@ -1,6 +1,5 @@
 /** The Overview view: overall health, open issues, queues, recent activity, and upcoming timers. */
 
-import { describeUnserved } from "../../contract/text/queue-text.ts";
 import { describeCheck, describeHealth, describeIssue, describeResolved } from "../../core/health/describe.ts";
 import type { Health, HealthCheck, HealthIssue } from "../../core/health/health.ts";
 import { formatCount } from "../../text/format.ts";
@@ -15,7 +14,6 @@ import { cell, countdown, heading, listRow, type Row, row, type Span, timesOf, w
 /** A heading and three one-line lanes. */
 const minActivityRows = 4;
 const maxLaneRows = 4;
-const verdictTones = { ok: "good", unknown: "info", warning: "warn", critical: "bad" } as const;
 
 /** Renders the Overview view. Sections get space in order of importance, and the chart grows into what's left. */
 export function overviewRows(model: Model, columns: number, height: number): Row[] {
@@ -67,13 +65,10 @@ export function overviewRows(model: Model, columns: number, height: number): Row
   return [...top, ...queueRows, ...activityRows(model, model.activity, columns, laneRows), row(), ...bottom];
 }
 
-function verdictRow({ health: last, connection, nowMs, queues = [] }: Model, health: Health | undefined): Row {
-  const unserved = health && describeUnserved(queues);
-  if (unserved !== undefined && health?.issueCount === 0) return row([` ${unserved}`, "warn"]);
-
+function verdictRow({ health: last, connection, nowMs }: Model, health: Health | undefined): Row {
   if (health !== undefined) {
-    const { verdict, detail } = describeHealth(health);
-    return row([` ${verdict}`, verdictTones[health.status]], [` ${unserved ?? detail}`, "dim"]);
+    const { verdict, detail, tone } = describeHealth(health);
+    return row([` ${verdict}`, tone], [` ${detail}`, "dim"]);
   }
 
   if (last === undefined && connection.kind !== "lost") return row([" Checking…", "info"]);

@@ -4,6 +4,8 @@ import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { openOffline } from "../../../src/admin/offline.ts";
 import { createOfflineClient } from "../../../src/admin/offline-client.ts";
+import { lacksProcess } from "../../../src/contract/text/queue-text.ts";
+import { describeHealth } from "../../../src/core/health/describe.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { type Kron, SnoozeError } from "../../../src/index.ts";
 import { sleep } from "../../../src/system/waiting.ts";
@@ -437,6 +439,26 @@ test("a new task's first hour excuses running and snoozing, but not failing", ()
 
     await kron.jobs.cancelMany({ all: true });
     await clock.advance("30m");
+  }));
+
+test("a queue without a process isn't counted as healthy, even before it's an issue", () =>
+  withLab(async ({ kron, clock }) => {
+    const read = async () => {
+      await clock.advance("1s");
+      const health = await kron.health();
+      const lacking = (await kron.queues()).filter(lacksProcess).length;
+      assert.equal(
+        [health.status, health.unhealthyQueueCount, health.noProcessQueueCount ?? 0],
+        ["ok", lacking, lacking],
+      );
+      return describeHealth(health).verdict;
+    };
+    await kron.enqueue("later", null, { after: "1d" });
+    assert.is(await read(), "No issues.");
+    await kron.enqueue("mail", null);
+    assert.is(await read(), "1 queue has no process.");
+    kron.task("mail", noop);
+    assert.is(await read(), "No issues.");
   }));
 
 test.run();
