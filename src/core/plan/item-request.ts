@@ -59,4 +59,6 @@ export interface PlanContext {
   readonly stateOf?: (id: string) => State;
   readonly recurrences: { readonly create: RecurrenceOf; of(state: State, itemIndex: number): Recurrence };
   readonly nowMs: number;
+  /** Whether nothing could run a timer now, because Kron is stopped, or no running process has its code. */
+  readonly isUnattended?: (itemIndex: number) => boolean;
 }

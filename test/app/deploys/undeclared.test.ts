@@ -1,5 +1,7 @@
 import { equal, is, match, not } from "uvu/assert";
+import { dayMs } from "../../../src/core/time/units.ts";
 import type { Kron } from "../../../src/index.ts";
+import { kronAsync } from "../../bin/kron-process.ts";
 import { createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { Releases } from "./releases.ts";
@@ -73,6 +75,20 @@ test.slow("cancelling it after an outage isn't blamed for the misses, and raises
   );
   equal([(await kron.timers.get("old"))?.delays, (await kron.health()).issues], [undefined, []]);
   await app.verify();
+});
+
+test.slow("cancelling any timer while the app is still down isn't blamed for the misses either", async () => {
+  await using app = new Releases(new Date(Date.now() - 5 * dayMs).toISOString());
+  await (await app.deploy(declaring("old"))).schedule("customer", nightly);
+  await app.stop();
+
+  for (const id of ["old", "customer"]) {
+    const run = (...args: string[]) => kronAsync(["timer", ...args, id, "--json", "--data-dir", app.dataDir]);
+    is((await run("cancel")).exitCode, 0);
+    const { stdout } = await run("history");
+    match(stdout, /"reason": ?"orphaned"/);
+    not.match(stdout, /"reason": ?"cancelled"/);
+  }
 });
 
 test.slow("its unfinished job still finishes, and it can still be triggered", async () => {
