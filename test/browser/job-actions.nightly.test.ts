@@ -120,8 +120,9 @@ test("a cut network leaves an edit undone or whole, and sending it again charges
 
   await rig.page.route(/call=job\.update/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
   await rig.confirm("Run");
-  await rig.waitForText("Queued with the new payload.");
+  await rig.page.getByRole("dialog").waitFor({ state: "detached" });
   await untilWaiting(shop.jobs, "a");
+  await rig.button("Send signal…").waitFor();
   equal(shop.charges, ["nowhere", "Rome"]);
 });
 
