@@ -73,11 +73,17 @@ export function ConfirmButton({ variant, isBusy = false, children, ...dialog }: 
     <DialogButton
       variant={variant}
       isBusy={isBusy}
-      renderDialog={(close) => <ConfirmDialog {...dialog} close={close} />}
+      renderDialog={(close) => <PinnedDialog {...dialog} close={close} />}
     >
       {children}
     </DialogButton>
   );
+}
+
+/** Does what it offered when it opened, however the page has refreshed behind it. */
+function PinnedDialog(props: DialogProps & Confirmation): VNode {
+  const [onConfirm] = useState(() => props.onConfirm);
+  return <ConfirmDialog {...props} onConfirm={onConfirm} />;
 }
 
 /** A confirmation dialog. If the action is rejected, the dialog stays open and shows the error. */

@@ -70,7 +70,7 @@ import {
   scopedIdOf,
 } from "../format/timer-text.ts";
 import { type DisplayZone, formatLocalTime } from "../format/times.ts";
-import { changeJob, changeJobs, fetchJobs, jobDetailRows, previewCancel } from "./queue-source.ts";
+import { changeJob, changeJobs, fetchJobs, jobDetailRows, previewChange } from "./queue-source.ts";
 import { retryJob } from "./retry-job.ts";
 
 const nextRunCount = 10;
@@ -118,7 +118,7 @@ export class LiveSource implements Source {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
-        const result = await client.call(action.kind, { id: action.timerId, by: userName() });
+        const result = await client.call(action.kind, { id: action.timerId, version: action.version, by: userName() });
         const text = result.action === "unchanged" ? "unfinished, so no job was added" : (result.action ?? "triggered");
         return `${printable(result.jobId)}: ${text}`;
       }
@@ -136,8 +136,8 @@ export class LiveSource implements Source {
         return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: longCallTimeoutMs }));
       case "job.change":
         return changeJob(client, action);
-      case "job.previewCancel":
-        return previewCancel(client, action);
+      case "job.preview":
+        return previewChange(client, action);
       case "job.retry":
         return retryJob(client, action);
       case "jobs.change":
@@ -235,7 +235,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
           details.job.error && ((details.run ?? details.history[0])?.failures.at(-1)?.error ?? details.job.error);
         const payloadJson =
           details.payload === undefined ? undefined : printableJson(stringifyJson(details.payload, "tagged"));
-        const fields = job === null ? [] : jobDetailRows({ job, details }, zone);
+        const fields = job === null ? [] : jobDetailRows({ job, details, record }, zone);
         return { ...details, record, fields, errorLines: errorLines(error), payloadJson };
       }),
     async upcoming(limit, signal) {
@@ -446,8 +446,12 @@ async function withMemory(view: ProcessView): Promise<ProcessView> {
   return rssBytes === undefined ? view : { ...view, rssBytes };
 }
 
-function toTimerInfo(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone: DisplayZone): TimerInfo {
-  return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone) };
+function toTimerInfo(
+  timer: Pick<TableTimer, Exclude<keyof TimerInfo, "isOneTime"> | "anchorMs">,
+  zone: DisplayZone,
+): TimerInfo {
+  const isOneTime = timer.schedule.kind === "after" || timer.schedule.kind === "at";
+  return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone), isOneTime };
 }
 
 /** Formats an error's message, cause, and stack, then its code and details. */

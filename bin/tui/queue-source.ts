@@ -48,23 +48,35 @@ export function jobDetailRows(source: FactSource, zone: DisplayZone): LabeledVal
   return formatJobFacts(facts, { formatTime: (atMs) => formatLocalTime(atMs, zone), maxLength: maxValueLength });
 }
 
-/** Changes one job, unless it has left the state that the user saw it in. */
+/** Changes one job, unless it has changed since the user saw it. */
 export async function changeJob(
   client: OperationClient,
-  { action, state, id, version }: Extract<Action, { readonly kind: "job.change" }>,
+  { action, state, id, version, asOf }: Extract<Action, { readonly kind: "job.change" }>,
 ): Promise<string> {
-  const input = { ...jobActions[action].change, ids: [id], state: [state], version, allTenants: true, by: userName() };
+  const input = {
+    ...jobActions[action].change,
+    ids: [id],
+    state: [state],
+    version,
+    asOf,
+    allTenants: true,
+    by: userName(),
+  };
   return describeJobResult(action, state, id, await client.call("job.change", input));
 }
 
-/** Returns the confirmation for cancelling a job, with a warning if others would die of that. */
-export async function previewCancel(
+/** Returns the confirmation, pinned to the job's version, and with a warning if other jobs would die of it. */
+export async function previewChange(
   client: OperationClient,
-  { id, confirmation }: Extract<Action, { readonly kind: "job.previewCancel" }>,
+  { id, confirmation }: Extract<Action, { readonly kind: "job.preview" }>,
 ): Promise<Confirmation> {
+  const { version } = await client.call("job.explain", { id });
+  const action = { version, ...confirmation.action };
+  if (action.kind !== "job.change" || action.action !== "cancel") return { ...confirmation, action };
+
   const input = { ...jobActions.cancel.change, ids: [id], allTenants: true, dryRun: true };
   const warning = warnOfDependents(await client.call("job.change", input));
-  return { ...confirmation, details: [...(confirmation.details ?? []), warning].filter(Boolean) };
+  return { ...confirmation, action, details: [...(confirmation.details ?? []), warning].filter(Boolean) };
 }
 
 /**

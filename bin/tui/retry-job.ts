@@ -81,9 +81,9 @@ async function askHowToRetry(client: OperationClient, asked: Retry): Promise<str
 
 function sendRetry(
   client: OperationClient,
-  { id, state, version }: Retry,
+  { id, state, version, asOf }: Retry,
   options: RestartOptions & { readonly dryRun?: true },
 ): Promise<BulkResult> {
-  const selection = { ids: [id], state: [state], version, allTenants: true };
+  const selection = { ids: [id], state: [state], version, asOf, allTenants: true };
   return client.call("job.change", { action: "retry", ...selection, ...options, by: userName() });
 }

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import type { JobRow } from "../../src/contract/results/job-views.ts";
+import { describeOmittedAttempts, formatAttempts } from "../../src/contract/text/attempt-text.ts";
 import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
@@ -21,8 +22,10 @@ export function AttemptList(props: {
 }): VNode {
   const { job, view, attempts, hasSteps } = props;
   const { times } = usePageState();
+  const used = formatAttempts({ ...job, attempt: "outcome" in view ? view.attempts : job.attempt }, hasSteps);
+  const omitted = describeOmittedAttempts(attempts);
   return (
-    <Section name="Attempts" note={`${"outcome" in view ? view.attempts : job.attempt} of ${job.maxAttempts} used`}>
+    <Section name="Attempts" note={hasSteps ? used : `${used} used`}>
       {attempts.length > 1 && !hasSteps && <Attempts attempts={attempts} isDead={isDead(view)} />}
       <ul class="lines">
         {attempts.toReversed().map(({ attempt, outcome, fromMs, toMs }, index) => {
@@ -56,6 +59,7 @@ export function AttemptList(props: {
           );
         })}
       </ul>
+      {omitted && <p class="faint below">{omitted}</p>}
     </Section>
   );
 }

@@ -92,7 +92,7 @@ interface JobProps {
 }
 
 function Job({ facts, details, record }: JobProps): VNode {
-  const { times, session } = usePageState();
+  const { times, session, pulse } = usePageState();
   const { job, run, history, idempotencyKey } = details;
   const { id, queue, state } = job;
   const [result, setResult] = useState<{
@@ -161,7 +161,7 @@ function Job({ facts, details, record }: JobProps): VNode {
         description={
           <>
             <ResultMessage>{isResultStale ? undefined : result?.message}</ResultMessage>{" "}
-            {explainJob(details, times, waitMs)}
+            {explainJob(details, times, { waitMs, isLive: pulse.isLive })}
           </>
         }
       >
@@ -210,7 +210,7 @@ function Job({ facts, details, record }: JobProps): VNode {
             details.pipeline === undefined && <p class="soft">{describeNoAttempts(details, times)}</p>}
         </div>
         <div>
-          {facts !== null && <Details job={facts} details={details} run={view} />}
+          {facts !== null && <Details job={facts} details={details} record={record} run={view} />}
           {idempotencyKey !== undefined && (
             <Section name="Idempotency key">
               <p class="soft">

@@ -52,6 +52,8 @@ interface TimerData {
   readonly entries: readonly HistoryEntry[];
   readonly runs: readonly RunView[];
   readonly dueMs: readonly number[];
+  /** A one-time timer is a job, so its actions carry the version that's on screen. */
+  readonly version: string | undefined;
 }
 
 /** Route: `#/timer/report?cron=…`. A one-time timer that targets a task redirects to the Job screen. */
@@ -62,13 +64,18 @@ export async function timerScreen(route: Route): Promise<ScreenView> {
   if (isJob) return redirect(route, jobHref(id));
   if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
 
-  const [history, runs, dueMs] = await Promise.all([
+  const { kind } = row.definition.schedule;
+  const [history, runs, dueMs, details] = await Promise.all([
     callApi("timer.history", { id, limit: historyCount }),
     callApi("run.list", { timerId: id, limit: 1 }),
     callApi("timer.next", { id, count: nextRunCount }),
+    kind === "after" || kind === "at" ? callApi("job.explain", { id }) : undefined,
   ]);
 
-  return { title: id, content: <Timer row={row} entries={history.items} runs={runs} dueMs={dueMs} /> };
+  return {
+    title: id,
+    content: <Timer row={row} entries={history.items} runs={runs} dueMs={dueMs} version={details?.version} />,
+  };
 }
 
 function Timer(data: TimerData): VNode {
@@ -76,6 +83,7 @@ function Timer(data: TimerData): VNode {
     row: { timer, definition, pauses = [], changes = [] },
     entries,
     dueMs,
+    version,
   } = data;
   const { id, state, payload, tags } = timer;
   const { schedule, target, jitterMs } = definition;
@@ -107,7 +115,9 @@ function Timer(data: TimerData): VNode {
   const wait = isJob ? data.runs[0]?.waitingFor : undefined;
   const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
-    triggered.start((requestId) => (canReopen ? retry(id, requestId) : callApi("timer.trigger", { id, requestId })));
+    triggered.start((requestId) =>
+      canReopen ? retry(id, { version, requestId }) : callApi("timer.trigger", { id, version, requestId }),
+    );
 
   return (
     <>
@@ -146,7 +156,7 @@ function Timer(data: TimerData): VNode {
             <ConfirmButton
               variant="main"
               {...confirmJobAction("release", "scheduled", id)}
-              onConfirm={() => retry(id, newRequestId(), true)}
+              onConfirm={() => retry(id, { version, requestId: newRequestId(), keepProgress: true })}
             >
               Release…
             </ConfirmButton>
@@ -246,15 +256,11 @@ function Timer(data: TimerData): VNode {
 }
 
 /** Retries a one-time timer's job, or releases it with `keepProgress`. */
-async function retry(id: string, requestId: string, keepProgress?: true): Promise<{ readonly runId: string }> {
-  const [item] = (
-    await callApi("job.change", {
-      action: "retry",
-      ids: [id],
-      ...(keepProgress && { keepProgress }),
-      requestId,
-    })
-  ).items;
+async function retry(
+  id: string,
+  options: Pick<TimerData, "version"> & { readonly requestId: string; readonly keepProgress?: true },
+): Promise<{ readonly runId: string }> {
+  const [item] = (await callApi("job.change", { action: "retry", ids: [id], ...options })).items;
   if (item?.runId !== undefined) return { runId: item.runId };
   throw new ApiError({ error: { code: "KRON_JOB_STATE", message: item?.reason ?? "" } });
 }

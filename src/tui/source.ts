@@ -16,9 +16,9 @@ import type { RestartOptions } from "../core/model/runs/restart.ts";
 import type { QueuePart } from "../core/policy/queue.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
 
-/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.previewCancel`, `job.retry`, and `jobs.change`. */
+/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.preview`, `job.retry`, and `jobs.change`. */
 export type Action =
-  | { readonly kind: TimerAction; readonly timerId: string }
+  | { readonly kind: TimerAction; readonly timerId: string; readonly version?: string }
   | { readonly kind: "timer.change"; readonly input: InputOf<"timer.change"> }
   | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
   | { readonly kind: "queue.pause"; readonly input: InputOf<"queue.pause"> }
@@ -30,9 +30,11 @@ export type Action =
       readonly state: JobState;
       readonly id: string;
       readonly version?: string;
+      /** When the list that showed it was read. */
+      readonly asOf?: number;
     }
-  /** Finds out what cancelling a job would do to others, and adds that to `confirmation`. */
-  | { readonly kind: "job.previewCancel"; readonly id: string; readonly confirmation: Confirmation }
+  /** Pins a confirmation to the job's version, unless it has one, and adds what a cancellation would do to other jobs. */
+  | { readonly kind: "job.preview"; readonly id: string; readonly confirmation: Confirmation }
   /** Without `restart`, this only finds out how the job can be retried. `json` is a new payload. */
   | {
       readonly kind: "job.retry";
@@ -42,6 +44,7 @@ export type Action =
       readonly restart?: RestartOptions;
       /** The job as it was when the user was asked. */
       readonly version?: string;
+      readonly asOf?: number;
     }
   | { readonly kind: "job.copy"; readonly id: string; readonly task: string; readonly version?: string }
   | {
@@ -148,6 +151,7 @@ export interface TimerInfo
     "id" | "state" | "nextRunAtMs" | "nextRetryAtMs" | "lastFinishedAtMs" | "lastOutcome" | "lastDurationMs"
   > {
   readonly schedule: string;
+  readonly isOneTime?: boolean;
 }
 
 export interface TimerListRow extends TimerInfo {

@@ -1,6 +1,6 @@
 /** Checks in Chromium that a job's page, the job list, and a timer's history agree with the engine. */
 
-import { equal, is, match } from "uvu/assert";
+import { equal, is, match, not } from "uvu/assert";
 import { NonRetriableError, type RunContext } from "../../src/index.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -48,6 +48,42 @@ browserTest("it lists the children that failed, and claims nothing that has stop
   await rig.waitForText("Earlier runs");
   await rig.waitForText("It won't run again");
   equal([(await kron.jobs.get("doomed"))?.state, await page.locator(".result").innerText()], ["dead", ""]);
+});
+
+browserTest("it counts attempts for each step, and says how many it leaves out", async (rig) => {
+  await using app = new DashboardApp({ dataDir: freshDirectory() });
+  const { kron } = app;
+  kron.task("steps", { retry: { maxAttempts: 3, base: 1, maxDelay: 1 } }, async ({ step, attempt }) => {
+    for (let n = 1; n <= 12; n++)
+      await step(`part-${n}`, () => (attempt <= 2 * n ? Promise.reject(new Error("Flaky")) : undefined));
+  });
+  await app.start();
+  const { state, attempts, failures } =
+    (await (await kron.enqueue("steps", null, { id: "a" })).finished().then(() => kron.jobs.get("a"))) ?? {};
+  equal([state, attempts, failures?.length], ["completed", 25, 20]);
+
+  await rig.open(app.urlOf("job/a"));
+  await rig.waitForText("25 (up to 3 for each step)");
+  await rig.waitForText("4 other attempts weren't kept.");
+  not.match(await rig.page.locator("main").innerText(), /25 of \d/);
+});
+
+browserTest("a one-time timer doesn't run again for a dialog that was left open", async (rig) => {
+  await using app = new DashboardApp({ dataDir: freshDirectory() });
+  const { kron } = app;
+  let runCount = 0;
+  await app.start();
+  await kron.schedule("once", { after: 0 }, () => void runCount++);
+  await kron.jobs.finished("once");
+
+  await rig.open(app.urlOf("timer/once"));
+  await rig.button("Run again…").click();
+  await kron.timers.trigger("once");
+  await kron.jobs.finished("once");
+  await rig.waitForText("triggered manually");
+  await rig.button("Run again").click();
+  await rig.waitForText("This job has changed since you opened it");
+  is(runCount, 2);
 });
 
 browserTest("all matching jobs stay selected on the next page", async (rig) => {

@@ -187,19 +187,13 @@ test("offers the dashboard's actions in each state, for one job or for the whole
       const model = listOf(state);
       const jobs = { queue: "media", query: "", asOfMs: nowMs };
       const { id } = jobAt(0, state);
-      // Without `restart`, a retry only fetches its question.
-      const asked = action === "retry" ? [{ kind: "job.retry", id, state }] : [];
-      if (action === "cancel") {
-        // Its confirmation comes back with what the engine says about the job's dependents.
-        const [preview, ...others] = actionsOf(model, key, "y") as Action[];
-        const confirmed = preview?.kind === "job.previewCancel" && preview.confirmation.action;
-        equal([confirmed, others], [{ kind: "job.change", action, state, id }, []]);
-      }
-      const confirmed = action && action !== "retry" ? [{ kind: "job.change", action, state, id }] : [];
-      if (action !== "cancel") {
-        equal(actionsOf(model, key), asked, "a live list always asks first");
-        equal(actionsOf(model, key, "y"), [...asked, ...confirmed]);
-      }
+      const seen = { id, state, ...(action !== "cancel" && { asOf: nowMs }) };
+      // A live list always asks first. The question comes back from the engine, with the job's version.
+      const asked = (actionsOf(model, key, "y") as Action[]).map((each) =>
+        each.kind === "job.preview" ? { toConfirm: each.confirmation.action } : each,
+      );
+      if (action === "retry") equal(asked, [{ kind: "job.retry", ...seen }]);
+      else equal(asked, action ? [{ toConfirm: { kind: "job.change", action, ...seen } }] : []);
       equal(actionsOf(model, key.toUpperCase()), action ? [{ kind: "jobs.change", action, state, jobs }] : []);
       equal(actionsOf(after(model, { kind: "lost", reason: "gone" }), key, "y", key.toUpperCase()), []);
     }
@@ -214,7 +208,7 @@ test("a job's view acts on its current state", () => {
   ]);
   equal(
     (actionsOf(model, "x") as Action[]).map(({ kind }) => kind),
-    ["job.previewCancel"],
+    ["job.preview"],
   );
   equal(actionsOf(after(model, { kind: "noDetail", id: job.id, reason: "gone" }), "r"), []);
 });
@@ -323,6 +317,21 @@ test("a long list of choices scrolls, and only a selected one can be confirmed",
   equal(actionsOf(model, "down", "n", "y"), []);
   equal(actionsOf(model, "y", "down", "down", "y"), [choices[1]?.action]);
   match(text(after(model, ...keys("end"))), /Retry a\?[\s\S]*› Retry from page-39[\s\S]*Skips 39 steps/);
+});
+
+test("says that nothing is running, and no slot is in use, while Kron is stopped", () => {
+  const running = listOf("running");
+  const job = after(running, ...keys("enter"), jobResponse(jobAt(0, "running")));
+  const claims = /(?<!was |isn't |not )running|\d\/\d+ /i;
+
+  for (const model of [overview, after(overview, ...keys("2")), running, job]) {
+    match(text(model), claims);
+    for (const event of [
+      { kind: "files", holder: undefined },
+      { kind: "lost", reason: "gone" },
+    ] as const)
+      not.match(text(after(model, event)), claims);
+  }
 });
 
 test.run();

@@ -82,7 +82,7 @@ function formatJob(context: CommandContext, job: JobView): string {
     waitingFor && describeWaitUntil(waitingFor, dueAtMs, time),
     !waitingFor && (state === "scheduled" || state === "retrying") && `due ${time(dueAtMs)}`,
     describeDelays(job, time),
-    state === "running" && `attempt ${job.attempts} of ${job.maxAttempts}`,
+    state === "running" && `attempt ${job.attempts}${steps ? "" : ` of ${job.maxAttempts}`}`,
     state === "running" && progress && `progress: ${payloadPreview(progress)}`,
     steps && `last step: ${steps.at(-1)}`,
     (state === "retrying" || state === "dead") && error && errorSummary(error),

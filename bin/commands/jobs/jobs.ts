@@ -171,7 +171,7 @@ export async function jobStatus(
 
   printResult(context, { runtime: provenance.runtime, job, steps: record }, () => {
     if (details === undefined) return;
-    printLabeled(context.output, statusLines(context, { job, details }), 13);
+    printLabeled(context.output, statusLines(context, { job, details, record }), 13);
     printSteps(context, job, record);
     if (details.pipeline !== undefined) printPipeline(context, details);
   });

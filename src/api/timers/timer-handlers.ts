@@ -25,6 +25,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { Handlers, Lists } from "../shared/handler-table.ts";
+import { requireVersion } from "../shared/job-version.ts";
 import type { QueryContext } from "../shared/query-context.ts";
 import { getTimer, listRuns, listTimers } from "./read-timers.ts";
 import { listHistory } from "./timer-history.ts";
@@ -38,13 +39,14 @@ export const timerHandlers: Handlers<typeof timerOperations> = {
   "timer.cancel": ({ commands, call }, { id, abort = false, by }) => commands.cancel(id, abort, call, by),
   "timer.dismiss": ({ commands, call }, { id, by }) => commands.change(id, planDismiss(by), call),
   "timer.remove": ({ commands, call }, { id }) => commands.remove(id, call),
-  "timer.trigger"({ commands, call }, { id, payload, by, targets, traceparent }) {
+  "timer.trigger"({ engine, commands, call }, { id, payload, version, by, targets, traceparent }) {
     return commands.trigger(id, {
       payload: encodePayload(payload),
       call,
       by,
       traceparent: parseTraceparent(traceparent),
       allowed: targets,
+      checkJob: () => requireVersion(engine, id, version),
     });
   },
   "timer.get": getTimer,

@@ -34,6 +34,7 @@ import {
   timerFilterFields,
   timerId,
   traceparent,
+  version,
 } from "./fields.ts";
 import { change, type Operations, read, stream } from "./operation.ts";
 
@@ -163,6 +164,7 @@ export const timerOperations = {
     input: changeInput({
       id,
       payload: optional(anything("The payload for this run only. For a finished job, it replaces the stored payload")),
+      version,
       by,
       targets,
       traceparent,

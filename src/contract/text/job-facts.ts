@@ -7,9 +7,11 @@
 import { waitReasons } from "../../core/model/runs/run-details.ts";
 import type { Delayed } from "../../core/views/delay-text.ts";
 import type { HistoryEntry, RunView } from "../../core/views/views.ts";
-import { formatCount, pluralize } from "../../text/format.ts";
+import { pluralize } from "../../text/format.ts";
 import { bidiIsolate } from "../../text/prose.ts";
+import type { JobSteps } from "../results/job-steps.ts";
 import type { JobDetails, JobProgress, JobView } from "../results/job-views.ts";
+import { describeOmittedAttempts, formatAttempts } from "./attempt-text.ts";
 import { describeChange } from "./history-text.ts";
 import { describeHold } from "./job-text.ts";
 import { currentRunOf, describeWait, followUpNote } from "./step-text.ts";
@@ -33,6 +35,7 @@ export type FactName = keyof JobView | "trigger" | "waitedFor" | "snoozeCount" |
 export interface FactSource {
   readonly job: JobView;
   readonly details: JobDetails;
+  readonly record: JobSteps;
   /** The run to describe, if it isn't the current one. */
   readonly run?: HistoryEntry | RunView | undefined;
 }
@@ -76,14 +79,18 @@ const facts: Readonly<Record<FactName, Fact | undefined>> = {
     ({ job }) => job.changes?.map((change) => ({ kind: "time", atMs: change.atMs, event: describeChange(change) })),
   ],
   waitedFor: ["Waited", ({ run }) => text(run?.waitedFor && `for ${waitReasons[run.waitedFor]}`)],
-  attempts: ["Attempts", ({ job }) => text(`${formatCount(job.attempts)} of ${formatCount(job.maxAttempts)}`)],
+  attempts: ["Attempts", ({ details, record }) => text(formatAttempts(details.job, record.steps.length > 0))],
   // A job with steps also snoozes for each of its waits, which are among its steps.
   snoozeCount: [
     "Snoozed",
-    ({ job, details: { snoozeCount } }) =>
-      text(snoozeCount > 0 && !job.timeline?.length && pluralize(snoozeCount, "time")),
+    ({ record, details: { snoozeCount } }) =>
+      text(snoozeCount > 0 && record.steps.length === 0 && pluralize(snoozeCount, "time")),
   ],
-  failures: ["Error", ({ job }) => job.failures.map((failure) => ({ kind: "text", text: describeFailure(failure) }))],
+  failures: [
+    "Error",
+    ({ job }) =>
+      [...job.failures.map(describeFailure), describeOmittedAttempts(job.failures)].flatMap((line) => text(line) ?? []),
+  ],
   progress: ["Progress", ({ job }) => job.progress && describeProgress(job.progress)],
   cursor: ["Cursor", ({ job }) => json(job.cursor)],
   payload: ["Payload", ({ job }) => json(job.payload)],

@@ -4,7 +4,7 @@ import type { Zone } from "../../core/time/zone.ts";
 import { formatCount, formatElapsed } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { wrapText } from "../../text/width.ts";
-import { type Model, runKey } from "../model/model.ts";
+import { type Model, runKey, stateLabel } from "../model/model.ts";
 import type { EventInfo, HistoryInfo, TimerDetail } from "../source.ts";
 import { cell, clockTime, countdown, dayTime, heading, type Row, row, type Span, sideBySide } from "./row.ts";
 
@@ -48,8 +48,12 @@ function logSection({ zone }: Model, log: readonly EventInfo[], columns: number,
   return [heading("Live", columns), ...lines];
 }
 
-function definitionSection({ progress }: Model, { timer, lines, runs }: TimerDetail, width: number): Row[] {
-  const state: Row = row([cell("state", 11), "dim"], [timer.state, toneOf(timer.state)], ...liveSpans(runs, progress));
+function definitionSection(model: Model, { timer, lines, runs }: TimerDetail, width: number): Row[] {
+  const state: Row = row(
+    [cell("state", 11), "dim"],
+    [stateLabel(model, timer.state), toneOf(timer.state)],
+    ...liveSpans(runs, model.progress),
+  );
   const rest = lines.flatMap(([name, value]) =>
     wrapText(value, width - 11, { breaksWords: true }).map((part, at) =>
       row([cell(at === 0 ? name : "", 11), "dim"], part),

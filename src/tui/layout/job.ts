@@ -1,6 +1,7 @@
 /** Renders one job: what it's doing, why it hasn't started, and its error, attempts, and log. */
 
 import type { JobDetails } from "../../contract/results/job-views.ts";
+import { describeOmittedAttempts } from "../../contract/text/attempt-text.ts";
 import {
   delayLines,
   delaysHeading,
@@ -16,7 +17,7 @@ import { summarizeError } from "../../contract/text/step-text.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel, sentences } from "../../text/prose.ts";
 import { displayWidth, wrapText } from "../../text/width.ts";
-import type { Model } from "../model/model.ts";
+import { isLive, type Model, stateLabel } from "../model/model.ts";
 import type { JobInfo } from "../source.ts";
 import { abbreviate } from "./abbreviate.ts";
 import { activityOf } from "./activity.ts";
@@ -53,8 +54,8 @@ export function jobLines(model: Model, columns: number): Row[] {
   );
 
   return [
-    heading(id, columns, [job.state, toneOf(job.state)]),
-    ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),
+    heading(id, columns, [stateLabel(model, job.state), toneOf(job.state)]),
+    ...wrapRows(explainJob(data, times, { waitMs, isLive: isLive(model) }), columns, "strong"),
     ...(job.hold === undefined ? [] : wrapRows(describeHold(job.hold), columns, "warn")),
     row(),
     ...section(
@@ -112,10 +113,10 @@ function pipelineRows(details: JobDetails): Row[] {
 
 /** Oldest first, across all of the job's runs. */
 function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
-  const failures = [...history.toReversed(), ...(run === undefined ? [] : [run])].flatMap(({ failures }) => failures);
+  const byRun = [...history.toReversed(), ...(run === undefined ? [] : [run])].map(({ failures }) => failures);
   // A job that dies because of a dependency has an error, but no attempt.
-  const attempts = failures.filter(({ attempt }) => attempt > 0);
-  return attempts.map(({ attempt, outcome, endedAtMs, durationMs, error }) =>
+  const attempts = byRun.flat().filter(({ attempt }) => attempt > 0);
+  const rows = attempts.map(({ attempt, outcome, endedAtMs, durationMs, error }) =>
     row(
       [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
       [cell(outcome.toLowerCase().replace("_", " "), 10), toneOf(outcome)],
@@ -123,6 +124,8 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
       `  ${summarizeError(error)}`,
     ),
   );
+  const note = describeOmittedAttempts(...byRun);
+  return note === "" ? rows : [...rows, row([`  ${note}`, "dim"])];
 }
 
 function logRows({ zone }: Model, { run, history }: JobDetails, columns: number): Row[] {

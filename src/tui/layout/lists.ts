@@ -4,7 +4,7 @@ import type { RunOutcome } from "../../core/model/runs/outcome.ts";
 import { formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { displayWidth } from "../../text/width.ts";
-import { type Model, timerRows } from "../model/model.ts";
+import { type Model, stateLabel, timerRows } from "../model/model.ts";
 import type { TimerInfo } from "../source.ts";
 import {
   cell,
@@ -35,12 +35,16 @@ export function timersRows(model: Model, columns: number, height: number): Row[]
   const { rows, top, cursor, isLoaded, total } = timers;
   const visible = Math.max(1, Math.min(timerRows(model), height - 2));
   const shown = rows.slice(top, top + visible);
-  const widths = timerWidths(columns, shown);
+  const widths = timerWidths(columns, stateWidthOf(model), shown);
 
   const lines = shown.map((timer, at) => timerRow(model, timer, top + at, widths, top + at === cursor));
   if (!isLoaded) lines.splice(0, lines.length, row(["  …", "dim"]));
   else if (total === 0) lines.push(row([emptyMessage(model), "dim"]));
   return [titleRow(model, columns), timerHeadings(model, widths), ...lines];
+}
+
+function stateWidthOf(model: Model): number {
+  return Math.max(9, stateLabel(model, "running").length);
 }
 
 function emptyMessage({ timers }: Model): string {
@@ -69,11 +73,11 @@ function sortArrow(descending: boolean): string {
  * Computes column widths, dropping the least important columns on narrow terminals. Schedules get any space that IDs
  * don't need.
  */
-function timerWidths(columns: number, shown: readonly TimerInfo[]): TimerWidths {
+function timerWidths(columns: number, stateWidth: number, shown: readonly TimerInfo[]): TimerWidths {
   const outcomeCount = columns >= 100 ? 20 : 10;
   const outcomes = columns >= 72 ? outcomeCount : 0;
   const last = columns >= 120 ? 26 : 0;
-  const fixed = { state: 9, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
+  const fixed = { state: stateWidth, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
 
   const used = Object.values(fixed).reduce((sum, width) => sum + (width === 0 ? 0 : width + 1), 2);
   const rest = Math.max(8, columns - used);
@@ -109,7 +113,7 @@ function timerRow(model: Model, timer: TimerInfo, index: number, widths: TimerWi
   };
 
   add(timer.schedule, widths.schedule, "dim");
-  add(timer.state, widths.state, toneOf(timer.state));
+  add(stateLabel(model, timer.state), widths.state, toneOf(timer.state));
   add(formatNextRun(model, timer, widths.next), widths.next, timer.nextRetryAtMs === undefined ? "plain" : "warn");
   add(formatLastRun(model, timer), widths.last, toneOf(timer.lastOutcome ?? ""));
   add(
@@ -156,7 +160,8 @@ function outcomeSpans(outcomes: readonly RunOutcome[], width: number): Span[] {
 }
 
 /** Renders the search results. */
-export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
+export function searchRows(model: Model, columns: number, height: number): Row[] {
+  const { search, zone } = model;
   const { words, results, cursor } = search;
   if (results === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
   const { items, isPartial, gap, error } = results;
@@ -173,7 +178,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         top + at === cursor,
         [`${dayTime(atMs, zone)} `, "dim"],
         `${cell(timerId, idWidth)} `,
-        [`${cell(state, 9)} `, toneOf(state)],
+        [`${cell(stateLabel(model, state), stateWidthOf(model))} `, toneOf(state)],
         [detail === "" ? "" : `${detail}  `, toneOf(state) === "bad" ? "bad" : "plain"],
         [payload, "dim"],
       ),

@@ -13,7 +13,7 @@ import { type NodeView, nodeLabel } from "../../core/views/cluster-view.ts";
 import { formatBytes, formatClockSkew, formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { hasCrashed, selectedInstance } from "../model/instances.ts";
-import type { Model } from "../model/model.ts";
+import { isLive, type Model, stateLabel } from "../model/model.ts";
 import { cell, clockTime, heading, type Row, row, type Span, shortDuration, timesOf, wrapRows } from "./row.ts";
 
 const minOutputRows = 2;
@@ -94,7 +94,8 @@ function outputRows({ instance, output = [] }: ProcessView, columns: number, cou
   ];
 }
 
-function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBytes, clock }: RuntimeStats): Row[] {
+function schedulerRows(model: Model, { status, lateness, sizes, freeBytes, clock }: RuntimeStats): Row[] {
+  const { nowMs, zone } = model;
   const line = (fields: Readonly<Record<string, Span | string | false>>): Row =>
     row(
       ...Object.entries(fields).flatMap(([label, value]): (Span | string)[] =>
@@ -107,11 +108,11 @@ function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBy
   return [
     line({
       pid: String(status.pid),
-      state: [status.state, toneOf(status.state)],
+      state: [stateLabel(model, status.state), toneOf(status.state)],
       CPU: status.cpuPercent !== undefined && `${status.cpuPercent}%`,
       memory: formatBytes(status.rssBytes),
       up: shortDuration(nowMs - status.startedAtMs),
-      runs: `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
+      runs: isLive(model) && `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
       abandoned: status.abandoned > 0 && [formatCount(status.abandoned), "warn"],
     }),
     line({

@@ -15,7 +15,7 @@ import { describeIssue } from "../../core/health/describe.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
-import type { Model, QueuePane } from "../model/model.ts";
+import { isLive, type Model, type QueuePane, stateLabel } from "../model/model.ts";
 import { currentHealth, jobId, listedItems, selectedIndex, selectedQueue, stateTabs } from "../model/queues.ts";
 import { activityOf, activityRows, sparkline } from "./activity.ts";
 import {
@@ -79,9 +79,9 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
     { title: "STATUS", shrinksTo: 9, minWidth: 9, value: (queue) => statusSpan(queueStatus(queue, health)) },
     count("waiting", "plain"),
     {
-      title: "RUNNING",
+      title: stateLabel(model, "running").toUpperCase(),
       align: "right",
-      value: (queue) => [formatRunning(queue), queue.running === 0 ? "dim" : "plain"],
+      value: (queue) => [formatRunning(model, queue), queue.running === 0 ? "dim" : "plain"],
     },
     count("retrying", "warn"),
     { ...count("scheduled", "plain"), minColumns: 100 },
@@ -135,8 +135,8 @@ function statusSpan({ label, severity }: StatusLabel): Span {
   return [label, label === "Healthy" ? "good" : "dim"];
 }
 
-function formatRunning({ running, slots }: QueueView): string {
-  return slots ? `${formatCount(running)}/${formatCount(slots)}` : formatCount(running);
+function formatRunning(model: Model, { running, slots }: QueueView): string {
+  return slots && isLive(model) ? `${formatCount(running)}/${formatCount(slots)}` : formatCount(running);
 }
 
 /** Renders one queue: its status, optionally its details, and its jobs in one state. */
@@ -147,14 +147,14 @@ export function queueRows(model: Model, columns: number, height: number): Row[] 
   const summary = summaryRows(model, pane, columns);
   // The details never crowd out the list entirely.
   const details = pane.showsDetails ? detailRows(model, pane, columns, height - summary.length - 6) : [];
-  const top = [...summary, ...details, row(), stateTabsRow(pane, columns)];
+  const top = [...summary, ...details, row(), stateTabsRow(model, pane, columns)];
   return [...top, ...jobRows(model, pane, columns, height - top.length)];
 }
 
 /** Pauses have rows of their own. */
 function delayRows(model: Model, queue: QueueView): Row[] {
   const why = whyDelayed({ delays: queue.delays?.filter(({ kind }) => kind !== "pause") }, timesOf(model));
-  return why === undefined ? [] : [row([`  Waiting: ${why}`, "warn"])];
+  return why === undefined || !isLive(model) ? [] : [row([`  Waiting: ${why}`, "warn"])];
 }
 
 function pausedGroupRows({ pausedGroups = [], pausedGroupCount }: QueueView): Row[] {
@@ -227,7 +227,7 @@ function detailRows(model: Model, { name, details }: QueuePane, columns: number,
 
   const groupLines = groups.map(({ group, waitingCount, retryingCount, runningCount }) =>
     row(`  ${cell(group, nameWidth)} `, [
-      `${formatCount(waitingCount + retryingCount)} pending, ${formatCount(runningCount)} running`,
+      `${formatCount(waitingCount + retryingCount)} pending, ${formatCount(runningCount)} ${isLive(model) ? "running" : "started"}`,
       "dim",
     ]),
   );
@@ -265,13 +265,13 @@ function errorRow(
   return row(count, [`${columns >= 120 ? `  ${query}` : ""}  ${name}: `, "dim"], message);
 }
 
-function stateTabsRow(pane: QueuePane, columns: number): Row {
+function stateTabsRow(model: Model, pane: QueuePane, columns: number): Row {
   const tabs = stateTabs(pane).map((state) => {
     const total = pane.totals?.totals[state] ?? 0;
     const stateTone = state === "dead" || state === "retrying" ? toneOf(state) : "plain";
     const tone = total === 0 ? "dim" : stateTone;
     return {
-      text: `${state} ${formatTotal(pane.totals, state)}`,
+      text: `${stateLabel(model, state)} ${formatTotal(pane.totals, state)}`,
       tone,
       isActive: state === pane.state,
       hit: { kind: "state", state },
@@ -291,6 +291,7 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
 
   const { detail, time } = jobStateText[state];
   const times = timesOf(model);
+  const wasRunning = state === "running" && !isLive(model);
   const isFailing = state === "dead" || state === "retrying";
   const isNamedAfterTask = page.rows.every(({ task }) => task === pane.name);
 
@@ -339,10 +340,10 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
       value: ({ attempt, maxAttempts }) => [attempt === 0 ? "" : `${attempt} of ${maxAttempts}`, "dim"],
     },
     {
-      title: time.toUpperCase(),
+      title: wasRunning ? "STARTED" : time.toUpperCase(),
       align: "right",
       minWidth: 6,
-      value: (job) => [describeJobRow(job, times).time, "plain"],
+      value: (job) => [wasRunning ? times.when(job.atMs) : describeJobRow(job, times).time, "plain"],
     },
     {
       title: detail.toUpperCase(),

@@ -403,7 +403,13 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
 function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
   if (timer === undefined) return showNotice(model, "Select a timer first (press 4 to list timers)", { isError: true });
-  return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId: timer.id });
+
+  const action = { kind, timerId: timer.id };
+  if (kind !== "timer.trigger" || !timer.isOneTime)
+    return (kind === "timer.pause" ? runAction : confirmAction)(model, action);
+
+  const confirmation = { prompt: confirmationPrompt(action), action };
+  return runAction(model, { kind: "job.preview", id: timer.id, confirmation });
 }
 
 /** Asks for confirmation to cancel the open timer's oldest unfinished job. */

@@ -51,6 +51,16 @@ export type ConnectionState =
   | { readonly kind: "files"; readonly holder: number | "unchecked" | undefined }
   | { readonly kind: "lost"; readonly sinceMs: number; readonly reason: string };
 
+/** Whether the data on screen comes from a Kron that's still answering. */
+export function isLive({ connection }: Pick<Model, "connection">): boolean {
+  return connection.kind !== "files" && connection.kind !== "lost";
+}
+
+/** Returns a state's name. Saved data only shows what was running. */
+export function stateLabel(model: Pick<Model, "connection">, state: string): string {
+  return state === "running" && !isLive(model) ? "was running" : state;
+}
+
 /** The timer list. Only a window of rows is loaded, and only part of that window is visible. */
 export interface TimersPane {
   readonly sort: TimerSort;

@@ -143,17 +143,19 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
   if (job === undefined || action === undefined) return withoutEffects(model);
 
   const version = openVersion(model);
-  if (action === "retry")
-    return runAction(model, { kind: "job.retry", id: jobId(job), state: job.state, ...(version && { version }) });
+  // A row may be older than the version that's fetched for it. A job that keeps moving can still be cancelled.
+  const asOf = model.view === "job" || action === "cancel" ? undefined : model.queue?.page?.asOfMs;
+  const seen = { id: jobId(job), state: job.state, ...(version && { version }), ...(asOf !== undefined && { asOf }) };
+  if (action === "retry") return runAction(model, { kind: "job.retry", ...seen });
 
-  const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job), ...(version && { version }) };
+  const change: Action = { kind: "job.change", action, ...seen };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !needsConfirmation(job, action)) return runAction(model, change);
 
   const { title, description } = confirmJobAction(action, job.state, change.id, [job]);
   const confirmation = { prompt: title, details: [description], action: change };
-  if (action !== "cancel") return askToConfirm(model, confirmation);
-  return runAction(model, { kind: "job.previewCancel", id: change.id, confirmation });
+  if (action !== "cancel" && version !== undefined) return askToConfirm(model, confirmation);
+  return runAction(model, { kind: "job.preview", id: change.id, confirmation });
 }
 
 /** Returns the version of the job that's on screen. A list's rows have none. */
@@ -174,7 +176,9 @@ function copyJob(model: Model): UpdateResult {
   const version = openVersion(model);
   const action = { kind: "job.copy", id: jobId(job), task: job.task, ...(version && { version }) } as const;
   const { title, description } = confirmCopy(action.id);
-  return askToConfirm(model, { prompt: title, details: [description], action });
+  const confirmation = { prompt: title, details: [description], action };
+  if (version !== undefined) return askToConfirm(model, confirmation);
+  return runAction(model, { kind: "job.preview", id: action.id, confirmation });
 }
 
 /** Whether `e` applies to the open job. */
