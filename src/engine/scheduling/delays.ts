@@ -5,6 +5,7 @@ import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { asSeenBy, forGroup, type QueuePause, queueKey, type ResolvedQueue } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
+import type { RegisteredWorker } from "../../core/state/worker-table.ts";
 import {
   type ConcurrencyDelay,
   type Delay,
@@ -161,14 +162,17 @@ export class Delays {
     ];
   }
 
-  /** A tenant mustn't learn the names of other workers than its own. */
+  /** Names the last worker that handled a task, if it was lost. A tenant only learns the names of its own. */
   #lostWorkerAt({ route, tenant }: LaneAddress): { lostWorker?: string } {
     const { workers } = this.#state;
-    const last = [...workers.values()].findLast(
-      ({ number, id, isLost, tasks }) =>
-        isLost && !workers.isApp(number) && tenantOf(id) === tenant && tasks.includes(route),
-    );
-    return last === undefined ? {} : { lostWorker: splitScopedId(last.id).name };
+    let last: RegisteredWorker | undefined;
+    for (const worker of workers.values()) {
+      // A worker gives up its tasks when it shuts down, so one without any may have handled this one.
+      const { number, id, tasks, seenAtMs } = worker;
+      if (workers.isApp(number) || tenantOf(id) !== tenant || (tasks.length > 0 && !tasks.includes(route))) continue;
+      if (seenAtMs >= (last?.seenAtMs ?? 0)) last = worker;
+    }
+    return last?.isLost && last.tasks.length > 0 ? { lostWorker: splitScopedId(last.id).name } : {};
   }
 
   #queueLimitsAt(address: LaneAddress, queue: QueueState): Delay[] {

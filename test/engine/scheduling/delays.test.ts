@@ -107,4 +107,19 @@ test("a lost worker is named, but only to its own tenant", async () => {
   equal(delays.ofTask("mail", "globex"), [{ kind: "noProcess", task: "mail" }]);
 });
 
+test("a lost worker isn't blamed once its replacement has shut down", async () => {
+  const rig = new EngineRig();
+  const { api } = new WorkerRig(rig);
+  const { delays } = rig.engine.scheduler;
+  await rig.settle(api.registerWorker({ id: "crashed", tenant: null, tasks: ["mail"] }));
+  await rig.clock.advance("10m");
+  await rig.settle(api.registerWorker({ id: "unrelated", tenant: null, tasks: ["resize"] }));
+  equal(delays.ofTask("mail", null), [{ kind: "noProcess", task: "mail", lostWorker: "crashed" }]);
+
+  for (const tasks of [["mail"], []]) await rig.settle(api.registerWorker({ id: "replacement", tenant: null, tasks }));
+  equal(delays.ofTask("mail", null), [{ kind: "noProcess", task: "mail" }]);
+  await rig.clock.advance("10m");
+  equal(delays.ofTask("mail", null), [{ kind: "noProcess", task: "mail" }]);
+});
+
 test.run();
