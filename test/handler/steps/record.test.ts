@@ -209,6 +209,25 @@ test("retries and restarts keep what came before them, once", async () => {
   ]);
 });
 
+for (const first of ["parent", "child"])
+  test(`a repaired call leaves out the time that its job lay dead, if the ${first} is retried first`, async () => {
+    let isBroken = true;
+    await using job = await start(({ invoke }) => invoke("receipt", "email"));
+    const { jobs } = job.kron;
+    const email = job.kron.task("email", () => isBroken && Promise.reject(new NonRetriableError("No")));
+    await job.runDue();
+    await clock.advance("1h");
+
+    isBroken = false;
+    if (first === "child") {
+      await jobs.retry((await email.jobs.list()).items[0]?.id as string, { keepProgress: true });
+      await clock.advance("1h");
+    }
+    await jobs.retry("job");
+    await job.runDue();
+    deepEqual(await summarize(job.kron), ["children receipt failed", "children receipt completed"]);
+  });
+
 test("only the latest 20 manual retries are shown", async () => {
   await using job = await start(({ step }) => step("a", () => Promise.reject(new NonRetriableError("No"))));
   await job.runDue();
