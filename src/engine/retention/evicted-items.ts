@@ -9,6 +9,7 @@ import { maxFormat } from "../../core/model/format.ts";
 import { encodeDefinition } from "../../core/model/items/definition-codec.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
 import { type FinishedRun, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
+import { failedStepOf } from "../../core/model/runs/ledger.ts";
 import type { FinishedState, RunOutcome } from "../../core/model/runs/outcome.ts";
 import { keyRunOf } from "../../core/model/runs/run.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/items/tombstones.ts";
@@ -57,7 +58,10 @@ export function evictedItemOf(tombstone: Tombstone, rows: readonly FinishedRun[]
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
 
   const ownTags = last.tags.filter((tag) => target.kind !== "task" || target.tags?.includes(tag) !== true);
-  const lastError = last.detail?.failures?.at(-1)?.error ?? null;
+  const errorRow = rows.find(({ outcome, detail }) => outcome === "SUCCEEDED" || detail?.failures !== undefined);
+  const error = errorRow?.detail?.failures?.at(-1)?.error;
+  // An earlier run's error is only kept for the step that a retry can restart from.
+  const lastError = (errorRow === last || failedStepOf(error) !== undefined ? error : undefined) ?? null;
   const occurrences = rows.filter((row) => !row.isManual && row.scheduledAtMs <= row.dueAtMs + 1);
   const lastScheduledAtMs = Math.max(0, ...occurrences.map((row) => row.scheduledAtMs));
   const lastToken = Math.max(...rows.map(({ detail }) => detail?.token ?? 0));

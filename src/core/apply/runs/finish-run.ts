@@ -4,7 +4,7 @@ import { assert } from "../../../primitives/assert.ts";
 import type { CancelReason } from "../../model/record.ts";
 import type { RecordedChange } from "../../model/recorded-change.ts";
 import type { HistoryDetail, HistoryRow } from "../../model/runs/history.ts";
-import { hasSteps, isOpenLedger } from "../../model/runs/ledger.ts";
+import { failedStepOf, hasSteps, isOpenLedger } from "../../model/runs/ledger.ts";
 import { closeLedger } from "../../model/runs/open-ledger.ts";
 import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../../model/runs/outcome.ts";
 import { type Cancellation, hasStarted, keyRunOf, type Run } from "../../model/runs/run.ts";
@@ -337,15 +337,19 @@ export function recordUnstartedOccurrences(
   addHistory(state, itemIndex, row);
 }
 
-/** From this format on, a job only keeps its last run's error, which is all that's known of it once it's evicted. */
 const ownErrorsSinceFormat = 9;
+
+/** A job only keeps its last run's error, unless an earlier one names a step that a retry can still restart from. */
+function dropsEarlierError(state: State, itemIndex: number): boolean {
+  if (state.format < ownErrorsSinceFormat || !state.isJob(itemIndex)) return false;
+  return failedStepOf(state.items.lastErrors.get(itemIndex)) === undefined;
+}
 
 function addHistory(state: State, itemIndex: number, row: HistoryRow, ownPayload: EncodedValue | null = null): void {
   const { items } = state;
   const failure = row.detail?.failures?.at(-1);
   if (failure !== undefined) state.setLastError(itemIndex, failure.error);
-  else if (row.outcome === "SUCCEEDED" || (state.format >= ownErrorsSinceFormat && state.isJob(itemIndex)))
-    state.setLastError(itemIndex, undefined);
+  else if (row.outcome === "SUCCEEDED" || dropsEarlierError(state, itemIndex)) state.setLastError(itemIndex, undefined);
 
   items.lastOutcome.set(itemIndex, outcomeCode(row.outcome));
   if (row.outcome !== "SKIPPED_OVERLAP" && row.outcome !== "CANCELLED") items.dismissedAtMs.set(itemIndex, 0);
