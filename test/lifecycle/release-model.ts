@@ -85,7 +85,7 @@ export class ReleaseModel {
         const jobs = timer.jobs.map(
           ({ dueAt, task, state }) => `${dueAt} ${state === "completed" ? [task, task] : state}`,
         );
-        return [id, { jobs: jobs.sort(), next: isUsedUp(timer) ? [] : [timer.nextAt] }];
+        return [id, { jobs: jobs.sort(), next: isUsedUp(timer) || !timer.isRunning ? [] : [timer.nextAt] }];
       }),
     );
   }
