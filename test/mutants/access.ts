@@ -119,7 +119,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "a token isn't rechecked after the body arrives",
     file: "src/server/http/served-route.ts",
-    after: "async execute(exchange",
+    after: "async #execute(exchange",
     from: "ensureAuthorized(session)",
     killedBy: ["server/http/long-polling.integration", "rejects a body that arrives after its token was revoked or"],
   },
@@ -209,7 +209,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "a tenant changes limits as if it had no tenant",
     file: "src/server/http/timer-handlers.ts",
-    after: "...startedBy",
+    after: "const limits = { ...input.limits",
     from: "tenant ?? undefined",
     killedBy: ["server/http/guards", "a tenant's token can't change a shared queue's limits"],
   },

@@ -107,10 +107,12 @@ export class RigWorker {
     signal.addEventListener("abort", onCut);
     send(api, signal).then(response.resolve, response.reject);
 
-    return response.promise.finally(() => {
+    try {
+      return await response.promise;
+    } finally {
       signal.removeEventListener("abort", onCut);
-      return this.#whenAwake();
-    });
+      await this.#whenAwake();
+    }
   }
 
   #whenAwake(): Promise<void> | undefined {

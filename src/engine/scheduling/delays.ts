@@ -17,19 +17,28 @@ import {
 import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";
 import { type ItemStatus, isFinishedState, statusOf } from "../../core/views/item-status.ts";
 import { type GroupState, isGroupFull, type Lane, type QueueState } from "./lanes.ts";
-import type { Scheduler } from "./scheduler.ts";
-import type { SchedulerDeps } from "./scheduler-deps.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import type { Pool } from "./slot.ts";
 import { isTaskRoute, type LaneAddress } from "./task-router.ts";
+import type { Timeline } from "./timeline.ts";
 
 type QueueLimit = "concurrency" | "globalConcurrency" | "groupConcurrency" | "rate" | "groupRate";
+
+/** The scheduler, as far as its gates go. */
+interface Gates extends SchedulerParts {
+  readonly timeline: Timeline;
+  dueLaneOf(itemIndex: number): Lane | undefined;
+  isDue(itemIndex: number): boolean;
+  isHeldAsUndeclared(itemIndex: number): boolean;
+  blockedReasonOf(itemIndex: number): "orphaned" | "unclaimed" | undefined;
+}
 
 export class Delays {
   readonly #deps: SchedulerDeps;
   readonly #state: State;
-  readonly #scheduler: Scheduler;
+  readonly #scheduler: Gates;
 
-  constructor(deps: SchedulerDeps, scheduler: Scheduler) {
+  constructor(deps: SchedulerDeps, scheduler: Gates) {
     this.#deps = deps;
     this.#state = deps.state;
     this.#scheduler = scheduler;
