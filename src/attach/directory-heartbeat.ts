@@ -23,9 +23,13 @@ const { ticks, board, path, tickMs, minMissedTicks } = process.getBuiltinModule(
 let lastTick = 0;
 let missedTicks = 0;
 
-function takeReport({ timed, lastCalledToken, reportCount }) {
+function takeReport({ timed, lastCalledToken, reportCount, lastTimedReport }) {
   const timedTokens = [...timed].filter((token) => token !== 0);
-  return { timedTokens, number: Atomics.add(reportCount, 0, 1) + 1, lastCalledToken: lastCalledToken[0] };
+  const number = Atomics.add(reportCount, 0, 1) + 1;
+  if (timedTokens.length === 0) return { timedTokens, number, lastCalledPrefetchedToken: lastCalledToken[0] };
+
+  Atomics.exchange(lastTimedReport, 0, number);
+  return { timedTokens, number, lastCalledToken: lastCalledToken[0] };
 }
 
 setInterval(() => {
