@@ -193,6 +193,36 @@ for (const reply of [{ status: 500 }, { text: "<html>" }]) {
     }));
 }
 
+for (const refuser of [403, 404, "the token function"] as const) {
+  test(`nor are they if their response is lost, and then their resend fails with ${refuser}`, () => {
+    let phase = "new";
+    const token = (): string => {
+      if (phase !== "lost" || typeof refuser === "number") return "operator";
+      phase = "refused";
+      throw new Error("The vault is down");
+    };
+    const proxy: Setup["proxy"] = (_ids, forward) => {
+      if (phase === "refused") return forward();
+      phase = phase === "new" ? "lost" : "refused";
+      return phase === "lost" ? forward().then(() => "hangUp") : { status: Number(refuser) };
+    };
+
+    return withServer({ proxy, client: { token } }, async ({ client, rig }) => {
+      assert.deepEqual(await enqueueAll(client, ["a", "b"]), ["KRON_OUTCOME_UNKNOWN", "KRON_OUTCOME_UNKNOWN"]);
+      assert.strictEqual(rig.audited.length, 1);
+    });
+  });
+}
+
+test("one bad job only fails its own call, even if the first refusal is lost", () => {
+  let lossCount = 1;
+  const proxy: Setup["proxy"] = (_ids, forward) => forward().then((reply) => (lossCount-- > 0 ? "hangUp" : reply));
+  return withServer({ proxy }, async ({ client }) => {
+    const calls = [client.enqueue("mail", 1), client.enqueue("mail", 2, { after: "soon" as never })];
+    assert.deepEqual(await outcomesOf(calls), ["created", "KRON_DURATION_INVALID"]);
+  });
+});
+
 test("jobs follow a redirect to the leader together", () => {
   let port = 0;
   const proxy = () => ({ status: 409, json: { error: "not_leader", leader_http: `127.0.0.1:${port}` } });
