@@ -42,6 +42,31 @@ const parserOnly = {
   },
 };
 
+/** Calls to `h` are shorter than the automatic runtime's, which name `children` every time. */
+const classicJsx = {
+  name: "classic-jsx",
+  setup({ onLoad }) {
+    const pragmas = "/* @jsxRuntime classic */ /* @jsx preact.h */ /* @jsxFrag preact.Fragment */";
+    onLoad({ filter: /\.tsx$/ }, ({ path }) => ({
+      contents: `${pragmas} import * as preact from "preact"; ${readFileSync(path, "utf8")}`,
+      loader: "tsx",
+    }));
+  },
+};
+
+/** Properties that only cronstrue and cron-parser use. cronstrue has a method for each phrase, such as `commaOnlyOnX0`. */
+const libraryNames = [
+  "[a-z]X0",
+  "^comma[A-Z]",
+  "^(get|generate)\\w+Description$",
+  "^(days|months)OfThe",
+  "^(every(Second|Minute|Hour)|spaceAnd|atSpace|atReboot|onTheHour|getPeriod|(second|minute|hour|dayOf\\w+|month)Range)$",
+  "StartIndexZero$",
+  "^(expressionParts|extractParts|parseSpecial|transformVerbosity|conciseVerbosityReplacements|getAndPrefix)$",
+  "^(anErrorOccured|validateOnlyExpected|validateAnyRanges|use24HourTimeFormatByDefault|setPeriodBeforeTime)",
+  "^(rawValue|validChars|isValidChar|isWildcardValue|hasLastChar|hasQuestionMarkChar|findNearestValue\\w*)$",
+];
+
 const target = ["chrome123", "firefox121", "safari17.5"];
 const { outputFiles, metafile } = await build({
   absWorkingDir: process.cwd(),
@@ -52,8 +77,9 @@ const { outputFiles, metafile } = await build({
   bundle: true,
   minify: true,
   charset: "utf8",
-  // cronstrue has a method for each phrase, such as `commaOnlyOnX0`.
-  mangleProps: /[a-z]X0/,
+  mangleProps: new RegExp(libraryNames.join("|")),
+  // Otherwise, a constant that's built with one of these stays in the bundle even if nothing uses it.
+  pure: ["Object.freeze", "Object.keys", "Object.values", "RegExp"],
   // These entry points are smaller than the packages' main ones.
   alias: {
     "cron-parser": "./node_modules/cron-parser/dist/CronExpressionParser.js",
@@ -62,7 +88,7 @@ const { outputFiles, metafile } = await build({
   format: "esm",
   target,
   logLevel: "warning",
-  plugins: [compiledCommonJs, parserOnly],
+  plugins: [compiledCommonJs, parserOnly, classicJsx],
 });
 
 const output = (extension) => outputFiles.find(({ path }) => path.endsWith(extension)).text;

@@ -534,8 +534,8 @@ export const access: readonly Mutant[] = [
   {
     bug: "a job's reason names another tenant's lost worker",
     file: "src/engine/scheduling/delays.ts",
-    from: "tenantOf(id) === tenant",
-    to: "true",
+    from: "tenantOf(id) !== tenant",
+    to: "false",
     killedBy: ["engine/scheduling/delays", "a lost worker is named, but only to its own tenant"],
   },
   {

@@ -4,7 +4,7 @@
  */
 
 import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
-import { maxResultBytes, maxRoundResultBytes } from "../../core/model/runs/ledger-rows.ts";
+import { maxResultBytes, maxRoundResultBytes } from "../../core/model/runs/kept-results.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import type { Tone } from "../../text/palette.ts";
 import {

@@ -1,6 +1,7 @@
 /** The part of `apply` that keeps a run's trace and its working time. A run without steps has neither. */
 
 import { traceFormat } from "../../model/format.ts";
+import { maxRoundResultBytes } from "../../model/runs/kept-results.ts";
 import {
   decodeLedger,
   EntryKind,
@@ -14,7 +15,7 @@ import {
   withSave,
 } from "../../model/runs/ledger.ts";
 import { notesSinceFormat, type TryMark, withLastMark, withTryMarks } from "../../model/runs/ledger-notes.ts";
-import { currentRowsOf, maxRoundResultBytes, rowsOfLedger } from "../../model/runs/ledger-rows.ts";
+import { currentRowsOf, rowsOfLedger } from "../../model/runs/ledger-rows.ts";
 import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
 import { type Run, workedUsOf } from "../../model/runs/run.ts";
 import { type StepReport, toStepError } from "../../model/runs/step-report.ts";

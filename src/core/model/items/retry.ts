@@ -59,7 +59,10 @@ export const retryInheritBits = {
 } as const;
 
 /** The sum of `retryInheritBits`. */
-export const allRetryInheritBits: number = Object.values(retryInheritBits).reduce((sum, bit) => sum + bit, 0);
+export const allRetryInheritBits: number = /* @__PURE__ */ Object.values(retryInheritBits).reduce(
+  (sum, bit) => sum + bit,
+  0,
+);
 
 /**
  * Combines an item's policy with its task's, taking the options in `inheritedOptions` from `task`. If `base` would

@@ -2,16 +2,13 @@
 
 import { decodeValue, type EncodedValue } from "../../values/encoded-value.ts";
 import { childrenOf, progressOfCall } from "./children.ts";
+import { maxResultBytes, maxRoundResultBytes } from "./kept-results.ts";
 import { decodeLedger, EntryKind, isRound, type LedgerEntry, roundOf } from "./ledger.ts";
 import { isLoggedError } from "./logged-error.ts";
 import { isValidValue } from "./parse-ledger.ts";
 import type { Run } from "./run.ts";
 import { type StepError, toStepError } from "./step-report.ts";
 import type { RowType, TraceRow } from "./trace.ts";
-
-/** The limits on what `keepStepResults` keeps: each result or value, and those of one round. */
-export const maxResultBytes = 64 * 1024;
-export const maxRoundResultBytes = 256 * 1024;
 
 const typesByKind: Readonly<Partial<Record<EntryKind, RowType>>> = {
   [EntryKind.STEP]: "step",
