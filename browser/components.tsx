@@ -131,7 +131,7 @@ export function Section({
     <section>
       <header>
         <h2 class="truncate">{name}</h2>
-        <span class="faint nowrap">{note}</span>
+        <span class="faint">{note}</span>
       </header>
       {children}
     </section>

@@ -104,4 +104,14 @@ browserTest("all matching jobs stay selected on the next page", async (rig) => {
   is(await kron.jobs.count({ state: ["scheduled"] }), 1);
 });
 
+browserTest("an interval timer's page fits a phone", async (rig) => {
+  await using app = new DashboardApp({ dataDir: freshDirectory() });
+  await app.kron.schedule("sync", { every: "1h" }, () => undefined);
+  await app.start();
+
+  await rig.open(app.urlOf("timer/sync"));
+  await rig.waitForText("each interval starts when the previous run finishes");
+  await rig.assertUsable();
+});
+
 test.run();
