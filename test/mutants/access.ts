@@ -702,8 +702,8 @@ export const access: readonly Mutant[] = [
   {
     bug: "a tenant is told of others' similar task names",
     file: "src/api/health/explain-wait.ts",
-    from: "isUnknown = tenant === null",
-    to: "isUnknown = true",
+    from: "task !== undefined && tenant === null",
+    to: "task !== undefined",
     killedBy: ["api/tenant-isolation", "a misspelled task isn't corrected"],
   },
   {
