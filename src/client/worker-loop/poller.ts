@@ -62,7 +62,7 @@ export class Poller {
     return this.#hasBacklog;
   }
 
-  /** Resolves once the poll has been answered, however many tries that takes, or the worker is stopping. */
+  /** Resolves once the poll has been answered or refused, however many tries that takes, or the worker is stopping. */
   async poll(poll: PlannedPoll): Promise<void> {
     const { random, retrier, stopping, stopped } = this.#deps;
     const requestId = randomId(random);
@@ -70,7 +70,10 @@ export class Poller {
 
     const send = async (): Promise<unknown> =>
       poll.kind === "long" ? this.#longPoll(poll, requestId) : this.#claim(poll, waitMs, requestId, stopped);
-    await retrier.retry(send, stopping);
+
+    // A series is optional, and the leader that offered it may have been replaced by one that's too old for it.
+    const isRefusable = poll.kind === "series";
+    await retrier.retry(send, stopping, isRefusable ? ["KRON_OPTION_INVALID"] : []).catch(() => undefined);
   }
 
   /** Claims one run, if one becomes due within `waitMs`, and resolves to whether it did. Doesn't retry. */
