@@ -211,7 +211,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     const start = (): void => triggered.start((requestId) => callApi("timer.trigger", { id, requestId }));
     const run = (
       <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
-        {triggered.isBusy ? "Running…" : "Run now"}
+        Run now
       </ActionButton>
     );
     return [dismiss, run];

@@ -149,7 +149,7 @@ function Timer(data: TimerData): VNode {
               confirmLabel="Run again"
               onConfirm={async () => run()}
             >
-              {triggered.isBusy ? "Running…" : "Run again…"}
+              Run again…
             </ConfirmButton>
           )}
           {isHeld && (
@@ -174,7 +174,7 @@ function Timer(data: TimerData): VNode {
           )}
           {canRun && wait === undefined && (
             <ActionButton variant="main" isBusy={triggered.isBusy} onClick={run}>
-              {triggered.isBusy ? "Running…" : runLabel}
+              {runLabel}
             </ActionButton>
           )}
         </div>

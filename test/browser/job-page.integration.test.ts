@@ -114,4 +114,18 @@ browserTest("an interval timer's page fits a phone", async (rig) => {
   await rig.assertUsable();
 });
 
+browserTest("a triggered job that has to wait isn't called running", async (rig) => {
+  await using app = new DashboardApp({ dataDir: freshDirectory() });
+  const report = app.kron.task("report", () => undefined);
+  await report.schedule("yearly", { cron: "0 0 1 1 *" });
+  await app.start();
+  await report.queue.pause();
+
+  await rig.open(app.urlOf("timer/yearly"));
+  await rig.button("Run now").click();
+  await rig.waitForText(/Triggered by you.*is paused/);
+  is(await rig.page.locator("main").getByText("Running").count(), 0);
+  is(await rig.button("Run now").getAttribute("aria-disabled"), "true");
+});
+
 test.run();
