@@ -47,7 +47,7 @@ for (const mode of modes.filter((each) => each !== "cluster follower")) {
       equal((await kron.jobs.list({ timer: "old", state: "waiting" })).items, []);
       match(
         (await kronAsync(["timer", "status", "old", ...cliFlags])).stdout,
-        /orphaned \(no running process declares/,
+        /orphaned \(it's no longer in the code: no running process declares/,
       );
 
       await using _rolledBack = await startOldRelease();
