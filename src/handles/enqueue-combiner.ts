@@ -52,7 +52,7 @@ export class EnqueueCombiner<Job, Result> {
 
     return new Promise((resolve, reject) => {
       this.#unansweredCount += 1;
-      if (this.#waiting.push({ job, resolve, reject }) === maxCombinedJobs) this.flush();
+      if (this.#waiting.push({ job, resolve, reject }) >= this.#batchSize) this.flush();
     });
   }
 
@@ -80,6 +80,11 @@ export class EnqueueCombiner<Job, Result> {
         }
       },
     );
+  }
+
+  /** With only two batches in flight, the callers and the leader would mostly take turns waiting for each other. */
+  get #batchSize(): number {
+    return this.#unansweredCount > 2 * maxCombinedJobs ? maxCombinedJobs : maxCombinedJobs / 2;
   }
 
   #collectUntilEndOfTurn(): void {

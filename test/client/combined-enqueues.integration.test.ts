@@ -92,8 +92,8 @@ test("one bad job only fails its own call", () =>
 test("a backlog with room for some of the jobs takes those", async () => {
   const { api, close } = await openTestApi({ targets: ["task"] }, { maxBacklog: "100KB" });
   await withServer({ api }, async ({ client, requests }) => {
-    const outcomes = await outcomesOf(Array.from({ length: 20 }, () => client.enqueue("mail", "x".repeat(10_000))));
-    assert.strictEqual(requests()[0]?.length, 20);
+    const outcomes = await outcomesOf(Array.from({ length: 15 }, () => client.enqueue("mail", "x".repeat(10_000))));
+    assert.strictEqual(requests()[0]?.length, 15);
     assert.deepEqual(new Set(outcomes), new Set(["created", "KRON_BACKLOG_FULL"]));
   }).finally(close);
 });
@@ -117,7 +117,8 @@ test("the audit log names every job, even with the longest IDs and other fields"
 
 test("a burst shares requests to its end, and each counts once toward the token's rate limit", () =>
   withServer({ limit: { perSecond: 0.001, burst: 50, maxKeys: 10 } }, async ({ client, requests }) => {
-    await Promise.all(Array.from({ length: 50 * maxCombinedJobs }, (_, index) => client.enqueue("mail", index)));
+    // The first four requests are half as large.
+    await Promise.all(Array.from({ length: 48 * maxCombinedJobs }, (_, index) => client.enqueue("mail", index)));
     assert.strictEqual(requests().length, 50);
   }));
 

@@ -54,17 +54,17 @@ test("a batch that may have taken effect, or found no leader, isn't sent again",
   }
 });
 
-test("batches have a size limit, and their jobs count as unanswered until they settle", async () => {
+test("batches grow to a size limit, and their jobs count as unanswered until they settle", async () => {
   for (const error of [undefined, new KronError("KRON_UNREACHABLE", "No leader")]) {
     const { calls, combiner, enqueueAll } = setUp(() => error);
-    const results = enqueueAll(Array.from({ length: 2 * maxCombinedJobs + 3 }, (_, n) => `job-${n}`));
-    assert.is(combiner.unansweredCount, 2 * maxCombinedJobs + 3);
+    const results = enqueueAll(Array.from({ length: 4 * maxCombinedJobs + 3 }, (_, n) => `job-${n}`));
+    assert.is(combiner.unansweredCount, 4 * maxCombinedJobs + 3);
 
     await results;
     assert.is(combiner.unansweredCount, 0);
     assert.equal(
       calls.map(({ length }) => length),
-      [maxCombinedJobs, maxCombinedJobs, 3],
+      [...Array(4).fill(maxCombinedJobs / 2), maxCombinedJobs, maxCombinedJobs, 3],
     );
   }
 });
