@@ -20,6 +20,8 @@ const firstFormatWithTimerRows = 4;
 const firstFormatWithSteps = 6;
 /** It also has holds, traces, and paused tasks. */
 const firstFormatWithRounds = 8;
+/** It also has releases, and erasure, which the checkpoint does. */
+const firstFormatWithChanges = 9;
 
 export const usedOptions = { logger: false, history: { age: "36500d" }, segmentSize: "64KiB" } as const;
 
@@ -38,6 +40,14 @@ interface Effects {
   readonly before: readonly Effect[];
   /** The new handlers add to these. */
   readonly effects: readonly Effect[];
+}
+
+/** Runs a `kron` command on the deployment's data. Unlike the app's own calls, it has an operator's name. */
+type Operate = (...args: readonly string[]) => Promise<unknown>;
+
+interface Writer {
+  readonly effects: readonly Effect[];
+  readonly operate: Operate;
 }
 
 interface Handlers {
@@ -151,15 +161,26 @@ export function defineUsedTasks(kron: Kron, { format, isOld, effects }: Handlers
     await context.sleep("settle", 1);
     return [charged, await noted(context, "pay")];
   });
+  if (format < firstFormatWithChanges) return;
+
+  kron.task("audited", async (context) => {
+    // The same deploy, but this step stays, and an operator releases the job.
+    const isDeployed = !isOld || keysOf(effects, context.jobId, "charge").length > 0;
+    const audited = isDeployed && (await noted(context, "audit"));
+    const charged = await noted(context, "charge");
+    await context.sleep("settle", 1);
+    return [audited, charged, await context.waitFor("approval", { timeout: "30000d" })];
+  });
 }
 
 /** Populates a started instance that has the old handlers, and leaves it with attempts in progress. */
-export async function writeUsedState(kron: Kron, format: number, effects: readonly Effect[]): Promise<void> {
+export async function writeUsedState(kron: Kron, format: number, { effects, operate }: Writer): Promise<void> {
   for (const generation of generations) {
     await writeTimersAndLimits(kron, generation);
     await writeJobs(kron, generation);
     if (format >= firstFormatWithSteps) await writeSteps(kron, generation, effects);
     if (format >= firstFormatWithRounds) await writeHoldAndTaskPause(kron, generation);
+    if (format >= firstFormatWithChanges) await writeChanges(kron, generation, operate);
     if (generation === "snapshot") await kron.checkpoint();
   }
 }
@@ -240,6 +261,19 @@ async function writeHoldAndTaskPause(kron: Kron, generation: string): Promise<vo
   await kron.enqueue(id("digest"), 10, { id: id("digest") });
 }
 
+async function writeChanges(kron: Kron, generation: string, operate: Operate): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+
+  await kron.enqueue("echo", 11, { id: id("edited"), at: farFuture });
+  await operate("job", "update", id("edited"), "--payload", "12");
+  await operate("job", "cancel", id("edited"));
+
+  await kron.enqueue("audited", null, { id: id("released") });
+  await until(async () => (await kron.jobs.get(id("released")))?.hold !== undefined, "the job is held");
+  await operate("job", "retry", id("released"), "--keep-progress");
+  await untilWaiting(kron, id("released"), "approval");
+}
+
 /** The jobs that were running or held when the release was killed, and so resume by themselves. */
 export function interruptedJobsOf(format: number): string[] {
   const names = format >= firstFormatWithSteps ? ["running", "uploading"] : ["running"];
@@ -281,6 +315,8 @@ export async function viewUsedState(kron: Kron, format: number): Promise<Shown["
       // An open wait keeps getting longer.
       view[`steps ${id}`] = { ...rest, steps: steps.map(({ durationMs, ...step }) => step) };
     }
+    for (const name of format >= firstFormatWithChanges ? ["edited", "released"] : [])
+      view[`job ${generation}:${name}`] = await kron.jobs.get(`${generation}:${name}`);
     for (const id of [`${generation}:cron`, `${generation}:every`]) {
       view[`timer ${id}`] = await kron.timers.get(id);
       view[`history ${id}`] = await kron.timers.history(id);
@@ -322,6 +358,7 @@ export async function finishUsedState(kron: Kron, format: number, { before, effe
     await kron.queue("mail").resume({ task: id("digest") });
     await assertResults(kron, generation, { amended: ["old", "new"], digest: 10 });
     assert.deepEqual(keysOf(effects, id("pager"), "first-page"), [], "a finished round");
+    if (format >= firstFormatWithChanges) await finishChanges(kron, generation);
   }
 }
 
@@ -370,6 +407,18 @@ async function finishSteps(kron: Kron, generation: string, format: number): Prom
     agent: ["old", 1, "old", 2, "new", 3],
     pager: [format === firstFormatWithSteps ? "old" : "new", { page: 1 }],
   });
+}
+
+async function finishChanges(kron: Kron, generation: string): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+  const actionsOf = async (name: string) => (await kron.jobs.get(id(name)))?.changes?.map(({ action }) => action);
+
+  await kron.jobs.retry(id("edited"));
+  await kron.jobs.signal(id("released"), "approval", "ada");
+  await assertResults(kron, generation, { edited: 12, released: ["old", "old", "ada"] });
+
+  assert.deepEqual(await actionsOf("edited"), ["edited", "cancelled"]);
+  assert.deepEqual(await actionsOf("released"), ["released"]);
 }
 
 async function assertResults(kron: Kron, generation: string, expected: Record<string, unknown>): Promise<void> {

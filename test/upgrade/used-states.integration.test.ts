@@ -79,7 +79,7 @@ async function check(format: number, deployment: readonly KronOptions[], { view,
 }
 
 test("there's a state for every released format", () => {
-  assert.deepEqual(formats.slice(0, 6), [3, 4, 5, 6, 7, 8]);
+  assert.deepEqual(formats.slice(0, 7), [3, 4, 5, 6, 7, 8, 9]);
 });
 
 for (const format of formats) {

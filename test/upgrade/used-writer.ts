@@ -23,12 +23,14 @@ const instances = deployment.map((own) => new library.Kron({ ...usedOptions, ...
 for (const kron of instances) defineUsedTasks(kron, { format, isOld: true, effects });
 await Promise.all(instances.map((kron) => kron.start()));
 
-const [{ dataDir }] = deployment;
+const [{ dataDir, store }] = deployment;
+const location = dataDir ? ["--data-dir", dataDir] : ["--store", `${store}`];
+const operate = (...args: readonly string[]): Promise<string> => runPatchedCli(build, ...args, ...location);
 const runTokenCommand = async (...args: readonly string[]): Promise<string | undefined> =>
-  dataDir && (await runPatchedCli(build, "token", ...args, "--data-dir", dataDir));
+  dataDir && (await operate("token", ...args));
 
 await runTokenCommand("create", "admin", "--role", "admin");
-await writeUsedState(instances[0] as Kron, format, effects);
+await writeUsedState(instances[0] as Kron, format, { effects, operate });
 await runTokenCommand("create", "shop", "--role", "worker", "--tenant", "shop", "--expires", "2100-01-01T00:00Z");
 
 const { tokens } = JSON.parse((await runTokenCommand("list", "--json")) ?? "{}");
