@@ -136,6 +136,7 @@ test("options from list() round-trip through schedule(), unless they contain red
   const second = createKron({ dataDir });
   await second.start();
   assert.equal(await second.list(), timers);
+  assert.equal((await second.timers.nextRuns("every", 1)).map(Number), [timers[3]?.nextRunAtMs]);
   const actions: string[] = [];
   for (const { id, options } of timers) {
     const declaration = { ...options, declare: true };
