@@ -33,6 +33,8 @@ const drain: Metric = ["payloads-2kb", "drain", "Drain a backlog"];
 const memory: Metric = ["payloads-2kb", "memory", "The app's peak memory"];
 const slowDrain: Metric = ["slow-disk", "drain", "Drain on a slow disk"];
 
+const steadyOnPostgres: Metric = ["routes", "steady", "Enqueue and run at once, on PostgreSQL"];
+
 const routeMetrics: readonly Metric[] = [
   ["routes", "steady", "Enqueue and run at once"],
   ["routes", "enqueue", "Enqueue"],
@@ -66,7 +68,10 @@ export const figures: Readonly<Record<string, readonly Figure[]>> = {
     ...figuresOf("kron-thread", [["pools", "drain", "Drain into a module in a thread"]]),
     ...figuresOf("kron-process", [["pools", "drain", "Drain into a module in a process"]]),
   ],
-  "Under `kron supervise`": figuresOf("kron-supervise", routeMetrics),
+  "Under `kron supervise`": [
+    ...figuresOf("kron-supervise", routeMetrics),
+    ...figuresOf("kron-supervise-postgres", [steadyOnPostgres]),
+  ],
   "On PostgreSQL": figuresOf("kron-postgres", [
     steady,
     enqueue,
@@ -75,7 +80,7 @@ export const figures: Readonly<Record<string, readonly Figure[]>> = {
     memory,
     ["takeover", "start-100000", "Cold start with 100,000 jobs waiting"],
   ]),
-  "As a server": figuresOf("kron-server", routeMetrics),
+  "As a server": [...figuresOf("kron-server", routeMetrics), ...figuresOf("kron-server-postgres", [steadyOnPostgres])],
   "In a cluster": figuresOf("kron-cluster", routeMetrics),
 };
 
