@@ -82,7 +82,10 @@ export class EnqueueCombiner<Job, Result> {
     );
   }
 
-  /** With only two batches in flight, the callers and the leader would mostly take turns waiting for each other. */
+  /**
+   * Batches are half as large until the callers can fill more than two whole ones. With only two in flight, the callers
+   * and the leader would mostly take turns waiting for each other.
+   */
   get #batchSize(): number {
     return this.#unansweredCount > 2 * maxCombinedJobs ? maxCombinedJobs : maxCombinedJobs / 2;
   }

@@ -99,13 +99,15 @@ test("a backlog with room for some of the jobs takes those", async () => {
 });
 
 test("the audit log names every job, even with the longest IDs and other fields", () =>
-  withServer({ client: { tenant: "t".repeat(60) } }, async ({ client, rig }) => {
+  withServer({ client: { tenant: "t".repeat(60) } }, async ({ client, rig, requests }) => {
+    // The first four requests are half as large.
     const idsOfLength = (length: number) =>
-      Array.from({ length: maxCombinedJobs + 1 }, (_, index) => `${index} `.padEnd(length, "x"));
+      Array.from({ length: 3 * maxCombinedJobs + 1 }, (_, index) => `${index} `.padEnd(length, "x"));
     const ids = [...idsOfLength(maxCombinedIdLength - 2), ...idsOfLength(150)];
     await Promise.all(
       ids.map((id, index) => client.enqueue(`${index}`.padEnd(190, "t"), 1, { id, tags: [`n${index}`] })),
     );
+    assert.strictEqual(Math.max(...requests().map(({ length }) => length)), maxCombinedJobs);
 
     const targetOf = (event: AuditEvent) => nextRecord(emptyChain, event, "n1", 0).target;
     const log = rig.audited.map(targetOf).join("\n");
