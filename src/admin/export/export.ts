@@ -115,7 +115,7 @@ function interruptAttempts({ engine }: QueryContext): number {
 async function reservePrunedIds({ tombstones, clockCorrections }: State, history: Offline["history"]): Promise<void> {
   await history.verify();
   const pruned = withCorrectedTimes(history.pruned, clockCorrections);
-  tombstones.drop(0, 0, 0, 0, { pruned, cutoff: { completedMs: 0, failedMs: 0 } });
+  tombstones.drop({}, { pruned, cutoff: { completedMs: 0, failedMs: 0 } });
 }
 
 class ExportWriter {

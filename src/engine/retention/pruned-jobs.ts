@@ -112,8 +112,8 @@ export class PrunedJobs {
     const dropsRemovals = tombstones.removalCount > 0 && timersDroppedThrough > this.#removalsDroppedThrough;
     const hasNewRanges = this.#hasReservations && prunedAtMs !== 0 && pruned !== this.#pruned && hasRanges(pruned);
     const cutoff = this.#findEnded();
-    if (!dropsRemovals && !hasNewRanges && cutoff === undefined && !tombstones.isBehind(jobs, dead, completed))
-      return [];
+    const isBehind = tombstones.isBehind({ jobsThrough: jobs, deadThrough: dead, completedThrough: completed });
+    if (!dropsRemovals && !hasNewRanges && cutoff === undefined && !isBehind) return [];
 
     if (dropsRemovals) this.#removalsDroppedThrough = timersDroppedThrough;
     const record = [Kind.IDS_DROPPED, jobs, dead, completed] as const;

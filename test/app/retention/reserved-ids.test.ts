@@ -163,7 +163,7 @@ test.slow("is only freed early once there's no room for it, oldest first, and he
   const { shop, isDuplicate } = createShop();
   // Running this many jobs would be slow, so their IDs come from an export.
   const source = new Tombstones();
-  source.drop(1, 1);
+  source.drop({ jobsThrough: 1, deadThrough: 1 });
   const reserve = async (prefix: string, count: number, finishedAtMs: number): Promise<void> => {
     const job = { lastRow: 1, status: Status.COMPLETED, lastOutcome: 1, rowCount: 1, taskHash: taskHashOf("ship") };
     source.add(

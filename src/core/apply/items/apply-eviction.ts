@@ -51,7 +51,7 @@ export function dropIds({ tombstones }: State, atMs: number, record: RecordOf<"I
     cutoff: { completedMs, failedMs },
   };
 
-  const deadCount = tombstones.drop(jobsThrough, deadThrough, completedThrough, timersThrough, reserving);
+  const deadCount = tombstones.drop({ jobsThrough, deadThrough, completedThrough, timersThrough }, reserving);
   tombstones.countDroppedDead(deadCount, atMs);
 }
 

@@ -40,6 +40,17 @@ export interface NamedTombstone extends Tombstone {
   readonly finishedAtMs?: number | undefined;
 }
 
+/** The last history row that has been pruned, for each kind of row. */
+export interface Watermarks {
+  readonly jobsThrough?: number | undefined;
+  /** For dead runs. */
+  readonly deadThrough?: number | undefined;
+  /** For successes, which may expire before the other rows of `jobsThrough`. */
+  readonly completedThrough?: number | undefined;
+  /** For recurring timers' rows, which is what a removal hides. */
+  readonly timersThrough?: number | undefined;
+}
+
 /** The part of `IDS_DROPPED` that begins and ends reservations. */
 export interface Reserving {
   readonly pruned: PrunedRows;
@@ -215,26 +226,20 @@ export class Tombstones {
     return true;
   }
 
-  /** Whether calling `drop` with these values would advance either watermark. */
-  isBehind(jobsThrough: number, deadThrough: number, completedThrough = 0): boolean {
+  /** Whether `drop` would advance any of the watermarks for tombstones. */
+  isBehind({ jobsThrough = 0, deadThrough = 0, completedThrough = 0 }: Watermarks): boolean {
     return (
       jobsThrough > this.#jobsThrough || deadThrough > this.#deadThrough || completedThrough > this.#completedThrough
     );
   }
 
   /**
-   * Deletes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run, or
-   * `completedThrough` if it's a success, and the removals that end by `timersThrough`. With `reserving`, it also deletes
-   * those in its ranges, and a pruned job may leave a reservation. Scans the whole table.
-   * Returns how many of them were dead jobs.
+   * Deletes the tombstones and removals whose last row is at or below its watermark. With `reserving`, it also deletes
+   * the tombstones in its ranges, and a pruned job may leave a reservation. Scans the whole table, and returns how many
+   * of them were dead jobs.
    */
-  drop(
-    jobsThrough: number,
-    deadThrough: number,
-    completedThrough = 0,
-    timersThrough = 0,
-    reserving?: Reserving,
-  ): number {
+  drop(watermarks: Watermarks, reserving?: Reserving): number {
+    const { jobsThrough = 0, deadThrough = 0, completedThrough = 0, timersThrough = 0 } = watermarks;
     const deadCount = this.counts.dead;
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);

@@ -28,7 +28,7 @@ function createReserved(count: number): Tombstones {
     Array.from({ length: count }, (_, at) => jobAt(at + 1)),
     "secret",
   );
-  table.drop(count, 0, 0, 0, { pruned: prunedRows([1, count]), cutoff: noCutoff });
+  table.drop({ jobsThrough: count }, { pruned: prunedRows([1, count]), cutoff: noCutoff });
   return table;
 }
 
@@ -59,7 +59,7 @@ test("only a chosen ID that wasn't free is reserved, even in a range past a row 
 
   const pruned = prunedRows([2, 5], [6, 6]);
   equal(table.reservationOf("job:2", pruned), { finishedByMs: finishedMs, status: Status.COMPLETED, taskHash: 7 });
-  is(table.drop(0, 0, 0, 0, { pruned, cutoff: noCutoff }), 1);
+  is(table.drop({}, { pruned, cutoff: noCutoff }), 1);
 
   const describe = ({ id }: NamedTombstone) => (table.get(id) ? "kept" : table.reservationOf(id) ? "reserved" : "free");
   equal(jobs.map(describe), ["kept", "reserved", "free", "free", "kept", "reserved"]);
@@ -68,7 +68,7 @@ test("only a chosen ID that wasn't free is reserved, even in a range past a row 
 
 test("reservations end at the cutoff for their state, and the oldest go first if they don't fit", () => {
   const table = new Tombstones();
-  table.drop(10, 10);
+  table.drop({ jobsThrough: 10, deadThrough: 10 });
   const finishedAt = (minutes: number) => ({ finishedAtMs: finishedMs + minutes * minuteMs - 1 });
   table.add(
     [
@@ -82,7 +82,7 @@ test("reservations end at the cutoff for their state, and the oldest go first if
 
   const keep = (maxCount: number, completedMs: number): string[] => {
     const cutoff = table.reservationCounts.cutoffToKeep(maxCount, { completedMs, failedMs: 0 });
-    table.drop(10, 10, 0, 0, cutoff && { pruned: prunedRows([]), cutoff });
+    table.drop({ jobsThrough: 10, deadThrough: 10 }, cutoff && { pruned: prunedRows([]), cutoff });
     return ["job:1", "job:2", "job:3", "job:4"].filter((id) => table.reservationOf(id) !== undefined);
   };
   equal(keep(4, 0), ["job:1", "job:2", "job:3", "job:4"]);

@@ -58,7 +58,7 @@ test.slow("get() finds exactly the IDs that were added and not deleted", () => {
     is(JSON.stringify(ids.get(`job:${n}`)), JSON.stringify(n % 2 === 0 && n <= 40_000 ? tombstoneAt(n) : undefined));
   }
   equal([ids.size, ids.counts], [20_000, { completed: 16_000, dead: 4_000, missed: 0, dismissed: 0, cancelled: 0 }]);
-  ids.drop(39_990, 39_990);
+  ids.drop({ jobsThrough: 39_990, deadThrough: 39_990 });
   equal([ids.size, ids.get("job:39992")], [5, tombstoneAt(39_992)]);
   ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
 });
@@ -79,12 +79,19 @@ test("an entry supports row numbers beyond 2^32, and is replaced by a newer one"
 
 test("drop() has a separate cutoff for dead jobs, and neither cutoff moves backward", () => {
   const ids = createFilledTable(20_000);
-  ids.drop(15_001, 100);
-  ids.drop(0, 0);
+  ids.drop({ jobsThrough: 15_001, deadThrough: 100 });
+  ids.drop({});
   const known = (...rows: number[]) => rows.map((n) => ids.get(`job:${n}`) !== undefined);
   equal(known(15_001, 15_002, 100, 110), [false, true, false, true]);
   equal([ids.counts.completed, ids.counts.dead], [4_499, 1_990]);
-  equal([ids.isBehind(15_001, 100), ids.isBehind(15_002, 0), ids.isBehind(0, 101)], [false, true, true]);
+  equal(
+    [
+      ids.isBehind({ jobsThrough: 15_001, deadThrough: 100 }),
+      ids.isBehind({ jobsThrough: 15_002 }),
+      ids.isBehind({ deadThrough: 101 }),
+    ],
+    [false, true, true],
+  );
   for (const n of [7, 10]) ids.add([{ id: `job:${n}`, ...tombstoneAt(n) }], "");
   equal(known(7, 10), [false, false]);
 });
@@ -116,14 +123,14 @@ test.slow("takeChanges() returns a snapshot that's unaffected by later changes a
   const taken = ids.takeChanges();
   equal(groupsOf(ids.takeChanges()), []);
   for (let n = 1; n <= 5_000; n++) ids.delete(`job:${n}`);
-  ids.drop(20_000, 0);
+  ids.drop({ jobsThrough: 20_000 });
   const copy = new Tombstones();
   const addGroup = copy.restore(head);
   for (const group of groupsOf(taken)) addGroup(...group);
   equal([copy.head, copy.counts, copy.get("job:20")], [head, createTable().counts, tombstoneAt(20)]);
   const expected = createTable();
   for (const table of [copy, expected]) {
-    table.drop(1_000, 0);
+    table.drop({ jobsThrough: 1_000 });
     for (let n = 1; n <= 1_000; n++) table.add([{ id: `new:${n}`, ...tombstoneAt(10_000 + n) }], "");
   }
   is(copy.parts().join(), expected.parts().join());
@@ -137,7 +144,7 @@ test("a checkpoint writes only the groups that changed, however many partitions 
   equal(written(), ["4: 4096", "5: 521"]);
   ids.add([{ id: "job:5000", ...tombstoneAt(21_001) }], "");
   equal(written(), ["1: 4095", "5: 522"]);
-  ids.drop(4_095, 4_095);
+  ids.drop({ jobsThrough: 4_095, deadThrough: 4_095 });
   equal(written(), ["0: 0"]);
 });
 
@@ -174,18 +181,18 @@ function restoreRecord(lastRow: number, definition: unknown = encodeDefinition(o
 
 test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, and free capacity", () => {
   const lab = labWithTombstone();
-  const codeOf = (record: TimerRestored): string => {
+  const rejectionOf = (record: TimerRestored): string => {
     const [outcome] = lab.entry(record).outcomes;
     return outcome?.kind === "rejected" ? outcome.code : "none";
   };
-  is(codeOf(restoreRecord(2)), "KRON_CONFLICT");
-  is(codeOf(restoreRecord(1, encodeDefinition(definitionOf()))), "KRON_TIMER_STATE");
-  is(codeOf(restoreRecord(1, 99)), "KRON_TIMER_STATE");
-  is(codeOf(restoreRecord(1)), "none");
+  is(rejectionOf(restoreRecord(2)), "KRON_CONFLICT");
+  is(rejectionOf(restoreRecord(1, encodeDefinition(definitionOf()))), "KRON_TIMER_STATE");
+  is(rejectionOf(restoreRecord(1, 99)), "KRON_TIMER_STATE");
+  is(rejectionOf(restoreRecord(1)), "none");
   lab.entry([Kind.TIMER_CREATED, "other", encodeDefinition(definitionOf()), 5, 5, null]);
-  is(codeOf(restoreRecord(1)), "KRON_LIMIT_REACHED");
+  is(rejectionOf(restoreRecord(1)), "KRON_LIMIT_REACHED");
   lab.entry([Kind.IDS_DROPPED, 1, 0]);
-  is(codeOf(restoreRecord(1)), "KRON_CONFLICT");
+  is(rejectionOf(restoreRecord(1)), "KRON_CONFLICT");
 });
 
 test("the digest covers tombstones, and a new timer supersedes one with the same ID", () => {
