@@ -11,7 +11,7 @@ const active = `${directory}/kron.aof`;
 /** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
 const oneSegment = { limits: { minSegmentBytes: 1024 * 1024 } };
 
-function codeOf(action: () => void): string {
+function codeThrownBy(action: () => void): string {
   try {
     action();
   } catch (error) {
@@ -81,17 +81,17 @@ test("propose() rejects values that can't round-trip, without side effects", asy
   const bad: unknown[] = [Symbol("x"), new Map([[1, 2]]), 2n ** 70n, deep, JSON.parse(`{"__proto__": 1}`)];
   for (const payload of bad)
     is(
-      codeOf(() => journal.propose(rawEntry(1, [1, payload]))),
+      codeThrownBy(() => journal.propose(rawEntry(1, [1, payload]))),
       "KRON_PAYLOAD_INVALID",
       String(payload),
     );
   is(
-    codeOf(() => journal.propose(rawEntry(1, [1, Buffer.alloc(17 * 1024 * 1024)]))),
+    codeThrownBy(() => journal.propose(rawEntry(1, [1, Buffer.alloc(17 * 1024 * 1024)]))),
     "KRON_PAYLOAD_INVALID",
   );
   for (const entry of [[], [1.5], ["x"], [1, 2], [1, ["x"]]]) {
     is(
-      codeOf(() => journal.propose(entry as unknown as Entry)),
+      codeThrownBy(() => journal.propose(entry as unknown as Entry)),
       "KRON_PAYLOAD_INVALID",
     );
   }
@@ -99,7 +99,7 @@ test("propose() rejects values that can't round-trip, without side effects", asy
   is(journal.pendingBytes, 0);
   journal.propose(entryOf(1));
   is(
-    codeOf(() => journal.propose(rawEntry(1, [1, Symbol("y")]))),
+    codeThrownBy(() => journal.propose(rawEntry(1, [1, Symbol("y")]))),
     "KRON_PAYLOAD_INVALID",
   );
   journal.propose(entryOf(2));
@@ -126,9 +126,9 @@ test("propose() throws KRON_TOO_MANY_WRITES when too many bytes are pending", as
   const { journal, sink } = open(disk, { limits: { maxPendingBytes: 4000, maxBatchBytes: 1000 } });
   disk.holdSyncs = true;
   let accepted = 0;
-  while (codeOf(() => journal.propose(entryOf(accepted + 1, 100))) === "nothing thrown") accepted += 1;
+  while (codeThrownBy(() => journal.propose(entryOf(accepted + 1, 100))) === "nothing thrown") accepted += 1;
   is(
-    codeOf(() => journal.propose(entryOf(0))),
+    codeThrownBy(() => journal.propose(entryOf(0))),
     "KRON_TOO_MANY_WRITES",
   );
   ok(accepted > 20 && accepted < 30, String(accepted));
@@ -266,7 +266,7 @@ test("close() flushes pending entries, releases the files and lock, and is idemp
   journal.propose(entryOf(1));
   const closed = journal.close();
   is(
-    codeOf(() => journal.propose(entryOf(2))),
+    codeThrownBy(() => journal.propose(entryOf(2))),
     "KRON_STOPPED",
   );
   is(journal.close(), closed);
@@ -284,12 +284,12 @@ test("rejects a second start() and a propose() before start(), but allows close(
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
   is(
-    codeOf(() => journal.start(sink)),
+    codeThrownBy(() => journal.start(sink)),
     "KRON_ALREADY_STARTED",
   );
   await journal.close();
   is(
-    codeOf(() => journal.start(sink)),
+    codeThrownBy(() => journal.start(sink)),
     "KRON_ALREADY_STARTED",
   );
   const options = {
@@ -309,7 +309,7 @@ test("rejects a second start() and a propose() before start(), but allows close(
   is(unstarted.firstIndex, 1);
   instance(unstarted.uuid, Uint8Array);
   is(
-    codeOf(() => unstarted.propose(entryOf(1))),
+    codeThrownBy(() => unstarted.propose(entryOf(1))),
     "KRON_NOT_STARTED",
   );
   await unstarted.close();

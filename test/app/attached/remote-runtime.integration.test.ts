@@ -14,6 +14,7 @@ import { defaultLimits } from "../../../src/ipc/protocol.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { runIdOf, runsOf, search } from "../../support/inspect.ts";
 import { listAll } from "../../support/list-all.ts";
+import { assertRejects } from "../../support/runtimes.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -269,7 +270,7 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   await handlerStarted;
   const interrupted = nextRunEvent(leader, "RUN_LOST");
   const again = nextRunEvent(leader, "RUN_SUCCEEDED");
-  await assertRejects(other.shutdown({ drain: 0 }), /t\/run_/);
+  await assertRejects(other.shutdown({ drain: 0 }), "KRON_SHUTDOWN_TIMEOUT", /t\/run_/);
   assert.equal([(await interrupted).error?.code, (await interrupted).termination], ["KRON_STOPPED", "abandoned"]);
   const third = await attach(dataDir);
   await third.schedule("t", options, () => "at last");
@@ -523,7 +524,7 @@ test("an instance that found the directory locked becomes the leader when the ho
   await attached.shutdown();
   const standby = createKron(dataDir);
   await standby.schedule("t", { every: "1h" }, () => "ran here");
-  await assertRejects(standby.start(), /already in use by/);
+  await assertRejects(standby.start(), "KRON_DIR_LOCKED", /already in use by/);
   await standby.start({ attach: true });
   await leader.schedule("other", { every: "1h" }, () => "ran there");
   await leader.shutdown();
@@ -531,7 +532,7 @@ test("an instance that found the directory locked becomes the leader when the ho
   const succeeded = nextRunEvent(standby, "RUN_SUCCEEDED");
   await standby.timers.trigger("t");
   assert.is((await succeeded).result, "ran here");
-  await assertRejects(createKron(dataDir).start(), /already in use by/);
+  await assertRejects(createKron(dataDir).start(), "KRON_DIR_LOCKED", /already in use by/);
   await close(standby);
   const again = createKron(dataDir);
   await again.start();
@@ -551,7 +552,7 @@ test("finished() keeps waiting when its own process becomes the leader", async (
       });
     });
   });
-  await assertRejects(standby.start(), /already in use by/);
+  await assertRejects(standby.start(), "KRON_DIR_LOCKED", /already in use by/);
   await standby.start({ attach: true });
   const finished = (await standby.enqueue("wait")).finished();
   await handlerStarted;
@@ -566,10 +567,10 @@ test("attach: true opens the directory itself if the leader has just exited", as
   const { leader, attached, dataDir } = await startPair();
   await attached.shutdown();
   const standby = createKron(dataDir);
-  await assertRejects(standby.start(), /already in use by/);
+  await assertRejects(standby.start(), "KRON_DIR_LOCKED", /already in use by/);
   await leader.shutdown();
   await standby.start({ attach: true });
-  await assertRejects(createKron(dataDir).start(), /already in use by/);
+  await assertRejects(createKron(dataDir).start(), "KRON_DIR_LOCKED", /already in use by/);
   await close(standby);
 });
 
@@ -659,12 +660,4 @@ function nextRunEvent(kron: Kron, type: RunEvent["type"]): Promise<RunEvent> {
     };
     kron.on("run", listener);
   });
-}
-
-async function assertRejects(promise: Promise<unknown>, pattern: RegExp): Promise<void> {
-  const error = await promise.then(
-    () => undefined,
-    (reason: unknown) => reason,
-  );
-  assert.match(String(error), pattern);
 }

@@ -104,7 +104,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.CLOCK_CORRECTED, 1, 2, 3],
 ];
 
-function assertRejects(
+function assertBadEntry(
   data: unknown,
   message: RegExp,
   code: "KRON_JOURNAL_CORRUPT" | "KRON_DATA_VERSION" = "KRON_JOURNAL_CORRUPT",
@@ -128,12 +128,12 @@ test("rejects a record with too few or too many fields", () => {
   for (const record of validRecords) {
     const fields = recordFields(record[0] as number) ?? [];
     const requiredCount = fields.filter(({ isOptional }) => !isOptional).length;
-    assertRejects(
+    assertBadEntry(
       [5, [...record, ...new Array<number>(fields.length + 2 - record.length).fill(1)]],
       /with \d+ fields/,
       "KRON_DATA_VERSION",
     );
-    if (requiredCount > 0) assertRejects([5, record.slice(0, requiredCount)], /fields, expected/);
+    if (requiredCount > 0) assertBadEntry([5, record.slice(0, requiredCount)], /fields, expected/);
   }
 });
 
@@ -150,14 +150,14 @@ test("rejects malformed entries and records", () => {
     [Number.NaN],
     [null, validRecords[0]],
   ]) {
-    assertRejects(data, /Bad entry at kron\.aof:40: expected \[atMs/);
+    assertBadEntry(data, /Bad entry at kron\.aof:40: expected \[atMs/);
   }
-  for (const record of [null, 1, "x", {}]) assertRejects([5, record], /record 0 is not a tuple/);
+  for (const record of [null, 1, "x", {}]) assertBadEntry([5, record], /record 0 is not a tuple/);
 });
 
 test("reports an unknown record kind as a version mismatch", () => {
   for (const kind of [0, 99, "20", null, undefined, {}, Object.create(null), [20]]) {
-    assertRejects([5, validRecords[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
+    assertBadEntry([5, validRecords[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
   }
 });
 
@@ -192,7 +192,7 @@ test("names the invalid field and its value", () => {
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", 1, null]], /bad error/],
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", null, 1]], /bad error/],
   ] as const) {
-    assertRejects([5, record], message);
+    assertBadEntry([5, record], message);
   }
 });
 
@@ -204,38 +204,38 @@ test("the termination method is optional, but must be a known value", () => {
   }
   for (const record of [failed, cancelled]) {
     for (const termination of [undefined, 1, {}])
-      assertRejects([5, [...record, termination]], /bad termination: expected a forced termination method/);
-    assertRejects([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
-    assertRejects([5, [...record, "abandoned", 1, 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
+      assertBadEntry([5, [...record, termination]], /bad termination: expected a forced termination method/);
+    assertBadEntry([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
+    assertBadEntry([5, [...record, "abandoned", 1, 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
-  assertRejects([5, [...cancelled, null]], /bad termination/);
+  assertBadEntry([5, [...cancelled, null]], /bad termination/);
   for (const extraFields of [[null], [null, 1], ["abandoned", 0]]) checkEntry([5, [...failed, ...extraFields]], "here");
-  assertRejects([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
+  assertBadEntry([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
 });
 
 test("error details must be a small object of plain data", () => {
   const failed = (details: unknown) => [5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, details]]];
   checkEntry(failed({}), "here");
   for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Map() }, { text: "x".repeat(2_048) }])
-    assertRejects(failed(details), /bad error: expected \[name, message, stack, code\] with optional details/);
-  assertRejects([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
+    assertBadEntry(failed(details), /bad error: expected \[name, message, stack, code\] with optional details/);
+  assertBadEntry([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
 });
 
 test("both validation and apply() reject a newer format, leaving the state unchanged", () => {
   const newerEntry: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, maxFormat + 1]];
-  assertRejects(newerEntry, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
+  assertBadEntry(newerEntry, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
   assert.throws(() => rejectNewerVersion(1, 0, newerEntry), /can't read format/);
   const state = new State();
   assert.throws(() => apply(state, 1, 0, newerEntry), /can't read format/);
   assert.is(digest(state), digest(new State()));
   state.format += 1;
   assert.is.not(digest(state), digest(new State()));
-  for (const format of [0, "1"]) assertRejects([5, [Kind.FORMAT_RAISED, format]], /bad format/);
+  for (const format of [0, "1"]) assertBadEntry([5, [Kind.FORMAT_RAISED, format]], /bad format/);
   rejectNewerVersion(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
 });
 
 test("rejects a log that has to be migrated", () => {
-  assertRejects([5, [Kind.FORMAT_RAISED, 2]], /has to be migrated/, "KRON_DATA_VERSION");
+  assertBadEntry([5, [Kind.FORMAT_RAISED, 2]], /has to be migrated/, "KRON_DATA_VERSION");
 });
 
 test("docs/internals/journal-format.md lists every record kind and its fields", () => {

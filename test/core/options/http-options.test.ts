@@ -6,7 +6,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("HTTP target options");
 
-function assertRejects(value: unknown, option: string, message: RegExp): void {
+function assertInvalidHttp(value: unknown, option: string, message: RegExp): void {
   assert.throws(
     () => parseHttp(value),
     (error: unknown) =>
@@ -38,8 +38,8 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://bücher.example/",
   ])
     assert.is(parseHttp(good).url, good);
-  assertRejects({ url: "" }, "http.url", /to be a non-empty string/);
-  for (const bad of [5, null, undefined, {}]) assertRejects({ url: bad }, "http.url", /to be a string/);
+  assertInvalidHttp({ url: "" }, "http.url", /to be a non-empty string/);
+  for (const bad of [5, null, undefined, {}]) assertInvalidHttp({ url: bad }, "http.url", /to be a string/);
   for (const bad of [
     "example.com",
     "ftp://a",
@@ -50,9 +50,9 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://a\tb",
     "http://a\\b",
   ])
-    assertRejects({ url: bad }, "http.url", /start with http:\/\/ or https:\/\/ and contain no whitespace/);
-  assertRejects({ url: "http://a/\ud800" }, "http.url", /start with/);
-  assertRejects({ url: `http://a/${"x".repeat(4_096)}` }, "http.url", /at most 4096 characters/);
+    assertInvalidHttp({ url: bad }, "http.url", /start with http:\/\/ or https:\/\/ and contain no whitespace/);
+  assertInvalidHttp({ url: "http://a/\ud800" }, "http.url", /start with/);
+  assertInvalidHttp({ url: `http://a/${"x".repeat(4_096)}` }, "http.url", /at most 4096 characters/);
   for (const bad of [
     "http://",
     "http:///x",
@@ -62,12 +62,12 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://a:123456",
     "http://[::1",
   ])
-    assertRejects({ url: bad }, "http.url", /to have a valid host/);
+    assertInvalidHttp({ url: bad }, "http.url", /to have a valid host/);
 });
 
 test("url: rejects credentials without echoing them", () => {
   for (const bad of ["http://user:hunter2@a/", "https://hunter2@a", "http://@a", "http://hunter2:@a:80?x"]) {
-    assertRejects({ url: bad }, "http.url", /username or password/);
+    assertInvalidHttp({ url: bad }, "http.url", /username or password/);
     assert.throws(
       () => parseHttp(bad),
       (error: Error) => !error.message.includes("hunter2"),
@@ -77,9 +77,9 @@ test("url: rejects credentials without echoing them", () => {
 
 test("method: rejects unknown methods, and a body with GET or HEAD", () => {
   for (const method of ["GET", "HEAD"])
-    assertRejects({ url, method, body: {} }, "http.body", /can't be used with (GET|HEAD)/);
+    assertInvalidHttp({ url, method, body: {} }, "http.body", /can't be used with (GET|HEAD)/);
   for (const method of ["get", "TRACE", "CONNECT", "", null, 5])
-    assertRejects({ url, method }, "http.method", /one of "GET"/);
+    assertInvalidHttp({ url, method }, "http.method", /one of "GET"/);
 });
 
 test("headers: lowercases names, preserves order, and rejects duplicate or invalid names", () => {
@@ -89,28 +89,32 @@ test("headers: lowercases names, preserves order, and rejects duplicate or inval
     ["x-a", " \tü"],
     ["authorization", ""],
   ]);
-  assertRejects({ url, headers: { "X-A": "1", "x-a": "2" } }, "http.headers", /Duplicate header: x-a/);
-  assertRejects({ url, headers: [["a", "b"]] }, "http.headers", /a plain object, got an array/);
-  assertRejects({ url, headers: new Headers() }, "http.headers", /a plain object, got a Headers/);
+  assertInvalidHttp({ url, headers: { "X-A": "1", "x-a": "2" } }, "http.headers", /Duplicate header: x-a/);
+  assertInvalidHttp({ url, headers: [["a", "b"]] }, "http.headers", /a plain object, got an array/);
+  assertInvalidHttp({ url, headers: new Headers() }, "http.headers", /a plain object, got a Headers/);
   for (const name of ["", "a b", "a:", "ü", "a\n", "x".repeat(201)])
-    assertRejects({ url, headers: { [name]: "x" } }, "http.headers", /Invalid header name in http\.headers:/);
-  assertRejects({ url, headers: JSON.parse('{"__proto__": "x"}') }, "http.headers", /Invalid header name/);
+    assertInvalidHttp({ url, headers: { [name]: "x" } }, "http.headers", /Invalid header name in http\.headers:/);
+  assertInvalidHttp({ url, headers: JSON.parse('{"__proto__": "x"}') }, "http.headers", /Invalid header name/);
   for (const name of ["Content-Length", "transfer-encoding", "Connection"])
-    assertRejects({ url, headers: { [name]: "x" } }, "http.headers", /Kron manages that header/);
+    assertInvalidHttp({ url, headers: { [name]: "x" } }, "http.headers", /Kron manages that header/);
   const many = Object.fromEntries(Array.from({ length: 101 }, (_, n) => [`x-${n}`, ""]));
-  assertRejects({ url, headers: many }, "http.headers", /at most 100 headers in http\.headers, got 101/);
+  assertInvalidHttp({ url, headers: many }, "http.headers", /at most 100 headers in http\.headers, got 101/);
 });
 
 test("headers: rejects an invalid value without echoing it", () => {
   for (const value of ["hunter2\r\nx: y", "hunter2\0", "hunter2 €", `hunter2${"x".repeat(4_096)}`]) {
-    assertRejects({ url, headers: { a: value } }, "http.headers.a", /a single line of at most 4096 Latin-1 characters/);
+    assertInvalidHttp(
+      { url, headers: { a: value } },
+      "http.headers.a",
+      /a single line of at most 4096 Latin-1 characters/,
+    );
     assert.throws(
       () => parseHttp({ url, headers: { a: value } }),
       (error: Error) => !error.message.includes("hunter2"),
     );
   }
-  assertRejects({ url, headers: { a: 5 } }, "http.headers.a", /a string, got 5/);
-  assertRejects({ url, headers: { a: undefined } }, "http.headers.a", /a string, got undefined/);
+  assertInvalidHttp({ url, headers: { a: 5 } }, "http.headers.a", /a string, got 5/);
+  assertInvalidHttp({ url, headers: { a: undefined } }, "http.headers.a", /a string, got undefined/);
 });
 
 test("body: copies JSON-serializable data", () => {
@@ -172,15 +176,16 @@ test("success: accepts status codes, classes, and ranges", () => {
     assert.equal(parseHttp({ url, success }).success, ranges);
   const bad = [99, 600, 200.5, "", "20", "2x", "6xx", "0xx", "200-", "-200", "204-200", "200-600", "200,204", " 200"];
   for (const success of [...bad, null, {}, true, 5n, [[200]], [200, undefined], new Array(1), Symbol("s")])
-    assertRejects({ url, success }, "http.success", /to be status codes such as 200, "2xx", or "200-204", got/);
-  assertRejects({ url, success: [] }, "http.success", /1 to 100 codes in http\.success, got 0/);
-  assertRejects({ url, success: new Array(101).fill(200) }, "http.success", /got 101/);
+    assertInvalidHttp({ url, success }, "http.success", /to be status codes such as 200, "2xx", or "200-204", got/);
+  assertInvalidHttp({ url, success: [] }, "http.success", /1 to 100 codes in http\.success, got 0/);
+  assertInvalidHttp({ url, success: new Array(101).fill(200) }, "http.success", /got 101/);
 });
 
 test("rejects other types and unknown options", () => {
-  for (const value of [null, 5, [], new URL(url)]) assertRejects(value, "http", /Expected http to be a plain object/);
-  assertRejects({ url, methd: "GET" }, "http.methd", /Unknown option: "http\.methd"/);
-  assertRejects(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /Unknown option/);
+  for (const value of [null, 5, [], new URL(url)])
+    assertInvalidHttp(value, "http", /Expected http to be a plain object/);
+  assertInvalidHttp({ url, methd: "GET" }, "http.methd", /Unknown option: "http\.methd"/);
+  assertInvalidHttp(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /Unknown option/);
 });
 
 test.run();

@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("job options");
 const random = { bytes: (count: number) => Uint8Array.from({ length: count }, (_, index) => index * 21) };
 
-function assertRejects(parse: () => unknown, message: RegExp, hint = /./): void {
+function assertInvalidOption(parse: () => unknown, message: RegExp, hint = /./): void {
   throws(parse, (error: unknown) => {
     match((error as Error).message, message);
     return isKronError(error, "KRON_OPTION_INVALID") && hint.test(error.hint ?? "-");
@@ -45,22 +45,30 @@ test("hasOnlyGeneratedIds() is true only if no job has a caller-supplied ID", ()
 });
 
 test("rejects unsupported options and malformed jobs instead of ignoring them", () => {
-  assertRejects(() => parseJob("mail", 1, { every: "2d" }, random), /doesn't support the every option/, /schedule\(/);
-  assertRejects(() => parseJob("mail", undefined, { payload: 1 }, random), /Unknown option: "payload"/);
-  assertRejects(() => parseJob("mail", 1, { jobId: "a" }, random), /Unknown option: "jobId"/, /Did you mean id\?/);
-  assertRejects(
+  assertInvalidOption(
+    () => parseJob("mail", 1, { every: "2d" }, random),
+    /doesn't support the every option/,
+    /schedule\(/,
+  );
+  assertInvalidOption(() => parseJob("mail", undefined, { payload: 1 }, random), /Unknown option: "payload"/);
+  assertInvalidOption(
+    () => parseJob("mail", 1, { jobId: "a" }, random),
+    /Unknown option: "jobId"/,
+    /Did you mean id\?/,
+  );
+  assertInvalidOption(
     () => parseJob("mail", 1, { idempotencyKey: "a" }, random),
     /Unknown option: "idempotencyKey"/,
     /Did you mean id\?/,
   );
-  assertRejects(() => parseJob("mail", 1, 5, random), /job options to be a plain object, got 5/);
-  assertRejects(() => parseJob(5, 1, {}, random), /the task name/);
-  assertRejects(() => parseJobs([{ task: "mail", runAt: 5 }], random), /doesn't support the runAt option/);
-  assertRejects(() => parseJobs([5], random), /a job to be a plain object, got 5/);
-  assertRejects(() => parseJobs("mail", random), /an array of jobs, got "mail"/);
-  assertRejects(() => parseJobs(Array(10_001), random), /at most 10000 jobs in one call, got 10001/);
-  assertRejects(() => parseTaskOptions({ history: { count: 2 } }), /history\.count/);
-  assertRejects(() => parseTaskOptions({ id: "a" }), /Unknown option: "id"/);
+  assertInvalidOption(() => parseJob("mail", 1, 5, random), /job options to be a plain object, got 5/);
+  assertInvalidOption(() => parseJob(5, 1, {}, random), /the task name/);
+  assertInvalidOption(() => parseJobs([{ task: "mail", runAt: 5 }], random), /doesn't support the runAt option/);
+  assertInvalidOption(() => parseJobs([5], random), /a job to be a plain object, got 5/);
+  assertInvalidOption(() => parseJobs("mail", random), /an array of jobs, got "mail"/);
+  assertInvalidOption(() => parseJobs(Array(10_001), random), /at most 10000 jobs in one call, got 10001/);
+  assertInvalidOption(() => parseTaskOptions({ history: { count: 2 } }), /history\.count/);
+  assertInvalidOption(() => parseTaskOptions({ id: "a" }), /Unknown option: "id"/);
 });
 
 test("parses a task's schema, including for workers", () => {

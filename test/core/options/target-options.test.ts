@@ -9,7 +9,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("target options");
 
 /** Asserts that `options` is rejected with an error that names `option` and matches `message`. */
-function assertRejects(options: object, option: string, message: RegExp): void {
+function assertInvalidTarget(options: object, option: string, message: RegExp): void {
   assert.throws(
     () => parseTarget(options as Readonly<Record<string, unknown>>),
     (error: unknown) =>
@@ -24,23 +24,23 @@ test("defaults to a callback target", () => {
 });
 
 test("rejects multiple targets, and options that belong to another target", () => {
-  assertRejects({ module: "a.js", http: "http://a" }, "module", /at most one of .* got module and http/);
-  assertRejects({ export: "run" }, "export", /requires module$/);
-  assertRejects({ command: ["a"], maxMemory: 5 }, "maxMemory", /requires module, and can't be used with command/);
-  assertRejects({ http: "http://a", env: {} }, "env", /requires command, and can't be used with http/);
+  assertInvalidTarget({ module: "a.js", http: "http://a" }, "module", /at most one of .* got module and http/);
+  assertInvalidTarget({ export: "run" }, "export", /requires module$/);
+  assertInvalidTarget({ command: ["a"], maxMemory: 5 }, "maxMemory", /requires module, and can't be used with command/);
+  assertInvalidTarget({ http: "http://a", env: {} }, "env", /requires command, and can't be used with http/);
   for (const name of targetOptionNames.filter(
     (candidate) => !["module", "command", "http", "task"].includes(candidate),
   ))
-    assertRejects({ [name]: 1 }, name, / requires /);
+    assertInvalidTarget({ [name]: 1 }, name, / requires /);
 });
 
 test("task: requires a printable name", () => {
   assert.equal(parseTarget({ task: " send-mail " }), { kind: "task", task: "send-mail" });
-  assertRejects({ task: "mail", http: "http://a" }, "http", /at most one of .* got http and task/);
-  assertRejects({ task: "" }, "task", /got an empty string/);
-  assertRejects({ task: 5 }, "task", /a string, got 5/);
-  assertRejects({ task: "x".repeat(201) }, "task", /at most 200 characters, got 201/);
-  assertRejects({ task: "a\u202eb" }, "task", /no control characters/);
+  assertInvalidTarget({ task: "mail", http: "http://a" }, "http", /at most one of .* got http and task/);
+  assertInvalidTarget({ task: "" }, "task", /got an empty string/);
+  assertInvalidTarget({ task: 5 }, "task", /a string, got 5/);
+  assertInvalidTarget({ task: "x".repeat(201) }, "task", /at most 200 characters, got 201/);
+  assertInvalidTarget({ task: "a\u202eb" }, "task", /no control characters/);
 });
 
 test("module: applies defaults, and accepts every option and file URLs", () => {
@@ -71,20 +71,20 @@ test("module: applies defaults, and accepts every option and file URLs", () => {
 
 test("module: errors name the option", () => {
   for (const module of [null, 5, true, {}, [], { href: null }, { href: 7 }, Symbol("s")])
-    assertRejects({ module }, "module", /Expected module to be a string, got/);
-  assertRejects({ module: "  " }, "module", /got an empty string/);
-  assertRejects({ module: "x".repeat(4_097) }, "module", /at most 4096 characters, got 4097/);
-  assertRejects({ module: "a\0b" }, "module", /can't contain NUL/);
-  assertRejects({ module: "a\ud800" }, "module", /lone surrogates/);
+    assertInvalidTarget({ module }, "module", /Expected module to be a string, got/);
+  assertInvalidTarget({ module: "  " }, "module", /got an empty string/);
+  assertInvalidTarget({ module: "x".repeat(4_097) }, "module", /at most 4096 characters, got 4097/);
+  assertInvalidTarget({ module: "a\0b" }, "module", /can't contain NUL/);
+  assertInvalidTarget({ module: "a\ud800" }, "module", /lone surrogates/);
   for (const module of ["https://a/b.js", "data:text/javascript,1", "node:fs", new URL("http://a/b.js")])
-    assertRejects({ module }, "module", /a path or a file: URL, got a "\w+:" URL/);
-  assertRejects({ module: "a", export: "" }, "export", /empty/);
-  assertRejects({ module: "a", export: null }, "export", /a string, got null/);
-  assertRejects({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "process", got "thraed"/);
-  assertRejects({ module: "a", maxHeap: 64 }, "maxHeap", /at least 16MB, got 64$/);
-  assertRejects({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
-  assertRejects({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);
-  assertRejects({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
+    assertInvalidTarget({ module }, "module", /a path or a file: URL, got a "\w+:" URL/);
+  assertInvalidTarget({ module: "a", export: "" }, "export", /empty/);
+  assertInvalidTarget({ module: "a", export: null }, "export", /a string, got null/);
+  assertInvalidTarget({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "process", got "thraed"/);
+  assertInvalidTarget({ module: "a", maxHeap: 64 }, "maxHeap", /at least 16MB, got 64$/);
+  assertInvalidTarget({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
+  assertInvalidTarget({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);
+  assertInvalidTarget({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
 });
 
 test("parses sizes from byte counts and strings with binary units", () => {
@@ -135,48 +135,52 @@ test("command: sorts environment variables and copies its input", () => {
 
 test("command: errors name the option without echoing secrets", () => {
   for (const command of [null, "a b", [], {}, 5])
-    assertRejects({ command }, "command", /an array of 1 to 1000 strings, got/);
-  assertRejects({ command: new Array(1_001).fill("a") }, "command", /got an array of length 1001/);
-  assertRejects({ command: [" "] }, "command[0]", /to name a program, got an empty string/);
-  assertRejects({ command: ["a", 5] }, "command[1]", /a string, got 5/);
-  assertRejects({ command: ["a", ...new Array(1), "b"] }, "command[1]", /a string, got undefined/);
-  assertRejects({ command: Object.assign(new Array(2), { 0: "a" }) }, "command[1]", /a string, got undefined/);
-  assertRejects({ command: ["a", "b\0"] }, "command[1]", /can't contain NUL/);
-  assertRejects({ command: ["a", "b\udfff"] }, "command[1]", /lone surrogates/);
-  assertRejects(
+    assertInvalidTarget({ command }, "command", /an array of 1 to 1000 strings, got/);
+  assertInvalidTarget({ command: new Array(1_001).fill("a") }, "command", /got an array of length 1001/);
+  assertInvalidTarget({ command: [" "] }, "command[0]", /to name a program, got an empty string/);
+  assertInvalidTarget({ command: ["a", 5] }, "command[1]", /a string, got 5/);
+  assertInvalidTarget({ command: ["a", ...new Array(1), "b"] }, "command[1]", /a string, got undefined/);
+  assertInvalidTarget({ command: Object.assign(new Array(2), { 0: "a" }) }, "command[1]", /a string, got undefined/);
+  assertInvalidTarget({ command: ["a", "b\0"] }, "command[1]", /can't contain NUL/);
+  assertInvalidTarget({ command: ["a", "b\udfff"] }, "command[1]", /lone surrogates/);
+  assertInvalidTarget(
     { command: ["a", "x".repeat(maxTargetBytes + 1)] },
     "command[1]",
     /at most 131072 characters, got 131073/,
   );
   for (const command of [["a"], "", "  ", null])
-    assertRejects({ command, shell: true }, "command", /a string for the shell, got/);
-  assertRejects({ command: "a\0", shell: true }, "command", /can't contain NUL/);
-  assertRejects({ command: ["a"], shell: 1 }, "shell", /true or false/);
-  assertRejects({ command: ["a"], cwd: "" }, "cwd", /empty/);
-  assertRejects({ command: ["a"], cwd: "\0" }, "cwd", /can't contain NUL/);
-  assertRejects({ command: ["a"], env: new Map() }, "env", /a plain object, got a Map/);
-  assertRejects({ command: ["a"], env: null }, "env", /a plain object, got null/);
+    assertInvalidTarget({ command, shell: true }, "command", /a string for the shell, got/);
+  assertInvalidTarget({ command: "a\0", shell: true }, "command", /can't contain NUL/);
+  assertInvalidTarget({ command: ["a"], shell: 1 }, "shell", /true or false/);
+  assertInvalidTarget({ command: ["a"], cwd: "" }, "cwd", /empty/);
+  assertInvalidTarget({ command: ["a"], cwd: "\0" }, "cwd", /can't contain NUL/);
+  assertInvalidTarget({ command: ["a"], env: new Map() }, "env", /a plain object, got a Map/);
+  assertInvalidTarget({ command: ["a"], env: null }, "env", /a plain object, got null/);
   for (const name of ["", "1A", "A-B", "A=B", "ü", "A".repeat(257)])
-    assertRejects({ command: ["a"], env: { [name]: "x" } }, "env", /environment variable name in env/);
-  assertRejects({ command: ["a"], env: JSON.parse('{"__proto__": "x"}') }, "env", /variable name in env: "__proto__"/);
-  assertRejects({ command: ["a"], env: { A: 5 } }, "env.A", /a string, got 5/);
-  assertRejects({ command: ["a"], env: { A: undefined } }, "env.A", /a string, got undefined/);
+    assertInvalidTarget({ command: ["a"], env: { [name]: "x" } }, "env", /environment variable name in env/);
+  assertInvalidTarget(
+    { command: ["a"], env: JSON.parse('{"__proto__": "x"}') },
+    "env",
+    /variable name in env: "__proto__"/,
+  );
+  assertInvalidTarget({ command: ["a"], env: { A: 5 } }, "env.A", /a string, got 5/);
+  assertInvalidTarget({ command: ["a"], env: { A: undefined } }, "env.A", /a string, got undefined/);
   const secret = "hunter2\0";
   assert.throws(
     () => parseTarget({ command: ["a"], env: { TOKEN: secret } }),
     (error: Error) => !error.message.includes("hunter2"),
   );
   const many = Object.fromEntries(Array.from({ length: 1_001 }, (_, n) => [`V${n}`, ""]));
-  assertRejects({ command: ["a"], env: many }, "env", /at most 1000 variables in env, got 1001/);
+  assertInvalidTarget({ command: ["a"], env: many }, "env", /at most 1000 variables in env, got 1001/);
 });
 
 test("limits a target's total size so that its definition fits in a log entry", () => {
   const part = "x".repeat(1_000);
   parseTarget({ command: new Array(130).fill(part) });
-  assertRejects({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
+  assertInvalidTarget({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
   const env = Object.fromEntries(Array.from({ length: 150 }, (_, n) => [`V${n}`, part]));
-  assertRejects({ command: ["a"], env }, "command", /its options are too large/);
-  assertRejects({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /limit: 131072 bytes/);
+  assertInvalidTarget({ command: ["a"], env }, "command", /its options are too large/);
+  assertInvalidTarget({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /limit: 131072 bytes/);
 });
 
 test("suggests a correction for a misspelled target option", () => {

@@ -205,10 +205,10 @@ test("treats EIO, but not other read errors, as corruption", async () => {
 test("maps LMDB errors to KRON_DISK_FULL or KRON_SNAPSHOT_FAILED", () => {
   const { ENOSPC, EDQUOT, EIO, EINVAL } = constants.errno;
   const path = join(temporary, "kron.snapshot");
-  const codeOf = (code: number | undefined): string =>
+  const kronCodeFor = (code: number | undefined): string =>
     lmdbWriteError(path, { kind: "failed", message: "m", code }).code;
-  deepEqual([ENOSPC, EDQUOT, -30792].map(codeOf), Array(3).fill("KRON_DISK_FULL"));
-  deepEqual([EIO, EINVAL, -30781, undefined].map(codeOf), Array(4).fill("KRON_SNAPSHOT_FAILED"));
+  deepEqual([ENOSPC, EDQUOT, -30792].map(kronCodeFor), Array(3).fill("KRON_DISK_FULL"));
+  deepEqual([EIO, EINVAL, -30781, undefined].map(kronCodeFor), Array(4).fill("KRON_SNAPSHOT_FAILED"));
   const missing = { kind: "unavailable", reason: "no binary" } as const;
   strictEqual(lmdbWriteError(path, missing).code, "KRON_SNAPSHOT_FAILED");
   const isDiskErrorCode = (code: number): boolean => isDiskError({ kind: "failed", message: "m", code });
