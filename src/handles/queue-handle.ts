@@ -80,7 +80,7 @@ export interface Queue {
    * running attempts.
    *
    * With `group`, it sets that group's own `groupConcurrency` or `groupRate`, and takes no other limits. Each replaces the
-   * queue's, whether it's higher or lower, for waiting jobs too.
+   * queue's, whether it's higher or lower, for pending jobs too.
    *
    * @example
    * ```ts
