@@ -11,7 +11,7 @@ interface TestClock {
   advance(durationMs: number): Promise<unknown>;
 }
 
-const maxSteps = 1_000;
+const maxAdvances = 1_000;
 
 export async function runJobs(instance: unknown, clock: TestClock, options: unknown): Promise<void> {
   const kron = internalsOf(instance);
@@ -19,7 +19,7 @@ export async function runJobs(instance: unknown, clock: TestClock, options: unkn
   const findWaitMs = parseBoolean(delayed, "delayed") ? findLongestWaitMs : findRerunWaitMs;
 
   await clock.advance(0);
-  for (let step = 0; step < maxSteps; step++) {
+  for (let count = 0; count < maxAdvances; count++) {
     if (kron.skipBatchWaits()) {
       await clock.advance(0);
       continue;
@@ -30,7 +30,7 @@ export async function runJobs(instance: unknown, clock: TestClock, options: unkn
     await clock.advance(waitMs);
   }
 
-  throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxSteps} times`, {
+  throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxAdvances} times`, {
     hint: "A job may keep snoozing or enqueuing itself. Use clock.advance() instead",
   });
 }
@@ -47,7 +47,7 @@ async function findLongestWaitMs(kron: KronInternals, nowMs: number): Promise<nu
 
 /** Returns a time by which a rate limit or a group's timed pause has ended, or 0 for any other delay. */
 function skippableUntilMs(delay: Delay, nowMs: number): number {
-  // A whole window at a time, or a long backlog would take a step for each job.
+  // A whole window at a time, or a long backlog would advance the clock once for each job.
   if (delay.kind === "rate") return Math.max(delay.untilMs ?? 0, delay.cost === undefined ? nowMs + delay.withinMs : 0);
   return delay.kind === "pause" && delay.scope === "group" ? (delay.untilMs ?? 0) : 0;
 }

@@ -55,7 +55,7 @@ export interface PruningPlan {
   /** The segments that no limit applies to. */
   readonly exempt: ReadonlySet<Summary>;
   /** The segments that have a row that a job will read, so they may outlast their expiry. */
-  readonly held: ReadonlySet<Summary>;
+  readonly referenced: ReadonlySet<Summary>;
 }
 
 interface Choice {
@@ -172,7 +172,7 @@ function toPlan(
   overflowing: readonly Summary[],
 ): PruningPlan {
   const losesDeadJobs = overflowing.some((segment) => inputs.ofDeadJobs.has(segment));
-  return { cuts, overflowing, losesDeadJobs, exempt, held: needed.union(inputs.ofAnyJob) };
+  return { cuts, overflowing, losesDeadJobs, exempt, referenced: needed.union(inputs.ofAnyJob) };
 }
 
 /** Returns the deletions, and what's left of each segment in `thinning`, in the order of the segments. */

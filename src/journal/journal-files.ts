@@ -8,7 +8,7 @@ import type { Entry } from "../core/model/record.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import { activeName, syncMarkerName, voteName } from "../disk/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { runAtOnce, type Steps } from "../system/time-slice.ts";
+import { runAtOnce, type SlicedWork } from "../system/time-slice.ts";
 import { type Base, type Damage, foreignSnapshotError, type SkippedDamage } from "./format/base.ts";
 import { FRAME_KIND } from "./format/frame.ts";
 import type { SyncMarkerState } from "./format/sync-marker.ts";
@@ -106,7 +106,7 @@ export function* scanJournalFiles(
   disk: Disk,
   onEntry: OnSegmentEntry,
   options: ScanJournalOptions = {},
-): Steps<JournalFiles> {
+): SlicedWork<JournalFiles> {
   const layout = inspectJournal(directory, disk);
   try {
     const { base } = options;
@@ -160,7 +160,7 @@ class JournalScan {
     this.#plan = planScan(layout, options.from ?? (options.base?.index ?? 0) + 1);
   }
 
-  *run(): Steps<JournalFiles> {
+  *run(): SlicedWork<JournalFiles> {
     const { syncMarker, firstIndex, sealed, leftovers, activeFile } = this.#layout;
     const { chain, active, damage, isTorn } = yield* this.#readSegments();
 
@@ -188,7 +188,7 @@ class JournalScan {
     };
   }
 
-  *#readSegments(): Steps<ScanResult> {
+  *#readSegments(): SlicedWork<ScanResult> {
     const { sealed } = this.#layout;
     const { position, chainFirstIndex } = this.#plan;
     const gap = this.#checkStart();
@@ -202,7 +202,7 @@ class JournalScan {
     return isChainLost ? yield* this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : result;
   }
 
-  *#readFrom(position: number, chain: Chain): Steps<ScanResult> {
+  *#readFrom(position: number, chain: Chain): SlicedWork<ScanResult> {
     const { sealed, activeFile } = this.#layout;
     // Damage at the end of the previous sealed segment. It's harmless if the next segment continues without a gap.
     let tailDamage: Damage | undefined;
@@ -249,7 +249,7 @@ class JournalScan {
   }
 
   /** Returns the damage at the end of the segment, if any. */
-  *#readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): Steps<Damage | undefined> {
+  *#readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): SlicedWork<Damage | undefined> {
     const { name, firstIndex } = segment;
     const following = sealed.find((candidate) => candidate.firstIndex > firstIndex);
     const lastIndex = (following?.firstIndex ?? 0) - 1;
@@ -272,7 +272,7 @@ class JournalScan {
     };
   }
 
-  *#scanAndClose(name: string, file: FileHandle, chain: Chain): Steps<Scanned> {
+  *#scanAndClose(name: string, file: FileHandle, chain: Chain): SlicedWork<Scanned> {
     try {
       return yield* this.#scan(name, file, chain);
     } finally {
@@ -280,7 +280,7 @@ class JournalScan {
     }
   }
 
-  *#readActive(file: FileHandle, chain: Chain): Steps<ActiveSegmentScan | undefined> {
+  *#readActive(file: FileHandle, chain: Chain): SlicedWork<ActiveSegmentScan | undefined> {
     const firstIndex = chain.index + 1;
     const scanned = yield* this.#scan(activeName, file, chain);
     this.#activeBytes = scanned.bytes;
@@ -290,7 +290,7 @@ class JournalScan {
     return { ...scanned, firstIndex };
   }
 
-  *#scan(name: string, file: FileHandle, chain: Chain): Steps<Scanned> {
+  *#scan(name: string, file: FileHandle, chain: Chain): SlicedWork<Scanned> {
     const window = new FileWindow(this.#disk, file);
     const scan = new SegmentScan(window, chain, {
       path: join(this.#directory, name),

@@ -10,7 +10,7 @@ import { type AcquireLock, acquireLock, type DirectoryLock } from "../disk/lock.
 import type { Disk } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { ignoreErrors, KronError } from "../primitives/errors.ts";
-import type { Steps } from "../system/time-slice.ts";
+import type { SlicedWork } from "../system/time-slice.ts";
 import { type Base, type JournalInfo, missingSnapshotError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
 import { toOpenError } from "./format/errors.ts";
@@ -52,7 +52,7 @@ export class JournalOpening {
   }
 
   /** Recovers the entries after `base`. The lock is still held afterward, even if this throws. */
-  recover(base: Base | undefined, replay: OnSegmentEntry, index?: EntryIndex): Steps<RecoveredJournal> {
+  recover(base: Base | undefined, replay: OnSegmentEntry, index?: EntryIndex): SlicedWork<RecoveredJournal> {
     const { firstIndex } = this.info;
     if (base === undefined && firstIndex > 1) throw missingSnapshotError(this.#context.directory, firstIndex);
     return recover(this.#context, base, replay, index);

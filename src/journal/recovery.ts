@@ -19,7 +19,7 @@ import {
   writeFully,
 } from "../disk/files.ts";
 import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
-import type { Steps } from "../system/time-slice.ts";
+import type { SlicedWork } from "../system/time-slice.ts";
 import { type Base, corruptError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
 import type { ReportNotice } from "./format/errors.ts";
@@ -59,7 +59,7 @@ export function* recover(
   base: Base | undefined,
   replay: OnSegmentEntry,
   index?: EntryIndex,
-): Steps<RecoveredJournal> {
+): SlicedWork<RecoveredJournal> {
   const { directory, disk } = context;
   // A crash may have interrupted a segment rotation before it synced the directory.
   disk.syncDirectory(directory);

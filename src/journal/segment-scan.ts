@@ -10,7 +10,7 @@ import { type FileWindow, findNonZero } from "../disk/file-window.ts";
 import { roundToSectors } from "../disk/files.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
-import type { Steps } from "../system/time-slice.ts";
+import type { SlicedWork } from "../system/time-slice.ts";
 import type { Base } from "./format/base.ts";
 import { blankEntry, tryUnpackEntry, unpackHardState } from "./format/codec.ts";
 import {
@@ -142,7 +142,7 @@ export class SegmentScan {
   }
 
   /** Resumes reading at `offset`. Throws `KRON_DATA_VERSION` on a frame written by a newer version. */
-  *run(onEntry: OnEntry): Steps<ScanEnd> {
+  *run(onEntry: OnEntry): SlicedWork<ScanEnd> {
     for (let stepStart = this.offset; ;) {
       if (this.offset - stepStart >= stepBytes) {
         stepStart = this.offset;

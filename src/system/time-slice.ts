@@ -42,22 +42,22 @@ export class TimeSlice {
 }
 
 /** Synchronous work that can be paused wherever it yields. */
-export type Steps<Result> = Generator<void, Result, void>;
+export type SlicedWork<Result> = Generator<void, Result, void>;
 
-/** Runs `steps` without pausing. */
-export function runAtOnce<Result>(steps: Steps<Result>): Result {
+/** Runs `work` without pausing. */
+export function runAtOnce<Result>(work: SlicedWork<Result>): Result {
   for (;;) {
-    const step = steps.next();
-    if (step.done) return step.value;
+    const next = work.next();
+    if (next.done) return next.value;
   }
 }
 
-/** Runs `steps`, yielding to the event loop between slices of real time. */
-export async function runInSlices<Result>(steps: Steps<Result>): Promise<Result> {
+/** Runs `work`, yielding to the event loop between slices of real time. */
+export async function runInSlices<Result>(work: SlicedWork<Result>): Promise<Result> {
   const slice = new TimeSlice(systemClock());
   for (;;) {
-    const step = steps.next();
-    if (step.done) return step.value;
+    const next = work.next();
+    if (next.done) return next.value;
     if (slice.isOver) await slice.next();
   }
 }

@@ -120,6 +120,10 @@ export class IndexedJobs {
     return this.stateOf(itemIndex);
   }
 
+  has(itemIndex: number): boolean {
+    return this.stateOf(itemIndex) !== undefined;
+  }
+
   /** Returns undefined for an unindexed item. */
   stateOf(itemIndex: number): JobState | undefined {
     return statesByCode[this.#stateCodes.get(itemIndex)];

@@ -7,7 +7,7 @@
 
 import type { State } from "../../core/state/state.ts";
 import { Heap, type HeapItem } from "../../primitives/heap.ts";
-import type { Steps } from "../../system/time-slice.ts";
+import type { SlicedWork } from "../../system/time-slice.ts";
 import { comparePositions } from "./job-position.ts";
 import { type Bounds, Zone, zoneSize } from "./job-zone.ts";
 
@@ -52,8 +52,8 @@ export class ZoneTree {
     return this.#zoneAt(rootLevel, 0, nowMs, createLeaf);
   }
 
-  /** Makes the leaves that `rootAt` would have to, one step each. */
-  *refresh(nowMs: () => number, createLeaf: CreateLeaf, level = rootLevel, number = 0): Steps<void> {
+  /** Makes the leaves that `rootAt` would have to, and yields after each. */
+  *refresh(nowMs: () => number, createLeaf: CreateLeaf, level = rootLevel, number = 0): SlicedWork<void> {
     const atMs = nowMs();
     if (this.#levels[level]?.[number]?.isValidAt(atMs)) return;
 
