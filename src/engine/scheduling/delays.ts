@@ -61,7 +61,11 @@ export class Delays {
 
     const isHeld = (run: Run): boolean => this.#state.isWaitingOccurrence(run) && this.#state.isJobHeld(itemIndex, run);
     if (runs.some(isHeld)) return [{ kind: "pause", scope: "timer" }];
-    return this.#pauseAllOf(this.#state.items.tenantOf(itemIndex));
+
+    const isOrphanedTimer = !this.#state.isJob(itemIndex) && this.#scheduler.blockedReasonOf(itemIndex) === "orphaned";
+    return isOrphanedTimer
+      ? this.#standingAt(this.#scheduler.router.addressOf(itemIndex))
+      : this.#pauseAllOf(this.#state.items.tenantOf(itemIndex));
   }
 
   /** Like `of`, for one of the item's jobs, which is due. `run` is that job's, if it has one yet. */

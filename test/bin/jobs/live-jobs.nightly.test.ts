@@ -151,16 +151,13 @@ test("task list shows each task's processes, and enqueue warns if there are none
     ],
   );
   const { stdout } = kron(["task", "list", ...commonArgs]);
-  assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +DEAD\n/);
-  assert.match(stdout, /^fail +\S*controlled-runtime on \S+ +0 +0 +0 +\d+$/m);
-  assert.match(stdout, /^duoble +none +2 +0 +0 +0$/m);
+  assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +DEAD +DELAYED BY\n/);
+  assert.match(stdout, /^fail +\S*controlled-runtime on \S+ +0 +0 +0 +\d+ +-$/m);
+  assert.match(stdout, /^duoble +none +2 +0 +0 +0 +no process handles task "duoble"$/m);
   kron(["timer", "add", "later", "--every", "1h", "--task", "duoble", "--overlap", "allow", ...commonArgs]);
   // For a few seconds after startup, Kron gives processes time to register the task.
   const status = (): string => kron(["timer", "status", "later", ...commonArgs]).stdout;
-  await until(
-    () => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()),
-    "the timer is orphaned",
-  );
+  await until(() => /^state: +orphaned \(no process handles task "duoble"\)$/m.test(status()), "the timer is orphaned");
   assert.match(
     kron(["timer", "trigger", "later", ...commonArgs]).stderr,
     `note: the run can't start yet: ${delayReason}. Did you`,
