@@ -245,14 +245,21 @@ export function StartNote({ queue, action }: { readonly queue: string; readonly 
 }
 
 /** Announces an action's result. It takes focus, because the button that had it is usually gone. */
-export function ResultMessage({ children }: { readonly children: VNode | string | undefined }): VNode {
+export function ResultMessage({
+  children,
+  update,
+}: {
+  readonly children: VNode | string | undefined;
+  /** Shown instead once the message is out of date. It neither takes the focus, nor loses it. */
+  readonly update?: string | undefined;
+}): VNode {
   const element = useRef<HTMLSpanElement>(null);
   useEffect(() => {
     if (children) element.current?.focus({ preventScroll: true });
   }, [children]);
   return (
     <span ref={element} class="result live" role="status" tabIndex={-1}>
-      {children}
+      {update ?? children}
     </span>
   );
 }

@@ -117,7 +117,7 @@ function Job({ facts, details, record }: JobProps): VNode {
     setResult({ message, lastFinishedAtMs: history[0]?.finishedAtMs });
   };
   // A message such as "Queued" only holds until the job has run. A cancellation ends a run too, but stays true.
-  const isResultStale = state !== "cancelled" && result?.lastFinishedAtMs !== history[0]?.finishedAtMs;
+  const isResultStale = result && state !== "cancelled" && result.lastFinishedAtMs !== history[0]?.finishedAtMs;
 
   const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
   const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
@@ -160,7 +160,7 @@ function Job({ facts, details, record }: JobProps): VNode {
         badge={badge}
         description={
           <>
-            <ResultMessage>{isResultStale ? undefined : result?.message}</ResultMessage>{" "}
+            <ResultMessage update={isResultStale ? "It has run since." : undefined}>{result?.message}</ResultMessage>{" "}
             {explainJob(details, times, { waitMs, isLive: pulse.isLive })}
           </>
         }

@@ -49,7 +49,9 @@ async function playInBrowser({ options, play }: Scenario, storage: KronOptions):
     await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/#/overview`);
     const [issue] = health.issues;
     if (issue === undefined) {
-      await page.locator("main h1", { hasText: "No issues." }).waitFor();
+      await page
+        .locator("main h1", { hasText: health.noProcessQueueCount ? "1 queue has no process." : "No issues." })
+        .waitFor();
       assert.is(await page.getByRole("list", { name: "Health checks" }).locator("li b").count(), health.checks.length);
       for (const resolved of health.resolved) await page.getByText(describeResolved(resolved)).waitFor();
     } else {
@@ -98,7 +100,7 @@ test("a tenant's issues show up when no tenant is selected, with a link to them"
   }
 });
 
-test("an undeclared timer's issues offer to cancel it, and not to run it", async () => {
+test("an undeclared timer's one issue offers to cancel it, and not to run it", async () => {
   const kron = await startWithLeftoverTimer(freshDirectory(), "2d");
   const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
   try {
@@ -106,7 +108,7 @@ test("an undeclared timer's issues offer to cancel it, and not to run it", async
     await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/#/overview`);
     const buttons = page.getByRole("list", { name: "Issues" }).getByRole("button");
     await buttons.last().waitFor();
-    assert.equal((await buttons.allInnerTexts()).sort(), ["Cancel timer…", "Cancel timer…", "Dismiss…"]);
+    assert.equal(await buttons.allInnerTexts(), ["Cancel timer…"]);
 
     await buttons.last().click();
     await page.getByRole("button", { name: "Cancel timer", exact: true }).click();

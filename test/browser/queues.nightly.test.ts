@@ -435,7 +435,7 @@ test("files", "one customer's limits can be set, changed, and removed, and take 
 
   const { items } = await app.kron.jobs.list({ queue, group: "acme", state: "waiting" });
   await app.open(`job/${items[0]?.id}`);
-  await rig.waitForText("it needs 1,000");
+  await rig.waitForText('rate limit of 2,000 per 1h for group "acme"');
   await handle.clear();
 });
 
@@ -679,7 +679,7 @@ test("files", "screens and dialogs fit 360 pixels, and pass axe-core in both the
   const screens = [
     ["jobs?state=dead", "Newest first"],
     [`job/${dead}`, "no route to host"],
-    [`job/${waiting}`, "Its queue is paused."],
+    [`job/${waiting}`, `queue "${queue}" is paused until resumed`],
     ["job/nobody", "It may have aged out of history."],
     [`queue/${queue}?state=waiting`, "Held up by"],
   ] as const;
