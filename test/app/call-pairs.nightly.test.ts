@@ -72,10 +72,10 @@ async function observe(api: TenantKron, first: Change, second: Change, isAwaited
   await api.timers.trigger("a");
   await api.timers.update("a", { after: "1h" });
 
-  const codeOf = ({ code }: KronError): string => code;
-  const firstResponse = first(api, 1).catch(codeOf);
+  const toCode = ({ code }: KronError): string => code;
+  const firstResponse = first(api, 1).catch(toCode);
   if (isAwaited) await firstResponse;
-  const responses = await Promise.all([firstResponse, second(api, 2).catch(codeOf)]);
+  const responses = await Promise.all([firstResponse, second(api, 2).catch(toCode)]);
 
   const state = await Promise.all([api.status("a"), api.jobs.get("a"), api.pauses()]);
   return JSON.stringify([responses, state], comparedFields);

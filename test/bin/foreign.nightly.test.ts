@@ -210,7 +210,7 @@ test("rejects an entire foreign journal paired with our snapshot", async () => {
 
 test("rejects a foreign snapshot with no journal", async () => {
   const theirs = copyOf("lmdb", "theirs");
-  for (const file of readdirSync(theirs)) if (file !== "kron.snapshot") rmSync(join(theirs, file));
+  for (const file of readdirSync(theirs)) if (file !== "kron.snapshot") rmSync(join(theirs, file), { recursive: true });
   assert.ok(existsSync(join(theirs, "kron.snapshot")));
   assert.ok(rejectionCodes.includes(await startCode(theirs)));
 });

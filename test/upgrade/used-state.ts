@@ -20,7 +20,7 @@ const firstFormatWithTimerRows = 4;
 const firstFormatWithSteps = 6;
 /** It also has holds, traces, and paused tasks. */
 const firstFormatWithRounds = 8;
-/** It also has releases, and erasure, which the checkpoint does. */
+/** It also lets an operator release a held job, and its checkpoints erase what was removed. */
 const firstFormatWithChanges = 9;
 
 export const usedOptions = { logger: false, history: { age: "36500d" }, segmentSize: "64KiB" } as const;
