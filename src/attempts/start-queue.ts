@@ -16,7 +16,7 @@ export const startBudgetMs = 1;
  * Each attempt's records cost the same turn more time than an empty handler does, and the budget doesn't see that. So
  * this many attempts only get a quarter of it.
  */
-export const manyStarts = 48;
+export const manyStarts = 24;
 
 interface StartQueueDeps<Start> {
   readonly clock: Clock;
@@ -117,10 +117,14 @@ export class StartQueue<Start extends { call?: CallLabel | undefined }> {
       return monotonicMs > slice.startMs + (++slice.count > manyStarts ? startBudgetMs / 4 : startBudgetMs);
 
     this.#slice = { startMs: monotonicMs, count: 1 };
-    this.#deps.clock.wakeAfter(0, () => {
-      this.#slice = undefined;
-      if (this.#waiting.size > 0) this.#deps.onTurn();
-    });
+    const { clock } = this.#deps;
+    if (clock.afterTurn === undefined) clock.wakeAfter(0, this.#endSlice);
+    else clock.afterTurn(this.#endSlice);
     return false;
   }
+
+  readonly #endSlice = (): void => {
+    this.#slice = undefined;
+    if (this.#waiting.size > 0) this.#deps.onTurn();
+  };
 }

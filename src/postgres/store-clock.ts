@@ -7,6 +7,7 @@
  */
 
 import type { CancelWait, Clock, Logger } from "../ports.ts";
+import { atEndOfTurn } from "../system/system.ts";
 import type { Database } from "./database.ts";
 import { throwStoreError } from "./store-error.ts";
 
@@ -44,6 +45,10 @@ export class StoreClock implements Clock {
 
   wakeAfter(delayMs: number, wake: () => void, keepAlive?: boolean): CancelWait {
     return this.#localClock.wakeAfter(delayMs, wake, keepAlive);
+  }
+
+  afterTurn(wake: () => void): void {
+    atEndOfTurn(wake);
   }
 
   /** How far the local clock is ahead of this one. */

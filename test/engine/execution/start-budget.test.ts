@@ -7,6 +7,7 @@ import type { QueueDeclaration } from "../../../src/core/policy/queue.ts";
 import { encodeLimits } from "../../../src/core/policy/queue-limits.ts";
 import { BatchCollector, batch } from "../../../src/handler/batch.ts";
 import type { Callback } from "../../../src/handler/run-context.ts";
+import { systemClock } from "../../../src/system/system.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
@@ -111,7 +112,7 @@ for (const place of ["engine", "app"] as const) {
 
   test(`${place}: many very short handlers yield before their budget is spent`, async () => {
     const studio = await Studio.open(place, 200);
-    await studio.work(0.01 * startBudgetMs, endings.sync);
+    await studio.work(startBudgetMs / manyStarts / 2, endings.sync);
     await studio.rig.clock.advance("1s");
 
     equal([studio.started, studio.peakPerTurn], [idsUpTo(200), manyStarts]);
@@ -254,6 +255,34 @@ test("a batch's jobs start in one turn, and a drain can start all that wait", as
   is(count, 5);
   starts.startWaiting({ ignoresBudget: true });
   ok(count === 15 && starts.size === 0);
+});
+
+test("with a real clock, the next slice doesn't wait for a timeout", async () => {
+  const real = systemClock();
+  const { promise: allStarted, resolve } = Promise.withResolvers<void>();
+  let [blockedMs, turnCount, timeoutCount] = [0, 0, 0];
+  const starts: StartQueue<object> = new StartQueue({
+    clock: {
+      ...real,
+      monotonicMs: () => blockedMs,
+      wakeAfter: (...args) => {
+        timeoutCount += 1;
+        return real.wakeAfter(...args);
+      },
+    },
+    start: () => {
+      blockedMs += 2 * startBudgetMs;
+      if (blockedMs === 10 * startBudgetMs) resolve();
+    },
+    onTurn: () => {
+      turnCount += 1;
+      starts.startWaiting();
+    },
+  });
+
+  for (let key = 0; key < 5; key++) starts.add(key, {});
+  await allStarted;
+  equal([turnCount, timeoutCount], [4, 0]);
 });
 
 test.run();
