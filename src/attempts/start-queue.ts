@@ -16,7 +16,7 @@ export const startBudgetMs = 1;
  * Each attempt's records cost the same turn more time than an empty handler does, and the budget doesn't see that. So
  * this many attempts only get a quarter of it.
  */
-export const manyStarts = 24;
+export const manyStarts = 16;
 
 interface StartQueueDeps<Start> {
   readonly clock: Clock;
