@@ -26,8 +26,9 @@ a time, and are synced to disk, unless a row says otherwise. Each row links to i
     "Where a row's workload is _Every way of running Kron_, BullMQ is the only peer.",
     chartImage,
     "## Method",
-    `These numbers measure a queue's overhead, not real work. They depend on the disk, and vary by 10 to 25% between runs, so ignore small
-differences, and measure on your own hardware.`,
+    `These numbers measure a queue's overhead, not real work. They come from shared virtual machines, whose speed varies by up to a factor of two from hour to hour.
+So compare Kron with its peer in the same row, which ran beside it, rather than one row with another. A multiple can still move by a third or more
+between runs, so measure on your own hardware.`,
     `A figure is the median of at least ${sampleCount} samples, unless it's marked ${singleSampleMark}, which means that it's a single sample. The full tables also have each median's
 range. Every row starts in a fresh process on empty storage. For throughput, so does each sample, and the queues take turns.`,
     ...renderRuns(workloads, results),
