@@ -54,19 +54,6 @@ const classicJsx = {
   },
 };
 
-/** Properties that only cronstrue and cron-parser use. cronstrue has a method for each phrase, such as `commaOnlyOnX0`. */
-const libraryNames = [
-  "[a-z]X0",
-  "^comma[A-Z]",
-  "^(get|generate)\\w+Description$",
-  "^(days|months)OfThe",
-  "^(every(Second|Minute|Hour)|spaceAnd|atSpace|atReboot|onTheHour|getPeriod|(second|minute|hour|dayOf\\w+|month)Range)$",
-  "StartIndexZero$",
-  "^(expressionParts|extractParts|parseSpecial|transformVerbosity|conciseVerbosityReplacements|getAndPrefix)$",
-  "^(anErrorOccured|validateOnlyExpected|validateAnyRanges|use24HourTimeFormatByDefault|setPeriodBeforeTime)",
-  "^(rawValue|validChars|isValidChar|isWildcardValue|hasLastChar|hasQuestionMarkChar|findNearestValue\\w*)$",
-];
-
 const target = ["chrome123", "firefox121", "safari17.5"];
 const { outputFiles, metafile } = await build({
   absWorkingDir: process.cwd(),
@@ -77,7 +64,6 @@ const { outputFiles, metafile } = await build({
   bundle: true,
   minify: true,
   charset: "utf8",
-  mangleProps: new RegExp(libraryNames.join("|")),
   // Otherwise, a constant that's built with one of these stays in the bundle even if nothing uses it.
   pure: ["Object.freeze", "Object.keys", "Object.values", "RegExp"],
   // These entry points are smaller than the packages' main ones.

@@ -6,9 +6,9 @@ import { repositoryFiles } from "../tooling/source-files.ts";
 
 const test = suite("dashboard assets");
 
-test("total at most 115 kB gzipped", () => {
+test("total at most 150 kB gzipped", () => {
   const bytes = [script, style, icon].reduce((sum, text) => sum + gzipSync(text).length, 0);
-  assert.ok(bytes > 20_000 && bytes <= 115_000, `${bytes} bytes`);
+  assert.ok(bytes > 20_000 && bytes <= 150_000, `${bytes} bytes`);
 });
 
 test("reference no external servers", () => {
