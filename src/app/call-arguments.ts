@@ -26,10 +26,11 @@ export interface StartOptions {
   readonly dataDir?: string | undefined;
   /**
    * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process.
+   * With `"auto"`, the first process opens the directory, the others attach, and one of them takes over when it exits.
    * Defaults to false, but an app run by `kron supervise` attaches to its supervisor regardless, unless it specifies a
    * different data directory.
    */
-  readonly attach?: boolean | undefined;
+  readonly attach?: boolean | "auto" | undefined;
   /**
    * Shut down gracefully on SIGINT (Ctrl-C) and SIGTERM, then exit with code 0, or 1 if the shutdown failed. A SIGINT
    * during the shutdown exits immediately, with code 130. If your app also listens for the signal, it's responsible for
@@ -60,7 +61,7 @@ export interface ShutdownOptions extends DrainOptions {
 /** Validated `start` options. */
 export interface StartSettings {
   readonly dataDir: string;
-  readonly shouldAttach: boolean;
+  readonly attach: boolean | "auto";
   readonly signals: { readonly drainMs: number } | false;
   readonly setup: StartOptions["setup"];
 }
@@ -77,10 +78,10 @@ export function parseStartOptions(
   supervision: Supervision | undefined,
 ): StartSettings {
   const raw = validateOptions(options, "the start options", "", startNames);
-  const { dataDir, attach = false, signals: rawSignals = false } = raw;
+  const { dataDir, signals: rawSignals = false } = raw;
   const requestedDir = dataDir === undefined ? defaultDir : parseDataDir(dataDir, "dataDir");
   const signals = parseSignals(rawSignals);
-  const shouldAttach = parseBoolean(attach, "attach");
+  const attach = parseAttach(raw.attach);
   const setup = parseSetup(raw.setup);
 
   // Attach to the supervisor even if its directory was named explicitly.
@@ -88,11 +89,16 @@ export function parseStartOptions(
     supervision !== undefined &&
     (requestedDir === undefined || dataDirectory(requestedDir) === supervision.dataDir)
   ) {
-    return { dataDir: supervision.dataDir, shouldAttach: true, signals, setup };
+    return { dataDir: supervision.dataDir, attach: true, signals, setup };
   }
 
   const inheritedDir = process.env.KRON_HOME ? undefined : findAppHome();
-  return { dataDir: dataDirectory(requestedDir ?? inheritedDir), shouldAttach, signals, setup };
+  return { dataDir: dataDirectory(requestedDir ?? inheritedDir), attach, signals, setup };
+}
+
+function parseAttach(value: unknown = false): StartSettings["attach"] {
+  if (typeof value === "boolean" || value === "auto") return value;
+  throw optionError("attach", `Expected attach to be true, false, or "auto", got ${describe(value)}`);
 }
 
 function parseSetup(value: unknown): StartSettings["setup"] {
