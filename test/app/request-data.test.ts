@@ -203,7 +203,7 @@ test("only a definition can choose code or a URL", async () => {
     "watch",
     "steps",
   ];
-  const lifecycle = ["start", "drain", "shutdown", "shutdownRuntime", "close", "checkpoint", "runJobs"];
+  const lifecycle = ["start", "drain", "shutdown", "shutdownRuntime", "close", "checkpoint", "backup", "runJobs"];
   const others = ["health", "metrics", "runtime", "tenant", "within", "configure", "task", "queue", "signal"];
   const isExempt = (handle: object, method: string, option: string): boolean => {
     if ([...reads, ...lifecycle, ...others].includes(method)) return true;
