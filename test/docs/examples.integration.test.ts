@@ -73,6 +73,44 @@ test("three boards: only n2 opens the valve, and it keeps running when n1 dies",
   assert.is(n1.count("Opening") + n3.count("Opening"), 0);
 });
 
+test("self-hosted: loses no bookmark's job to a kill of either process, or to restoring its backup", async () => {
+  const port = await freePort();
+  const ask = async (method: string, path: string) =>
+    (await fetch(`http://127.0.0.1:${port}${path}`, { method })).json() as Promise<Record<string, unknown>>;
+  const save = (site: string) => ask("POST", `/bookmarks?url=https://${site}/`);
+  const indexedSites = async () => Object.values(await ask("GET", "/bookmarks")).map((row) => Object(row).site);
+  const untilIndexed = (...sites: string[]) =>
+    until(async () => String(await indexedSites()) === String(sites), `${sites} are indexed`);
+  const start = async (name: "web" | "worker", dataDir: string) => {
+    const env = { DATA_DIR: dataDir, PORT: String(port) };
+    const app = startScript(repositoryPath(`examples/self-hosted/${name}.js`), [], env);
+    await app.waitFor(name === "web" ? "Listening" : "Ready");
+    return app;
+  };
+
+  const volume = scratchDirectory();
+  const firstWeb = await start("web", volume);
+  await save("a.example");
+  const worker = await start("worker", volume);
+  await untilIndexed("a.example");
+  await firstWeb.kill();
+
+  const web = await start("web", volume);
+  await save("b.example");
+  const { path } = await ask("POST", "/admin/backups");
+  await worker.kill();
+  await save("c.example");
+  const nextWorker = await start("worker", volume);
+  await untilIndexed("a.example", "b.example", "c.example");
+  await Promise.all([web.kill(), nextWorker.kill()]);
+
+  await start("worker", String(path));
+  await start("web", String(path));
+  await untilIndexed("a.example", "b.example");
+  const { counts } = await ask("GET", "/admin/queues");
+  assert.match(JSON.stringify(counts), /"name":"index","waiting":0,"running":\d,"retrying":0,"dead":0/);
+});
+
 test.skipRest(postgresMissing);
 
 test("replicas: share the invoices, and one keeps running when the other dies", async () => {
