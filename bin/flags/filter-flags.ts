@@ -9,7 +9,7 @@ import { displayZone, parseTimeOption } from "../format/times.ts";
 /** The flags from `addFilterOptions` in `group.ts`. */
 export type FilterFlags = Options<
   "timer" | "task" | "queue" | "group" | "prefix" | "error" | "since" | "until" | "query" | "tenant",
-  "allTenants"
+  "allTenants" | "held"
 > & {
   readonly state?: readonly JobState[];
   readonly tag?: readonly string[];
@@ -24,7 +24,7 @@ export function parseFilterFlags(
   context: CommandContext,
   flags: FilterFlags,
 ): { readonly filter: InputOf<"job.count">; readonly hasCondition: boolean } {
-  const { timer, task, queue, state, group, prefix, error, text, query, tenant, allTenants } = flags;
+  const { timer, task, queue, state, held, group, prefix, error, text, query, tenant, allTenants } = flags;
   if (tenant !== undefined && allTenants)
     throw new CommandError(ExitCode.USAGE, "--tenant can't be combined with --all-tenants");
 
@@ -36,7 +36,7 @@ export function parseFilterFlags(
       ? undefined
       : toIso(parseTimeOption(flags.until, "--until", context, { isAfter: true }) - 1);
   const tags = flags.tag?.flatMap((list) => list.split(","));
-  const conditions = { timer, task, queue, state, group, tags, prefix, error, text, since, until, query };
+  const conditions = { timer, task, queue, state, held, group, tags, prefix, error, text, since, until, query };
 
   const timezone = query === undefined ? undefined : displayZone(context).name;
   return {

@@ -10,7 +10,11 @@ export type Noun = "job" | "timer";
 
 export function addFilterOptions(command: KronCommand, noun: Noun): KronCommand {
   command.optionsGroup(`Select ${noun}s (all filters must match):`);
-  if (noun === "job") command.option("--timer <id>", "Filter by the timer that created the job");
+  if (noun === "job") {
+    command
+      .option("--timer <id>", "Filter by the timer that created the job")
+      .option("--held", "Only the jobs that are held, because their handler has changed");
+  }
 
   return command
     .option("--task <name>", "Filter by task")

@@ -89,10 +89,11 @@ export async function changeJobs(
   zone: DisplayZone,
 ): Promise<string | Confirmation> {
   const { action, state, jobs, confirmedCount } = change;
-  const { queue, query, tenant, asOfMs: asOf } = jobs;
+  const { queue, query, tenant, held, asOfMs: asOf } = jobs;
   const selection = {
     queue,
     tenant,
+    held,
     asOf,
     query: query || undefined,
     timezone: zone.name,
@@ -113,7 +114,7 @@ export async function changeJobs(
 
   const { title, description } = confirmJobAction(action, state, changedCount);
   const where = queue ?? "all queues";
-  const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;
+  const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}${held === false ? ", except the held ones" : ""}.`;
   return {
     prompt: title,
     details: [scope, description, ...skipped, warnOfDependents(result)].filter(Boolean),

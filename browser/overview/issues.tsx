@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../../src/contract/text/job-text.ts";
+import { isAboutHeldJobs, queryOfIssue } from "../../src/contract/text/search-term.ts";
 import {
   culpritOf,
   describeCheck,
@@ -122,7 +123,8 @@ function IssueRow(props: IssueProps & { readonly asOfMs: number; readonly isOpen
   const triggered = useTriggeredRun(issue.timerId ?? "");
   const { title, cause, error, nextStep } = describeIssue(issue, asOfMs);
   const link = linkOf(issue);
-  const fixes = session.canChange ? fixesOf(props, triggered) : [];
+  // An issue that has cleared has nothing left to fix, and its counts are out of date.
+  const fixes = session.canChange && isOpen ? fixesOf(props, triggered) : [];
 
   return (
     <li class={isOpen ? undefined : "quiet"}>
@@ -134,8 +136,14 @@ function IssueRow(props: IssueProps & { readonly asOfMs: number; readonly isOpen
         </span>
         <p class="description">
           <ActionResult message={triggered.message}>
-            {cause} {error !== undefined && <code dir="auto">{error}</code>}{" "}
-            {fixes.length === 0 && error === undefined && withCode(nextStep)}
+            {isOpen ? (
+              <>
+                {cause} {error !== undefined && <code dir="auto">{error}</code>}{" "}
+                {fixes.length === 0 && error === undefined && withCode(nextStep)}
+              </>
+            ) : (
+              "This is no longer an issue."
+            )}
           </ActionResult>
         </p>
       </div>
@@ -157,10 +165,12 @@ function linkOf(issue: HealthIssue): { readonly label: string; readonly url: str
   const { kind, filter, timerId, queue } = issue;
   const jobId = culpritOf(issue);
   if (jobId !== undefined) return { label: "View job", url: jobHref(jobId) };
+  if (isAboutHeldJobs(issue) && filter === undefined)
+    return { label: "View jobs", url: href("jobs", { state: "scheduled", q: queryOfIssue(issue) }) };
   if (kind === "dead-timer" && timerId !== undefined) return { label: "View error", url: runHref(timerId) };
   if (timerId !== undefined) return { label: "View timer", url: timerHref(timerId) };
   if (filter !== undefined)
-    return { label: "View jobs", url: queueHref(filter.queue, { state: filter.state, q: queryOf(issue) }) };
+    return { label: "View jobs", url: queueHref(filter.queue, { state: filter.state, q: queryOfIssue(issue) }) };
   if (queue !== undefined) return { label: "View queue", url: queueHref(queue) };
   if (kind === "tenant-issues") return { label: "View tenant", url: href("overview", { tenant: issue.tenant ?? "" }) };
   if (kind === "more-timers") return { label: "View timers", url: href("timers") };
@@ -169,10 +179,6 @@ function linkOf(issue: HealthIssue): { readonly label: string; readonly url: str
     kind,
   );
   return isAboutProcesses ? { label: "View processes", url: href("processes") } : undefined;
-}
-
-function queryOf({ filter }: HealthIssue): string | undefined {
-  return filter?.task && searchTerm("task", filter.task);
 }
 
 /** Returns the buttons that can resolve an issue, with the most useful one last. */
@@ -193,8 +199,12 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
   const target = pauseTargetOf(issue);
   const pause = queue !== undefined && target !== undefined ? [pauseButtonOf(queue, issue, target.task)] : [];
   if (filter?.state === "dead" || filter?.state === "missed") {
-    const selection = { queue: filter.queue, state: filter.state, query: queryOf(issue) };
+    const selection = { queue: filter.queue, state: filter.state, query: queryOfIssue(issue) };
     return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…"), ...pause];
+  }
+  if (isAboutHeldJobs(issue)) {
+    const selection = { queue: filter?.queue, state: "scheduled", query: queryOfIssue(issue) } as const;
+    return [...pause, jobButton("release", selection, "Release…")];
   }
   if (pause.length > 0) return pause;
 

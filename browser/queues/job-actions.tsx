@@ -35,6 +35,8 @@ export interface JobSelection {
   readonly ids?: readonly string[] | undefined;
   /** Without `ids`, the matches to leave out. */
   readonly exceptIds?: readonly string[] | undefined;
+  /** Whether any of the matches are held. "Run now" then leaves those out. */
+  readonly hasHeld?: boolean;
   /** With one ID, refuses the action if that job has changed since it had this version. */
   readonly version?: string | undefined;
   /** The jobs on screen, so that the dialog can warn about the waits of those in `ids`. */
@@ -59,7 +61,7 @@ const maxLinkedJobs = 5;
 /** Applies an action, or reports what it would change. */
 export function changeJobs(
   action: JobAction,
-  { queue, state, isAnyState, query, ids, exceptIds, version, asOfMs }: JobSelection,
+  { queue, state, isAnyState, query, ids, exceptIds, hasHeld, version, asOfMs }: JobSelection,
   options: { readonly timezone: string } & (
     | { readonly dryRun: true; readonly keepProgress?: true }
     | { readonly requestId: string }
@@ -67,9 +69,10 @@ export function changeJobs(
 ): Promise<BulkResult> {
   // A list's rows have no version, so a job that has been through another attempt since is recognized by the time.
   const seen = version === undefined && action !== "cancel" ? { asOf: asOfMs } : { version };
+  const held = hasHeld && action === "runNow" ? false : undefined;
   const filter =
     ids === undefined
-      ? { queue, query: query || undefined, asOf: asOfMs, exceptIds: exceptIds && [...exceptIds] }
+      ? { queue, query: query || undefined, held, asOf: asOfMs, exceptIds: exceptIds && [...exceptIds] }
       : { ids: [...ids], ...seen };
   const input = { ...jobActions[action].change, state: isAnyState ? undefined : [state], ...filter, ...options };
   return callApi("job.change", input);
@@ -176,6 +179,7 @@ export function JobActionDialog(
             ["State", state],
             ["Filter", query && <code>{query}</code>],
             ["Except", exceptIds?.length && pluralize(exceptIds.length, "job")],
+            ["Held jobs", ids === undefined && selection.hasHeld && action === "runNow" && "Left out"],
             ["As of", ids === undefined && `${times.when(asOfMs, { hasSeconds: true })}. Newer jobs aren't affected.`],
           ]}
         />

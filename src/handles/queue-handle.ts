@@ -116,8 +116,8 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
     name: queue,
     async counts() {
       const view = await call("queue.get", { queue });
-      const { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused } = view;
-      return { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused };
+      const { waiting, scheduled, held, blocked, running, retrying, dead, oldestWaitingMs, isPaused } = view;
+      return { waiting, scheduled, ...(held && { held }), blocked, running, retrying, dead, oldestWaitingMs, isPaused };
     },
     async status(options = {}) {
       validateOptions(options, "the status() options", "", groupOptionNames);

@@ -59,7 +59,7 @@ export type Action =
       readonly kind: "jobs.change";
       readonly action: JobAction;
       readonly state: JobState;
-      readonly jobs: Omit<JobsQuery, "state" | "cursor"> & { readonly asOfMs: number };
+      readonly jobs: Omit<JobsQuery, "state" | "cursor"> & { readonly asOfMs: number; readonly held?: false };
       readonly confirmedCount?: number;
     }
   | { readonly kind: "journal.compact" | "supervisor.reload" };

@@ -29,6 +29,7 @@ export function addJobCommands(program: KronCommand): void {
     .option("--by <key>", "Count them for each group, task, or error")
     .option("-n, --limit <count>", `With --by, how many of the largest counts to show (default: ${defaultCountItems})`)
     .example("kron job count --state waiting --task mail", "Count a task's backlog")
+    .example("kron job count --held --by task", "See which tasks have held jobs")
     .example("kron job count --state dead --since 7d --by group", "See how many jobs died for each customer this week")
     .handler(() => import("./job-count.ts"), "jobCount");
   job
@@ -92,7 +93,8 @@ export function addJobCommands(program: KronCommand): void {
         .option("--keep-progress", "Release a held job, or retry a child that its parent isn't waiting for")
         .note("A retry skips the steps that have finished. --from and --start-over repeat them, but undo nothing.")
         .example("kron job retry order:7 --from label --dry-run", "See what a retry from a step would skip")
-        .example("kron job retry order:7 --keep-progress", "Release a held job");
+        .example("kron job retry order:7 --keep-progress", "Release a held job")
+        .example("kron job retry --held --task order --keep-progress", "Release all of a task's held jobs");
     }
     if (action === "cancel") command.option("--abort", "Also signal running attempts to stop");
     if (action === "prioritize")

@@ -221,7 +221,9 @@ function rowOf(queue: QueueView, group: string | undefined): Cell[] {
   return [
     name,
     isPaused || queue.pauseAll !== undefined ? ["paused", "warn"] : unpausedState,
-    ...[waiting, running, scheduled, blocked, retrying, dead].map(String),
+    ...[waiting, running].map(String),
+    queue.held === undefined ? String(scheduled) : [`${scheduled} (${queue.held} held)`, "warn"],
+    ...[blocked, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
     summarizeLimits(queue, group) || "-",
   ];

@@ -8,7 +8,7 @@ const delay = schemaOf<Delay>()(
     kind: oneOf([
       ...(["pause", "concurrency", "rate", "dependencies", "noProcess", "undeclared", "order", "previousJob"] as const),
       ...(["batch", "prefetched", "workers", "payload", "payloadLimit", "retryLimit", "schema", "crashes"] as const),
-      "clock",
+      ...(["clock", "held"] as const),
     ]),
     scope: optional(
       oneOf(
@@ -28,6 +28,7 @@ const delay = schemaOf<Delay>()(
     lostWorker: optional(string("The last worker that did")),
     isLeftOver: optional(boolean("Whether a worker is running, and yet doesn't declare the timer")),
     aheadId: optional(string("The job that has to finish first")),
+    step: optional(string("The step or wait that the job is held at")),
     on: optional(oneOf(["completed", "finished"])),
     total: optional(integer("How many dependencies it has")),
     done: optional(integer()),

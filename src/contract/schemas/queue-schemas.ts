@@ -16,6 +16,8 @@ export interface QueueCounts {
   readonly waiting: number;
   /** Jobs that aren't due yet. */
   readonly scheduled: number;
+  /** How many of those are [held](docs/guide/steps.md#release-a-held-job). Absent if none are. */
+  readonly held?: number;
   /** Jobs that are waiting for their dependencies. */
   readonly blocked: number;
   /** Attempts in progress. */
@@ -166,6 +168,7 @@ export const queueView = schemaOf<QueueView>()(
     tasks: array(string()),
     waiting: integer("Jobs that are due but haven't started"),
     scheduled: integer("Jobs that aren't due yet"),
+    held: optional(integer("How many of those are held. Omitted if none are")),
     blocked: integer("Jobs that are waiting for their dependencies"),
     running: integer("Attempts in progress"),
     retrying: integer("Jobs whose next attempt isn't due yet"),

@@ -13,7 +13,7 @@ import type { JobSteps } from "../results/job-steps.ts";
 import type { JobDetails, JobProgress, JobView } from "../results/job-views.ts";
 import { describeOmittedAttempts, formatAttempts } from "./attempt-text.ts";
 import { describeChange } from "./history-text.ts";
-import { describeHold } from "./job-text.ts";
+import { describeHold, isHeld } from "./job-text.ts";
 import { currentRunOf, describeWait, followUpNote } from "./step-text.ts";
 
 /** Each interface formats times and JSON in its own way. */
@@ -58,7 +58,7 @@ const facts: Readonly<Record<FactName, Fact | undefined>> = {
   id: ["Job", ({ job }) => text(job.id)],
   tenant: ["Tenant", ({ job }) => text(job.tenant)],
   state: ["Status", ({ job }) => text(job.isCancelling ? `${job.state} (cancelling)` : job.state)],
-  delays: ["Delayed", ({ job }) => (job.delayedBy === undefined ? undefined : { kind: "delays", job })],
+  delays: ["Delayed", ({ job }) => (job.delayedBy === undefined || isHeld(job) ? undefined : { kind: "delays", job })],
   waitingFor: ["Wait", ({ job }) => text(job.waitingFor && describeWait(job.waitingFor))],
   hold: ["Held", ({ job }) => text(job.hold && describeHold(job.hold))],
   parentId: ["Parent", ({ job }) => text(job.parentId)],

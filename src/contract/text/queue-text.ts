@@ -33,8 +33,9 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
   const issue = health?.issues.find((issue) => issue.queue === queue.name);
   if (health !== undefined && issue !== undefined)
     return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
-  if (isHeld(queue)) return { label: "Paused", severity: "warning", isPaused: true };
+  if (isPausedWhole(queue)) return { label: "Paused", severity: "warning", isPaused: true };
   if (lacksProcess(queue)) return { label: "No process", severity: "warning" };
+  if (queue.held !== undefined) return { label: `${formatCount(queue.held)} held`, severity: "warning" };
   if (describePausedParts(queue) !== "")
     return { label: describePausedParts(queue), severity: "warning", isPaused: true };
 
@@ -52,7 +53,7 @@ export function assumesLeader({ issues }: Health): boolean {
   return issues.every(({ kind }) => kind !== "no-leader");
 }
 
-function isHeld({ isPaused, pauseAll }: QueueView): boolean {
+function isPausedWhole({ isPaused, pauseAll }: QueueView): boolean {
   return isPaused || pauseAll !== undefined;
 }
 
@@ -154,7 +155,7 @@ export function defaultJobState(counts: Counts, issue: HealthIssue | undefined):
 /** Returns the "Drains in" value. The label is empty if nothing is waiting, or it's too early to tell. */
 export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): StatusLabel {
   if (queue.waiting === 0) return { label: "" };
-  if (isHeld(queue)) return { label: "Paused" };
+  if (isPausedWhole(queue)) return { label: "Paused" };
   // The trend says nothing about jobs that can't start.
   if (queue.delays?.some(isStanding) || queue.pausedGroupCount !== undefined) return { label: "" };
 

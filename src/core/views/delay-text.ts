@@ -69,6 +69,8 @@ export function describeDelay(delay: Delay, formatTime: FormatTime = formatInsta
       return "the running jobs' payloads are at the memory or disk limit";
     case "retryLimit":
       return "retrying jobs are using all of the available memory or disk space";
+    case "held":
+      return `held at ${quote(delay.step)}, because its handler doesn't match what it has done`;
     case "schema":
       return "its payload doesn't match this release's schema";
     case "clock":

@@ -4,6 +4,7 @@
  */
 
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
+import type { Hold } from "../model/runs/step-report.ts";
 import type { Pause } from "../state/queues/pauses.ts";
 import type { DependencyProgress } from "./dependency-progress.ts";
 
@@ -33,6 +34,8 @@ export type Delay =
   | { readonly kind: "payloadLimit" }
   /** Retrying jobs have left no room for another run. */
   | { readonly kind: "retryLimit" }
+  /** Its handler no longer fits what it has done, so it waits at `step` for a deploy or a release. `reason` says what to change. */
+  | { readonly kind: "held"; readonly step: string; readonly reason: string }
   /** Its payload doesn't match the schema of the release that's running. */
   | { readonly kind: "schema" }
   /** The clock may be wrong. After a jump forward or a day of downtime, Kron trusts it at `untilMs`. */
@@ -94,6 +97,10 @@ export function isStanding({ kind }: Delay): boolean {
 /** Whether a deploy has removed a timer from the code. */
 export function isLeftOver({ delays }: { readonly delays?: readonly Delay[] | undefined }): boolean {
   return delays?.some((delay) => delay.kind === "undeclared" && delay.isLeftOver) === true;
+}
+
+export function delayOfHold({ step, message }: Hold): Delay {
+  return { kind: "held", step, reason: message };
 }
 
 /** Returns the delay for a pause from `pauseAll`. */

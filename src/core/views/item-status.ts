@@ -13,7 +13,7 @@ import { isBackingOff, type Run } from "../model/runs/run.ts";
 import { jitterOf } from "../plan/recurrence.ts";
 import { isReboot } from "../state/items/definition-table.ts";
 import type { State } from "../state/state.ts";
-import type { RunView, TimerState } from "./views.ts";
+import type { JobHold, RunView, TimerState } from "./views.ts";
 
 export interface ItemStatus<Name = Exclude<TimerState, "orphaned">> {
   readonly state: Name;
@@ -59,6 +59,14 @@ export function runStatusOf(run: Run, nowMs: number): ItemStatus<RunView["state"
   if (run.state !== "retrying") return { state: "running", atMs: run.startedAtMs };
   if (run.retryAtMs <= nowMs) return { state: "waiting", atMs: run.retryAtMs };
   return { state: isBackingOff(run) ? "retrying" : "scheduled", atMs: run.retryAtMs };
+}
+
+/**
+ * Returns the hold that a job is waiting out, given its state and its run. A job that has been woken or paused keeps its
+ * hold, but isn't held.
+ */
+export function holdOf(state: TimerState, run: Run | undefined): JobHold | undefined {
+  return state === "scheduled" ? run?.metadata?.hold : undefined;
 }
 
 /** Returns the status of an item's next occurrence, which isn't a run yet. */

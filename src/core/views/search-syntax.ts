@@ -43,6 +43,8 @@ export interface SearchFilter {
   readonly until?: number;
   /** The minimum start delay in milliseconds. Also matches runs that have been waiting this long to start. */
   readonly late?: number;
+  /** Whether the job is held. */
+  readonly held?: boolean;
 }
 
 const maxSearchTerms = 20;
@@ -65,6 +67,9 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["retrying", { state: ["retrying"] }],
   ["late", { late: minLateMs }],
 ]);
+
+/** By itself, `held` is text. */
+const kindsAfterIs: ReadonlyMap<string, SearchFilter> = new Map([...kinds, ["held", { held: true }]]);
 
 type TermParser = (value: string, context: TimeContext) => SearchFilter;
 
@@ -145,8 +150,8 @@ function parseFingerprint(value: string): SearchFilter {
 
 /** Returns the filter for a state or outcome, such as `waiting` or `dead`. Throws `KRON_OPTION_INVALID`. */
 export function parseKind(value: string): SearchFilter {
-  const kind = kinds.get(value.toLowerCase());
+  const kind = kindsAfterIs.get(value.toLowerCase());
   if (kind !== undefined) return kind;
-  const message = `Expected is: to be one of ${[...kinds.keys()].join(", ")}, got ${describe(value)}`;
-  throw optionError("words", message, didYouMean(value, kinds.keys()));
+  const message = `Expected is: to be one of ${[...kindsAfterIs.keys()].join(", ")}, got ${describe(value)}`;
+  throw optionError("words", message, didYouMean(value, kindsAfterIs.keys()));
 }

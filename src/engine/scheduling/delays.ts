@@ -9,13 +9,14 @@ import type { RegisteredWorker } from "../../core/state/worker-table.ts";
 import {
   type ConcurrencyDelay,
   type Delay,
+  delayOfHold,
   delayOfPause,
   delayOfPauseAll,
   type LimitSource,
   type PauseDelay,
 } from "../../core/views/delay.ts";
 import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";
-import { type ItemStatus, isFinishedState, statusOf } from "../../core/views/item-status.ts";
+import { currentRunOf, holdOf, type ItemStatus, isFinishedState, statusOf } from "../../core/views/item-status.ts";
 import { type GroupState, isGroupFull, type Lane, type QueueState } from "./lanes.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import type { Pool } from "./slot.ts";
@@ -44,10 +45,14 @@ export class Delays {
     this.#scheduler = scheduler;
   }
 
-  /** Returns what's holding up a job or a timer. Unless it has due work, that can only be `pauseAll` or its code. */
+  /** Returns what's holding up a job or a timer. Unless it has due work, that can only be `pauseAll`, a hold, or its code. */
   of(itemIndex: number): Delay[] {
     const status = statusOf(this.#state, itemIndex, this.#deps.clock.nowMs());
     if (isFinishedState(status.state)) return [];
+
+    // A recurring timer's other jobs may not be held.
+    const hold = this.#state.isJob(itemIndex) && holdOf(status.state, currentRunOf(this.#state, itemIndex));
+    if (hold) return [delayOfHold(hold)];
 
     const own = this.#ownDelayOf(itemIndex) ?? this.#clockDelayOf(itemIndex, status);
     if (own !== undefined) return [own];

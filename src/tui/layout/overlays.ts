@@ -1,12 +1,13 @@
 /** Key hints for the footer, and the overlays: help, command palette, confirmation, and error details. */
 
-import { jobActions } from "../../contract/text/job-text.ts";
+import { type JobAction, jobActions } from "../../contract/text/job-text.ts";
 import { displayWidth, wrapText } from "../../text/width.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
 import {
   awaitedSignal,
+  bulkJobActions,
   canCopyJob,
   canEditPayload,
   pauseToggleOf,
@@ -77,8 +78,9 @@ function viewKeys(model: Model): KeyHints {
       return { ...open, ...queueHints(model), "/": "filter" };
     case "queue": {
       const hints = jobHints(model);
-      const bulk = Object.entries(canCopyJob(model) ? {} : hints).map(
-        ([key, label]): KeyHint => [key.toUpperCase(), `${label.split(" ")[0]} all`],
+      const actions = model.queue && selectedJob(model) ? bulkJobActions(model.queue) : {};
+      const bulk = Object.entries<JobAction | undefined>(actions).flatMap(([key, action]): KeyHint[] =>
+        action === undefined ? [] : [[key, `${jobActions[action].label.toLowerCase().split(" ")[0]} all`]],
       );
       return {
         "←→": "state",

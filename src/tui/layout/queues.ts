@@ -16,7 +16,15 @@ import { formatCount, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
 import { isLive, type Model, type QueuePane, stateLabel } from "../model/model.ts";
-import { currentHealth, jobId, listedItems, selectedIndex, selectedQueue, stateTabs } from "../model/queues.ts";
+import {
+  currentHealth,
+  jobId,
+  listedItems,
+  listsOnlyHeld,
+  selectedIndex,
+  selectedQueue,
+  stateTabs,
+} from "../model/queues.ts";
 import { activityOf, activityRows, sparkline } from "./activity.ts";
 import {
   cell,
@@ -147,7 +155,7 @@ export function queueRows(model: Model, columns: number, height: number): Row[] 
   const summary = summaryRows(model, pane, columns);
   // The details never crowd out the list entirely.
   const details = pane.showsDetails ? detailRows(model, pane, columns, height - summary.length - 6) : [];
-  const top = [...summary, ...details, row(), stateTabsRow(model, pane, columns)];
+  const top = [...summary, ...details, row(), stateTabsRow(model, pane, columns), ...heldRows(pane)];
   return [...top, ...jobRows(model, pane, columns, height - top.length)];
 }
 
@@ -278,6 +286,17 @@ function stateTabsRow(model: Model, pane: QueuePane, columns: number): Row {
     } as const;
   });
   return tabsRow(tabs, columns);
+}
+
+function heldRows(pane: QueuePane): Row[] {
+  const count = pane.totals?.heldCount;
+  if (count === undefined) return [];
+  return [
+    row(
+      [`  ${pluralize(count, "job is", "jobs are")} held.`, "warn"],
+      [listsOnlyHeld(pane) ? "" : " Press h to list them.", "dim"],
+    ),
+  ];
 }
 
 function jobRows(model: Model, pane: QueuePane, columns: number, height: number): Row[] {

@@ -118,7 +118,7 @@ export interface QueuePane {
   /** Undefined while loading. */
   readonly page: JobPage | undefined;
   /** Outlives `page`, so that the tabs keep their counts while another state or page loads. */
-  readonly totals: Pick<JobPage, "totals" | "partialStates"> | undefined;
+  readonly totals: Pick<JobPage, "totals" | "partialStates" | "heldCount"> | undefined;
   /** Why the filter is invalid. */
   readonly error: string | undefined;
   readonly cursor: number;

@@ -38,11 +38,12 @@ import {
   withoutEffects,
   zoomStep,
 } from "./actions.ts";
-import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts";
+import { bodyRows, type Model, type QueuePane, switchView, type UpdateResult } from "./model.ts";
 import {
   filterJobs,
   jobId,
   listedItems,
+  listsOnlyHeld,
   moveJobCursor,
   moveSelection,
   openChildren,
@@ -52,6 +53,7 @@ import {
   selectedItem,
   selectedJob,
   selectedQueue,
+  showHeldJobs,
   stateTabs,
 } from "./queues.ts";
 
@@ -92,6 +94,8 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
         ...model,
         queue: { ...queue, showsDetails: queue.name !== undefined && !queue.showsDetails },
       });
+    case "h":
+      return withoutEffects(showHeldJobs(model, queue));
     case "r":
     case "x":
       return actOnJob(model, key);
@@ -100,9 +104,11 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
     case "R":
     case "X": {
       const { name, state, query, tenant, page } = queue;
-      const action = jobStateText[state][key === "R" ? "primary" : "secondary"];
+      const action = bulkJobActions(queue)[key];
       if (action === undefined || page === undefined) return withoutEffects(model);
-      const jobs = { queue: name, query, tenant, asOfMs: page.asOfMs };
+
+      const skipsHeld = action === "runNow" && page.heldCount !== undefined;
+      const jobs = { queue: name, query, tenant, asOfMs: page.asOfMs, ...(skipsHeld && ({ held: false } as const)) };
       return runAction(model, { kind: "jobs.change", action, state, jobs });
     }
     default:
@@ -135,6 +141,15 @@ export function selectedJobActions(model: Model): {
 
   const primary = primaryActionFor(job.state, [job]);
   return { r: primary && appliesTo(job, primary) ? primary : undefined, x: jobStateText[job.state].secondary };
+}
+
+/** Returns the actions that `R` and `X` take on all of a list's jobs. */
+export function bulkJobActions({ state, totals }: QueuePane): {
+  readonly R: JobAction | undefined;
+  readonly X: JobAction | undefined;
+} {
+  const { primary, secondary } = jobStateText[state];
+  return { R: listsOnlyHeld({ state, totals }) ? "release" : primary, X: secondary };
 }
 
 function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
