@@ -107,7 +107,7 @@ export function ProcessesSection({ list }: { readonly list: ProcessList | ApiErr
       <ul class="lines">
         {list.processes.slice(0, maxRows).map((process) => (
           <li key={`${process.kind} ${process.name} ${process.pid}`}>
-            <span class="truncate">{process.name}</span>
+            <span class="wrap">{process.name}</span>
             <span class={isDown(process) ? "end warn" : "end soft"}>{describeProcess(process, times)}</span>
           </li>
         ))}

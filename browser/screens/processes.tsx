@@ -62,9 +62,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
                 <td>
                   <div class="named">
                     <Icon name={isDown(process) ? "waiting" : "none"} />
-                    <b class="truncate" title={process.name}>
-                      {process.name}
-                    </b>
+                    <b class="wrap">{process.name}</b>
                   </div>
                 </td>
                 <td class="medium soft">

@@ -71,7 +71,7 @@ function Queue({ details }: DetailsProps): VNode {
             <ul class="lines">
               {processes.map(({ name, runningCount }, index) => (
                 <li key={name + String(index)}>
-                  <span class="truncate">{name}</span>
+                  <span class="wrap">{name}</span>
                   <span class="end soft">{formatCount(runningCount)} running</span>
                 </li>
               ))}

@@ -35,7 +35,7 @@ test("shows what the engine knows about each process, or that it doesn't know", 
     rig.page.setDefaultTimeout(45_000);
     const shown = async (): Promise<string[]> => {
       const rows = await rig.page.getByRole("table", { name: "Processes" }).locator("tbody tr").allInnerTexts();
-      return rows.map((row) => `${/\S+/.exec(row)} ${/ready|lost|unresponsive|unknown/.exec(row)}`);
+      return rows.map((row) => `${/\S+ on \S+/.exec(row)} ${/ready|lost|unresponsive|unknown/.exec(row)}`);
     };
     const expectScreen = async (summary: string): Promise<void> => {
       await rig.waitForText(summary);
@@ -58,7 +58,7 @@ test("shows what the engine knows about each process, or that it doesn't know", 
     await expectScreen("3 processes: 1 ready, 2 lost.");
 
     await rig.open(`${origin}/#/overview`);
-    for (const name of ["first", "second"]) await rig.waitForText(`${name} was lost`);
+    for (const name of ["first", "second"]) await rig.waitForText(new RegExp(`${name} on .* was lost`));
 
     await rig.open(`${origin}/#/processes`);
     server.close().closeAllConnections();

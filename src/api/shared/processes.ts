@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "../../contract/results/dashboard-views.ts";
 import type { LostProcess, ProcessView } from "../../contract/results/results.ts";
-import { nameOfInstance, stateOfProcess } from "../../contract/text/process-text.ts";
+import { formatProcessOnHost, nameOfInstance, stateOfProcess } from "../../contract/text/process-text.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
 import type { State } from "../../core/state/state.ts";
@@ -95,6 +95,7 @@ function localProcesses(context: DashboardContext): ProcessRow[] {
     kind,
     name:
       view.host === undefined ? (formatProcessName(view.process) ?? fallbackName(kind, view)) : nameOfInstance(view),
+    processName: view.host === undefined ? undefined : view.process?.name,
     state: stateOfProcess(view),
     pid: view.pid ?? undefined,
     tasks: view.tasks ?? [],
@@ -131,10 +132,9 @@ function isThisProcess({ process: named }: ProcessView): boolean {
   return named?.host === host && named.pid === pid;
 }
 
-/** Includes the hostname if the process is on another machine. */
+/** Always includes the host, so that a process keeps its name whichever machine leads. */
 function formatProcessName(named: ProcessName | null | undefined): string | undefined {
-  if (named === undefined || named === null) return undefined;
-  return named.host === processName().host ? named.name : `${named.name} on ${named.host}`;
+  return named ? formatProcessOnHost(named) : undefined;
 }
 
 /**
@@ -147,22 +147,26 @@ function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessV
 }
 
 /**
- * A lost worker is listed while it's in `missingIds`, and for a day if one of its tasks has no live worker. One that has
- * shut down has no tasks, and one that may have is only unresponsive.
+ * A lost worker is listed while it's in `missingIds`, and for a day if no other worker of one of its tasks has outlasted
+ * it. One that has shut down has no tasks, and one that may have is only unresponsive.
  */
 function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: ReadonlySet<unknown>): ProcessRow[] {
   const { workers } = engine.state;
   const all = [...workers.values()].filter(({ number }) => !workers.isApp(number));
-  const served = new Set(
-    all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
-  );
+  // When each task last had a worker, or Infinity if it still has one.
+  const servedAtMs = new Map<string, number>();
+  for (const { id, isLost, tasks, seenAtMs } of all) {
+    if (![null, tenant].includes(splitScopedId(id).tenant)) continue;
+    const atMs = isLost ? seenAtMs : Number.POSITIVE_INFINITY;
+    for (const task of tasks) servedAtMs.set(task, Math.max(atMs, servedAtMs.get(task) ?? 0));
+  }
 
   return all.flatMap((worker): ProcessRow[] => {
-    const { id, isLost, tasks, runningCount, registeredAtMs, seenAtMs, process } = worker;
+    const { id, isLost, tasks, runningCount, registeredAtMs, seenAtMs, leaseMs, process } = worker;
     const { name, tenant: workerTenant } = splitScopedId(id);
     if (workerTenant !== tenant || tasks.length + runningCount === 0) return [];
 
-    const processName = parseProcess(process ?? "")?.name;
+    const processName = formatProcessName(parseProcess(process ?? ""));
     const row = { kind: "worker", name, processName, tasks, runningCount, startedAtMs: registeredAtMs } as const;
     if (!isLost) return [{ ...row, state: "ready" }];
 
@@ -170,8 +174,8 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant, missingIds: Rea
       ...row,
       ...(hasDied(engine.state, worker) ? { state: "lost", lostAtMs: seenAtMs } : { state: "unresponsive" }),
     };
-    const isNeeded = seenAtMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
-    if (isNeeded) return [{ ...lost, unresponsiveSinceMs: seenAtMs }];
+    const wasLast = tasks.some((task) => (servedAtMs.get(task) ?? 0) <= seenAtMs + leaseMs);
+    if (wasLast && seenAtMs > engine.clock.nowMs() - dayMs) return [{ ...lost, unresponsiveSinceMs: seenAtMs }];
     return missingIds.has(name) ? [lost] : [];
   });
 }

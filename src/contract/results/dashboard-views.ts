@@ -135,7 +135,7 @@ export interface ProcessRow {
   readonly lostAtMs?: number | undefined;
   /** See `LostProcess.noticedAtMs`. */
   readonly noticedAtMs?: number | undefined;
-  /** A worker's `name` is its ID, so this is the name of its process. */
+  /** The name of its process, if `name` is a worker's ID or a supervisor's instance. */
   readonly processName?: string | undefined;
 }
 

@@ -208,7 +208,7 @@ export interface LostProcess {
   readonly atMs: number;
   /** Set if Kron itself was down, so that the process was lost at some point between `atMs` and this. */
   readonly noticedAtMs?: number;
-  /** True for an hour, unless it comes back, or a new process of the same name starts. */
+  /** True for an hour, unless it comes back, or a new process with the same name starts on its host. */
   readonly isMissing: boolean;
 }
 

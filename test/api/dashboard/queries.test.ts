@@ -147,6 +147,28 @@ test("lists a lost worker until another worker handles its task, and for at leas
   work.close();
 });
 
+test("a lost worker is only replaced on its own host, and never comes back as an issue", async () => {
+  const shop = new Shop();
+  const work = new EngineWorkApi(shop.rig.engine, 30_000);
+  const startAndLose = async (id: string, host: string): Promise<string[]> => {
+    await shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"], process: `sync@${host}:1` }));
+    await shop.rig.clock.advance("5m");
+    const { processes } = await shop.query("process.list");
+    return processes.flatMap(({ kind, name, processName, unresponsiveSinceMs }) =>
+      kind === "worker" ? `${name}, ${processName}${unresponsiveSinceMs === undefined ? "" : ", an issue"}` : [],
+    );
+  };
+
+  assert.equal(await startAndLose("a", "web-1"), ["a, sync on web-1, an issue"]);
+  assert.equal(await startAndLose("b", "web-2"), ["a, sync on web-1", "b, sync on web-2, an issue"]);
+  assert.equal(await startAndLose("c", "web-1"), ["b, sync on web-2", "c, sync on web-1, an issue"]);
+
+  // The platform gave the next deploy a new host.
+  await shop.rig.clock.advance("1h");
+  assert.equal(await startAndLose("d", "web-3"), ["d, sync on web-3, an issue"]);
+  work.close();
+});
+
 test("a worker that can't say that it's shutting down, as Python's can't, is never called lost", async () => {
   const shop = new Shop();
   const work = new EngineWorkApi(shop.rig.engine, 30_000);
