@@ -4,7 +4,10 @@ import { optionError, validateOptions } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
 import type { TlsOptions } from "../system/net/http-connections.ts";
 
-/** A token, or a function that returns one. The function is called for each request, so you can rotate the token. */
+/**
+ * A token, or a function that returns one. The function is called for each request, so you can rotate the token. A
+ * `Client` calls it in the async context of whoever made the call, so it can also choose one for each customer.
+ */
 export type TokenSource = string | (() => string | Promise<string>);
 
 /** Options for connecting to a server. */

@@ -54,6 +54,15 @@ interface Line {
   waiting: ChurnSet<Ticket> | undefined;
 }
 
+interface AdmissionOptions {
+  /** Only called once a call is waiting, so it may be slow the first time. */
+  readonly maxWaiting?: (() => number) | undefined;
+  /** Also limits the calls that have started, which pile up while nobody answers them. */
+  readonly isOutOfRoom?: (unsettledCount: number) => boolean;
+  /** Ties a call that has to wait to its caller's async context. Without it, it gets that of the call ahead. */
+  readonly bindContext?: <Result>(call: () => Result) => () => Result;
+}
+
 const noLines: readonly Line[] = [];
 
 /** Orders the calls of one `Kron` or `Client`, or the changes that reach one engine. */
@@ -68,12 +77,14 @@ export class AdmissionQueue {
   #unsettledCount = 0;
   readonly #maxWaiting: () => number;
   readonly #isOutOfRoom: (unsettledCount: number) => boolean;
+  readonly #bindContext: <Result>(call: () => Result) => () => Result;
 
-  /**
-   * `maxWaiting` is only called once a call is waiting, so it may be slow the first time. `isOutOfRoom` also limits the
-   * calls that have started, which pile up while nobody answers them.
-   */
-  constructor(maxWaiting = () => maxWaitingCalls, isOutOfRoom = (_unsettledCount: number) => false) {
+  constructor({
+    maxWaiting = () => maxWaitingCalls,
+    isOutOfRoom = () => false,
+    bindContext = (call) => call,
+  }: AdmissionOptions = {}) {
+    this.#bindContext = bindContext;
     this.#isOutOfRoom = isOutOfRoom;
     this.#maxWaiting = maxWaiting;
   }
@@ -96,7 +107,7 @@ export class AdmissionQueue {
 
     const ticket = this.#takeTicket(scope);
     if (ticket.blockerCount === 0 && ready === undefined) return this.#start(ticket, call);
-    return this.#startLater(ticket, call, ready);
+    return this.#startLater(ticket, this.#bindContext(call), ready);
   }
 
   /**
