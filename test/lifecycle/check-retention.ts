@@ -120,7 +120,7 @@ class RetentionChecker implements Handlers {
     const dependsOn = parts.length === 0 ? undefined : parts.map((part) => part.id);
     const jobs = await api.enqueueMany([...parts, { task, id, payload: { kind, value }, dependsOn }]);
 
-    const isDuplicate = this.#model.enqueue(id, kind, value, dies);
+    const isDuplicate = this.#model.enqueue(id, kind, value, dies, jobs.at(-1)?.isDuplicate === false);
     if (jobs.at(-1)?.isDuplicate !== isDuplicate) throw new Error(`Expected isDuplicate to be ${isDuplicate}`);
   }
 

@@ -24,9 +24,11 @@ export class RetentionModel {
     return this.#jobs.get(id)?.state === "dead";
   }
 
-  /** Returns whether it's a duplicate, which never depends on whether the job has been forgotten. */
-  enqueue(id: string, kind: Kind, value: number, dies: boolean): boolean {
-    if (this.#jobs.has(id)) return true;
+  /** Returns whether it's a duplicate. Only a dead job's ID is freed once it `isForgotten`. */
+  enqueue(id: string, kind: Kind, value: number, dies: boolean, isForgotten: boolean): boolean {
+    const earlier = this.#jobs.get(id);
+    const isFreed = isForgotten && earlier?.state === "dead" && earlier.mayBeForgotten;
+    if (earlier !== undefined && !isFreed) return true;
 
     this.#jobs.set(id, { kind, value, state: dies ? "dead" : "completed", mayBeForgotten: false });
     if (kind !== "plain") for (const part of partsOf(value)) this.workCounts.set(part, 1);

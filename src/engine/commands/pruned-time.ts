@@ -19,6 +19,7 @@ export function rejectPrunedTime(engine: Engine, registration: Registration): vo
 
   const reservation = reservationOf(engine, registration);
   if (reservation === undefined || atMs > reservation.finishedByMs) return;
+  if (engine.finishedItems.pruned.isDroppedDead(id)) return;
 
   const message = `Job ${quote(splitScopedId(id).name)} may already have run at that time, and has since been pruned`;
   throw new KronError("KRON_ID_TAKEN", message, { hint: "To run it again, pass a later time, or remove it first" });

@@ -86,6 +86,12 @@ export class PrunedJobs {
     return reservation.finishedByMs + keptMs >= (isShort ? nowMs : prunedAtMs) ? reservation : undefined;
   }
 
+  /** Whether a job was pruned while it was dead. It can no longer be retried, so its ID has to be free for another try. */
+  isDroppedDead(id: string): boolean {
+    const { pruned } = this.#deps.history();
+    return this.#logWriter.state.tombstones.reservationOf(id, this.#corrected(pruned))?.status === Status.DEAD;
+  }
+
   get #hasReservations(): boolean {
     return this.#logWriter.state.format >= reservationsSinceFormat;
   }

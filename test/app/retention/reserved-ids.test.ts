@@ -78,14 +78,15 @@ test("stays reserved if the job was still in memory when its row was pruned", ()
   });
 });
 
-test.slow("stays reserved if a flood of dead jobs has pruned a dead one", () => {
+test.slow("is freed if a flood of dead jobs has pruned a dead one, since nothing else could run it again", () => {
   const { shop, isDuplicate } = createShop();
   return shop.run(true, async () => {
     for (let order = 0; order < 12; order++) {
       await shop.kron.enqueue("ship", crypto.getRandomValues(new Uint8Array(50_000)), { id: `ship:${order}` });
       await shop.settle();
     }
-    assert.deepEqual([await shop.kron.jobs.get("ship:0"), await isDuplicate("ship:0")], [undefined, true]);
+    assert.deepEqual([await shop.kron.jobs.get("ship:0"), await isDuplicate("ship:0")], [undefined, false]);
+    assert.deepEqual([await isDuplicate("ship:0"), await isDuplicate("ship:11")], [true, true]);
   });
 });
 

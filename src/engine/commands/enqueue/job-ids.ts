@@ -55,7 +55,7 @@ export class JobIds {
     if (itemIndex !== undefined) return items.liveRuns.get(itemIndex) > 0;
 
     const tombstone = tombstones.get(job.id) ?? this.#reservationOf(job);
-    if (tombstone === undefined) return false;
+    if (tombstone === undefined || this.#isDroppedDead(job, tombstone)) return false;
     return (isMerging && tombstone.status !== Status.CANCELLED) || checkTombstoneConflict(tombstone, job) !== undefined;
   }
 
@@ -106,10 +106,15 @@ export class JobIds {
     const evicted = this.#replacingExpired.has(job) ? undefined : tombstones.get(job.id);
     const tombstone = evicted ?? this.#reservationOf(job);
     if (tombstone === undefined || items.indexOf(job.id) !== undefined) return false;
+    if (this.#isDroppedDead(job, tombstone)) return false;
 
     const takenError = checkTombstoneConflict(tombstone, job);
     if (takenError !== undefined) throw takenError;
     return tombstone.status !== Status.CANCELLED;
+  }
+
+  #isDroppedDead({ id }: Registration, { status }: Pick<Reservation, "status">): boolean {
+    return status === Status.DEAD && this.#engine.finishedItems.pruned.isDroppedDead(id);
   }
 
   #reservationOf(job: Registration): Reservation | undefined {
