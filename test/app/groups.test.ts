@@ -77,6 +77,75 @@ test("a job that has started holds up its own group, through a retry, a snooze, 
   assert.deepEqual(calls, ["a1", "a1", "a2"]);
 });
 
+/** Takes an ordered group through an outage, which leaves the last of its jobs retrying, and the others dead. */
+async function createOutage(count: number, { isOneCall = false } = {}) {
+  const kron = await createTestKron({ logger: false });
+  const service = { isDown: true, failsOnce: new Set<number>(), applied: [] as number[] };
+  const sync = kron.task<number>("sync", { ordered: true, maxAttempts: 1 }, ({ payload }) => {
+    if (service.isDown || service.failsOnce.delete(payload)) throw new Error("Down");
+    service.applied.push(payload);
+  });
+
+  const versions = Array.from({ length: count }, (_, at) => at + 1);
+  const jobs = versions.map((payload) => ({
+    payload,
+    id: `v${payload}`,
+    ...(payload === count && { retry: { maxAttempts: 3, base: "1h", jitter: false } }),
+  }));
+  if (isOneCall) await sync.enqueueMany(jobs);
+  else for (const job of jobs) await sync.enqueueMany([job]).then(() => kron.clock.advance("1s"));
+  await kron.clock.advance("1s");
+
+  service.isDown = false;
+  return { kron, sync, service, versions, [Symbol.asyncDispose]: () => kron.shutdown() };
+}
+
+for (const isOneCall of [false, true]) {
+  const jobs = isOneCall ? "jobs from one call" : "jobs";
+
+  test(`retryMany() runs an ordered group's ${jobs} in their first order`, async () => {
+    await using outage = await createOutage(4, { isOneCall });
+    await outage.sync.jobs.retryMany({ state: ["retrying", "dead"] });
+    await outage.kron.runJobs();
+    assert.deepEqual(outage.service.applied, [1, 2, 3, 4]);
+  });
+
+  test(`${jobs} that are retried last first keep their order, even if one fails again`, async () => {
+    await using outage = await createOutage(4, { isOneCall });
+    const { kron, sync, service } = outage;
+    await sync.queue.pause();
+    for (const id of ["v4", "v3", "v2", "v1"]) await kron.jobs.retry(id);
+    await kron.jobs.update("v2", { retry: { maxAttempts: 2, base: "1m" } });
+    service.failsOnce.add(2);
+
+    await sync.queue.resume();
+    await kron.clock.advance("1s");
+    assert.deepEqual(service.applied, [1]);
+    assert.deepEqual((await kron.jobs.get("v4"))?.delayedBy, 'behind "v2" in an ordered group');
+
+    await kron.clock.advance("5m");
+    assert.deepEqual(service.applied, [1, 2, 3, 4]);
+  });
+}
+
+test.slow("a retry that takes several batches doesn't start with an ordered group's last job", async () => {
+  await using outage = await createOutage(450, { isOneCall: true });
+  await outage.sync.jobs.retryMany({ state: ["retrying", "dead"] });
+  await outage.kron.runJobs();
+  assert.deepEqual(outage.service.applied, outage.versions);
+});
+
+test("a job that's cancelled and retried before its turn doesn't jump an ordered group's line", async () => {
+  await using outage = await createOutage(1);
+  const { kron, sync, service } = outage;
+  await sync.enqueueMany([2, 3, 4].map((payload) => ({ payload, id: `v${payload}` })));
+  await kron.jobs.cancel("v3");
+  await kron.jobs.retry("v3");
+
+  await kron.runJobs({ delayed: true });
+  assert.deepEqual(service.applied, [1, 2, 3, 4]);
+});
+
 test("a process that only has a later job's task doesn't overtake, until the earlier one is gone", async () => {
   await using kron = await createTestKron({ logger: false });
   kron.queue("events", { ordered: true });

@@ -14,6 +14,12 @@ export interface Job {
   readonly run: Run | undefined;
 }
 
+/**
+ * Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from
+ * the lane earlier.
+ */
+export const runRankOffset = -(2 ** 53);
+
 /** Stores jobs along with their sort keys, and the heaps that order them. */
 export class JobTable<Lane> {
   readonly dueMs = floatColumn();

@@ -10,6 +10,8 @@
 import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import { bypassesConcurrencyLimit } from "../../core/model/items/item-definition.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { QueuePause, ResolvedQueue } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
@@ -17,6 +19,7 @@ import type { AppRegistry } from "../apps/app-registry.ts";
 import type { TaskDefaults } from "../commands/task-defaults.ts";
 import type { Settle } from "../log-writer.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
+import { runRankOffset } from "./job-table.ts";
 
 /** The route for modules, commands, HTTP requests, and the callbacks that no app has. */
 export const localRoute = "\0local";
@@ -119,6 +122,16 @@ export class TaskRouter {
   /** Returns the item's priority, which it may inherit from its task. */
   priorityOf(itemIndex: number): number {
     return this.#deps.defaults.of(itemIndex).definition.priority ?? 0;
+  }
+
+  /**
+   * Returns where a run's job first stood in line, however often it has been retried since. A job that was evicted in
+   * between has lost its rank, so those come first, in the order of their retries.
+   */
+  firstTurnOf({ id, itemIndex, scheduledAtMs }: Run): { readonly dueMs: number; readonly rank: number } {
+    const { state } = this.#deps;
+    const dueMs = scheduledAtMs + jitterOf(state, itemIndex, scheduledAtMs);
+    return { dueMs, rank: state.items.rank.get(itemIndex) || id + runRankOffset };
   }
 
   /** Returns the priority that a route's jobs get unless they have their own. */

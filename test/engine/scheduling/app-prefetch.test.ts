@@ -4,6 +4,7 @@ import { equal, is, ok } from "uvu/assert";
 import { clearQueue } from "../../../src/api/bulk/change-jobs.ts";
 import { executeOperation } from "../../../src/api/handlers.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
+import { afterRecalls } from "../../../src/api/shared/after-recalls.ts";
 import { takeReport } from "../../../src/attach/attempt-board.ts";
 import { maxPrefetchWaitMs } from "../../../src/attempts/prefetched-jobs.ts";
 import { Kind } from "../../../src/core/model/record.ts";
@@ -224,12 +225,28 @@ test("a cancelled job is recalled, or aborted if it has started in the meantime"
   equal(idsOf(work), jobIds.toSpliced(4, 1));
 });
 
-test("a higher-priority job only waits for prefetched jobs until they expire", async () => {
+test("no prefetched job starts ahead of a more urgent one that has been acknowledged", async () => {
   const workMs = 30;
   const { rig, work } = await startPrefetching(workMs);
-  await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
+  await rig.settle(afterRecalls(rig.engine, enqueue(rig, "urgent", { priority: -1 })));
+  const startedCount = idsOf(work).length;
+
   await rig.clock.advance(maxPrefetchWaitMs + workMs);
-  ok(idsOf(work).includes("urgent"));
+  is(idsOf(work)[startedCount], "urgent");
+});
+
+test("an urgent job is only acknowledged once a blocked app's prefetched jobs have expired", async () => {
+  const { rig, app } = await startPrefetching(30);
+  app.halt("blocked");
+  let isAcknowledged = false;
+  const enqueued = enqueue(rig, "urgent", { priority: -1 });
+  void afterRecalls(rig.engine, enqueued).then(() => (isAcknowledged = true));
+  await rig.settle(enqueued);
+
+  await rig.clock.advance(maxPrefetchWaitMs / 2);
+  is(isAcknowledged, false);
+  await rig.clock.advance(maxPrefetchWaitMs / 2);
+  is(isAcknowledged, true);
 });
 
 for (const limit of ["rate", "groupRate"]) {
