@@ -1,7 +1,7 @@
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { Clock, StepSpan } from "../../ports.ts";
-import type { CodeIdentity } from "../code-identity.ts";
 import type { EngineCall } from "../engine-calls.ts";
+import type { CodeIdentity } from "../identity/code-identity.ts";
 
 /** How a handler, a step, or a wait ended. */
 export type Outcome =

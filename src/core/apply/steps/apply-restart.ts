@@ -3,7 +3,7 @@
 import { noPayload } from "../../model/payload.ts";
 import { acceptAnyList } from "../../model/runs/children.ts";
 import { decodeLedger, isWithinLimits } from "../../model/runs/ledger.ts";
-import { excuseTries, notesSinceFormat } from "../../model/runs/ledger-notes.ts";
+import { notesSinceFormat } from "../../model/runs/ledger-notes.ts";
 import { outcomeOf } from "../../model/runs/outcome.ts";
 import {
   hasProgress,
@@ -15,6 +15,7 @@ import {
   rewindLedger,
 } from "../../model/runs/restart.ts";
 import type { Run } from "../../model/runs/run.ts";
+import { excuseTries } from "../../model/runs/try-marks.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";

@@ -10,17 +10,17 @@ import {
   hasSteps,
   isOnPath,
   isWithinLimits,
-  type LedgerEntry,
   roundOf,
   withSave,
 } from "../../model/runs/ledger.ts";
-import { notesSinceFormat, type TryMark, withLastMark, withTryMarks } from "../../model/runs/ledger-notes.ts";
+import { notesSinceFormat } from "../../model/runs/ledger-notes.ts";
 import { currentRowsOf, rowsOfLedger } from "../../model/runs/ledger-rows.ts";
 import { errorFields, type LoggedError } from "../../model/runs/logged-error.ts";
 import { type Run, workedUsOf } from "../../model/runs/run.ts";
 import { type StepReport, toStepError } from "../../model/runs/step-report.ts";
 import { encodeRows, type TraceRow, withRows } from "../../model/runs/trace.ts";
 import { endedNamesOf, openTriesOf } from "../../model/runs/tries.ts";
+import { type TryMark, tryEntry, withLastMark, withTryMarks } from "../../model/runs/try-marks.ts";
 import type { State } from "../../state/state.ts";
 import type { EncodedValue } from "../../values/encoded-value.ts";
 import { renewHold } from "./apply-hold.ts";
@@ -76,8 +76,8 @@ export function traceAttempt(state: State, atMs: number, run: Run, end: AttemptE
 }
 
 /**
- * Call after `traceAttempt`, if the attempt was lost or timed out. Nobody knows whether it had more steps to run, and it may
- * even have begun one, since a step is only reported after a while.
+ * Call after `traceAttempt`, if the attempt was lost or timed out. The mark is part of format 9, so every process has to
+ * store it, but only an older handler reads it.
  */
 export function markLastStep(state: State, run: Run): void {
   if (state.format < notesSinceFormat || !hasSteps(run.metadata?.ledger)) return;
@@ -174,7 +174,7 @@ function copyRestarts(state: State, run: Run): void {
 /** Lets the next attempt tell these steps from new ones, and notice if it doesn't come back to them. */
 function markTried(state: State, atMs: number, run: Run, tries: readonly TraceRow[]): void {
   const before = decodeLedger(run.metadata?.ledger);
-  const entries = tries.map(({ name }): LedgerEntry => ({ kind: EntryKind.STARTED, name, value: null }));
+  const entries = tries.map(({ name }) => tryEntry(name, "begun"));
   const { cursor, entries: added } = withSave(before, { cursor: undefined, entries }, atMs);
 
   const hasMarks = state.format >= notesSinceFormat;

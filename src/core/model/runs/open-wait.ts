@@ -12,7 +12,7 @@ export interface OpenWait {
   readonly untilMs: number;
 }
 
-/** No other note has a number. */
+/** No other note has the number 0. */
 export function openWaitEntry({ name, sinceMs, untilMs }: OpenWait): LedgerEntry {
   return { kind: EntryKind.NOTE, name: numbered(name, 0), value: encodeTrusted([sinceMs, untilMs]) };
 }
