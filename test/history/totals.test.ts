@@ -101,14 +101,8 @@ class TotalsLab extends HistoryLab {
   }
 
   async erase(isRemoved: (row: FinishedRun) => boolean): Promise<void> {
-    const eraser = new RowEraser({
-      history: this.history,
-      nowMs: this.atMs,
-      throughRow: this.state.historyCount,
-      isRemoved: (row) => Promise.resolve(isRemoved(row)),
-      mayBeStale: () => true,
-      onKept: () => undefined,
-    });
+    const erasureOf = (row: FinishedRun) => Promise.resolve(isRemoved(row) ? ("all" as const) : undefined);
+    const eraser = new RowEraser({ mayBeStale: () => true, erasureOf }, this.state.appliedIndex, []);
     for (const series of seriesNames) {
       let row: number | undefined = 0;
       while (row !== undefined) row = await this.writer.eraseNextSegment(eraser, series, row, () => Promise.resolve());

@@ -1,4 +1,4 @@
-import { retentionMsOf } from "../model/runs/history.ts";
+import { type JobRows, retentionMsOf } from "../model/runs/history.ts";
 
 /** Each time is absent if there's nothing of its kind. */
 export type StoredStaleness = Partial<Record<(typeof timeNames)[number], number>>;
@@ -31,6 +31,11 @@ export class Staleness {
   openedAtMs = never;
   /** The age of the youngest job that has been removed since `openedAtMs`. It's 0 for anything that doesn't expire. */
   youngestRemovedMs = never;
+  /**
+   * While a pass runs, the jobs and timers that have been removed since its moment, with the rows that they had. Those
+   * wait for the next pass.
+   */
+  lateRemovals: Map<string, JobRows> | undefined;
   #times = noTimes();
   /** These are never stored, so they're unknown if the removals came before the last snapshot and a restart. */
   #removedIds: Set<string> | undefined = new Set();
@@ -98,6 +103,7 @@ export class Staleness {
   endErasure({ isErased }: { readonly isErased: boolean }): void {
     if (!isErased) this.add(this.#erasing);
     this.#erasing = {};
+    this.lateRemovals = undefined;
   }
 
   /** Returns the times, or with `stored`, the earlier of each. */

@@ -2,34 +2,35 @@
  * One pass over a node's storage, after which it has no trace of what had been removed or had expired.
  *
  *     1. Journal     starts a segment with `ERASURE_STARTED`, which holds no data, so that the others can be dropped
- *     2. Snapshots   are both written afresh, once for each batch of payloads that's moved out of files with gaps
- *     3. History     has the segments with such rows rewritten, one at a time, so that checkpoints can come in between
- *     4. Files       of those runs' output are deleted, along with whatever recovery has set aside
+ *     2. Moment      settles what's removed and what's needed, so that later removals wait for the next pass
+ *     3. Snapshots   are both written afresh, once for each batch of payloads that's moved out of files with gaps
+ *     4. History     has the segments with such rows rewritten, one at a time, so that checkpoints can come in between
+ *     5. Files       of those runs' output are deleted, along with whatever recovery has set aside
  *
  * The stored staleness only rises after the last step, so a pass that fails or crashes is repeated.
  */
 
 import { relative } from "node:path";
-import { RemovedJobs } from "../../api/shared/removed-jobs.ts";
 import type { Leftover } from "../../contract/results/erasure-results.ts";
-import { notificationPrefix } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
-import type { FinishedRun } from "../../core/model/runs/history.ts";
-import { sessionLimits } from "../../core/state/session-table.ts";
+import type { FinishedRun, RowErasure } from "../../core/model/runs/history.ts";
+import type { StaleScope } from "../../core/state/staleness.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { RowEraser } from "../../history/erasure.ts";
+import { findUnlistedPaths, RowEraser } from "../../history/erasure.ts";
 import type { History } from "../../history/history.ts";
 import type { HistoryWriter } from "../../history/history-writer.ts";
-import { seriesNames } from "../../history/summary.ts";
+import { fateOf } from "../../history/row-fate.ts";
+import { type Series, seriesNames } from "../../history/summary.ts";
 import type { Disk, OutputLimits, Progress } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import type { CheckpointedJournal, Checkpointer } from "../../snapshot/checkpointer.ts";
 import { emptyFiles, maxMovedBytes } from "../../snapshot/payloads/move-payloads.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
+import { captureMoment } from "./erasure-moment.ts";
+import { Remains, type StorageFailures } from "./remains.ts";
 import { deleteOutput, deleteSetAsideFiles, findOldFiles, listOutput, listOutputBefore } from "./stale-files.ts";
-import { countUnsentMentions, mentionsRemovedJob } from "./stale-notifications.ts";
-import { createStaleCheck, type SegmentScope } from "./stale-segments.ts";
+import { createStaleCheck } from "./stale-segments.ts";
 
 export interface PassDeps {
   readonly directory: string;
@@ -53,6 +54,17 @@ export interface PassResult {
   readonly repliesExpireAtMs?: number | undefined;
 }
 
+interface PassScope extends StaleScope {
+  /** The journal's entries through this one have to go. */
+  readonly throughEntry: number;
+}
+
+interface StaleFiles extends Pick<PassScope, "throughEntry"> {
+  /** Paths of captured output, by run. */
+  readonly output: ReadonlyMap<number, readonly string[]>;
+  readonly payloadFileIds: readonly number[];
+}
+
 type OnStarted = (erasureRecord: number) => void;
 
 /** Small enough that removing them doesn't stall the engine. */
@@ -64,8 +76,7 @@ export async function runPass(deps: PassDeps, onStarted: OnStarted): Promise<Pas
   await historyWriter.loadStaleness();
   await evictExpired(deps);
 
-  const notificationIds: string[] = [];
-  let result = await eraseStorage(deps, onStarted, notificationIds);
+  let { result, notificationIds } = await eraseOnce(deps, onStarted);
 
   // It takes reading a notification's row to know that it quotes a removed job.
   if (notificationIds.length > 0 && isLeading()) {
@@ -73,7 +84,7 @@ export async function runPass(deps: PassDeps, onStarted: OnStarted): Promise<Pas
       const ids = notificationIds.splice(0, notificationsPerEntry);
       await Promise.all(ids.map((id) => engine.logWriter.submit([Kind.TIMER_REMOVED, id])));
     }
-    result = await eraseStorage(deps, onStarted, []);
+    ({ result } = await eraseOnce(deps, onStarted));
   } else if (notificationIds.length > 0) {
     // That's up to the leader, but this node may be the next one.
     engine.state.staleness.add({ removedAtMs: checkpointer.expiryTimeMs });
@@ -101,73 +112,71 @@ async function evictExpired({ engine, checkpointer, isLeading }: PassDeps): Prom
   await logWriter.caughtUp();
 }
 
-/** Adds the finished notifications that mention a removed job to `notificationIds`. */
-async function eraseStorage(deps: PassDeps, onStarted: OnStarted, notificationIds: string[]): Promise<PassResult> {
-  const { directory, disk, engine, journal, isLeading, progress } = deps;
-  const { state, logWriter } = engine;
-  const { staleness } = state;
-
-  // From here on, a removal waits for the next pass.
-  const scope = staleness.beginErasure();
+/** Runs the steps, and gives the staleness back unless they all work. */
+async function eraseOnce(
+  deps: PassDeps,
+  onStarted: OnStarted,
+): Promise<{ readonly result: PassResult; readonly notificationIds: string[] }> {
+  const { state } = deps.engine;
+  const scope = { ...state.staleness.beginErasure(), throughEntry: state.appliedIndex };
   let isErased = false;
-  const { appliedIndex } = state;
-  let { erasureRecord } = staleness;
   try {
-    progress.begin("starting a journal segment", "");
-    await journal.startErasure?.();
-    if (isLeading()) {
-      await logWriter.submit([Kind.ERASURE_STARTED]);
-      erasureRecord = staleness.erasureRecord;
-    }
+    const erasureRecord = await startSegment(deps);
     onStarted(erasureRecord);
     // After a long gap, the time is only trusted once the log has an entry.
     await evictExpired(deps);
 
-    const repliesExpireAtMs = staleness.lastRemovedAtMs + sessionLimits.idleMs;
-    const hasReplies = state.sessions.size > 0 && repliesExpireAtMs >= state.atMs;
-    const unsentCount = countUnsentMentions(state);
+    const remains = new Remains(state, deps.history);
+    const failures = await eraseStorage(deps, scope, remains);
+    isErased = failures.fileNames.length === 0 && !failures.hasOldRows;
 
-    // These runs have finished, so the snapshots that follow store their rows.
-    const output = await listOutput(directory, (run) => !state.runs.has(run));
-    const throughRow = state.historyCount;
-    const payloadFileIds = await rewriteSnapshots(deps);
-    const hasDroppedRows = (await journal.finishErasure?.()) ?? true;
-
-    const outputRuns = [...output.keys()];
-    const { neededRows, unreadablePaths } = await eraseHistory(deps, { ...scope, outputRuns }, throughRow, (row) => {
-      output.delete(row.run);
-      if (row.timerId.startsWith(notificationPrefix)) staleness.add({ oldestNotificationMs: row.finishedAtMs });
-      if (mentionsRemovedJob(state, row)) notificationIds.push(row.timerId);
-    });
-    // We can't tell whose output has to stay.
-    if (unreadablePaths.size > 0) output.clear();
-
-    // In a cluster, the old segment may have ended with entries that some node had yet to apply.
-    const findOld = (): string[] => findOldFiles(directory, disk, appliedIndex, payloadFileIds);
-    if (findOld().length > 0) await deps.checkpointer.compact();
-
-    progress.begin("deleting files", "");
-    const names = [
-      ...[...unreadablePaths].map((path) => relative(directory, path)),
-      ...(await deleteOutput(directory, output, (run) => state.runs.has(run))),
-      ...(await deleteExpiredOutput(deps)),
-      ...deleteSetAsideFiles(directory, disk),
-      ...findOld(),
-    ];
-
-    isErased = names.length === 0 && hasDroppedRows;
-    if (unsentCount > 0) staleness.add({ removedAtMs: state.atMs });
-    if (hasReplies) staleness.add({ expiresAtMs: repliesExpireAtMs });
-
-    const left: Leftover[] = [];
-    if (neededRows.size > 0) left.push({ kind: "results", count: neededRows.size });
-    if (unsentCount > 0) left.push({ kind: "notifications", count: unsentCount });
-    if (names.length > 0) left.push({ kind: "files", names });
-    if (!hasDroppedRows) left.push({ kind: "tables" });
-    return { erasureRecord, left, ...(hasReplies && { repliesExpireAtMs }) };
+    const { notificationIds, repliesExpireAtMs } = remains;
+    return { result: { erasureRecord, left: remains.finish(failures), repliesExpireAtMs }, notificationIds };
   } finally {
-    staleness.endErasure({ isErased });
+    state.staleness.endErasure({ isErased });
   }
+}
+
+/** Resolves to `PassResult.erasureRecord`. */
+async function startSegment({ engine: { state, logWriter }, journal, isLeading, progress }: PassDeps): Promise<number> {
+  const { erasureRecord } = state.staleness;
+  progress.begin("starting a journal segment", "");
+  await journal.startErasure?.();
+  if (!isLeading()) return erasureRecord;
+
+  await logWriter.submit([Kind.ERASURE_STARTED]);
+  return state.staleness.erasureRecord;
+}
+
+/** Steps 2 to 5. Tells `remains` about each row that it reads. */
+async function eraseStorage(deps: PassDeps, scope: PassScope, remains: Remains): Promise<StorageFailures> {
+  const { directory, engine, journal, checkpointer, history } = deps;
+  const { archive } = history;
+  assert(archive !== undefined, "a history that is being written has an archive");
+
+  // These runs have finished, so the snapshots that follow store their rows.
+  const output = await listOutput(directory, (run) => !engine.state.runs.has(run));
+  const unlistedPaths = await checkpointer.whenIdle(() => findUnlistedPaths(archive));
+  const { nowMs, throughRow, asOfEntry, factsOf } = await captureMoment(deps, checkpointer.expiryTimeMs);
+
+  const payloadFileIds = await rewriteSnapshots(deps);
+  const hasOldRows = (await journal.finishErasure?.()) === false;
+
+  const erasureOf = async (row: FinishedRun, series: Series): Promise<RowErasure | undefined> => {
+    const fate = fateOf(await factsOf(row, series));
+    remains.addRow(row, fate, nowMs);
+    if (fate.kind === "kept") output.delete(row.run);
+    return fate.erasure;
+  };
+  const mayBeStale = await createStaleCheck(history, archive, { ...scope, nowMs, outputRuns: [...output.keys()] });
+  const eraser = new RowEraser({ mayBeStale, erasureOf }, asOfEntry, unlistedPaths);
+  await eraseHistory(deps, eraser, throughRow);
+
+  // We can't tell whose output has to stay.
+  if (eraser.unreadablePaths.size > 0) output.clear();
+  const unreadableNames = [...eraser.unreadablePaths].map((path) => relative(directory, path));
+  const undeletedNames = await deleteFiles(deps, { output, throughEntry: scope.throughEntry, payloadFileIds });
+  return { fileNames: [...unreadableNames, ...undeletedNames], hasOldRows };
 }
 
 /**
@@ -195,25 +204,11 @@ async function rewriteSnapshots({ engine: { state }, checkpointer, progress }: P
   return [...files.keys()];
 }
 
-/** Resolves to what had to stay. */
-async function eraseHistory(
-  deps: PassDeps,
-  scope: Omit<SegmentScope, "nowMs">,
-  throughRow: number,
-  onKept: (row: FinishedRun) => void,
-): Promise<Pick<RowEraser, "neededRows" | "unreadablePaths">> {
-  const { engine, journal, checkpointer, history, historyWriter, progress } = deps;
-  const removed = new RemovedJobs({ engine, history });
-  const isRemoved = (row: FinishedRun): Promise<boolean> => removed.hasRow(row);
-  const { archive } = history;
-  assert(archive !== undefined, "a history that is being written has an archive");
-  const nowMs = checkpointer.expiryTimeMs;
-  const mayBeStale = await createStaleCheck(history, archive, { ...scope, nowMs });
-  const eraser = new RowEraser({ history, nowMs, throughRow, isRemoved, mayBeStale, onKept });
+async function eraseHistory(deps: PassDeps, eraser: RowEraser, throughRow: number): Promise<void> {
+  const { engine, journal, checkpointer, historyWriter, progress } = deps;
   const syncLog = (): Promise<void> => journal.synced(engine.state.appliedIndex);
 
   progress.begin("erasing the history", "series", seriesNames.length);
-  await checkpointer.whenIdle(() => eraser.findUnlisted(archive));
   for (const series of seriesNames) {
     let row: number | undefined = 0;
     while (row !== undefined && row < throughRow) {
@@ -222,5 +217,21 @@ async function eraseHistory(
     }
     progress.add(1, "series");
   }
-  return eraser;
+}
+
+/** Resolves to the names of the files that are left. */
+async function deleteFiles(deps: PassDeps, { output, throughEntry, payloadFileIds }: StaleFiles): Promise<string[]> {
+  const { directory, disk, engine, checkpointer, progress } = deps;
+
+  // In a cluster, the old segment may have ended with entries that some node had yet to apply.
+  const findOld = (): string[] => findOldFiles(directory, disk, throughEntry, payloadFileIds);
+  if (findOld().length > 0) await checkpointer.compact();
+
+  progress.begin("deleting files", "");
+  return [
+    ...(await deleteOutput(directory, output, (run) => engine.state.runs.has(run))),
+    ...(await deleteExpiredOutput(deps)),
+    ...deleteSetAsideFiles(directory, disk),
+    ...findOld(),
+  ];
 }

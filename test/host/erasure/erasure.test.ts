@@ -227,6 +227,51 @@ test(
   }),
 );
 
+test("a job that gains a dependent and is removed during a pass keeps its result until the next", async () => {
+  let onRewrite: (() => Promise<void>) | undefined;
+  let isRewriting = false;
+  const disk: Disk = {
+    ...nodeDisk,
+    openWrite(path, options) {
+      isRewriting = path.endsWith(".seg.new");
+      return nodeDisk.openWrite(path, options);
+    },
+    syncData(file, done) {
+      const change = isRewriting ? onRewrite : undefined;
+      if (change === undefined) return nodeDisk.syncData(file, done);
+      onRewrite = undefined;
+      change().then(() => nodeDisk.syncData(file, done), done);
+    },
+  };
+
+  await scenario({ disk }, async (app) => {
+    const { kron, clock } = app;
+    // These days apart, they're in two files, and the second has a reason to be read.
+    for (const ids of [["old"], ["new", "input"]]) {
+      for (const id of ids) await kron.enqueue("echo", `zq7${id}`, { id });
+      await clock.advance("5d");
+      await kron.checkpoint();
+    }
+
+    for (const id of ["old", "new"]) await kron.jobs.remove(id);
+    onRewrite = async () => {
+      await kron.enqueue("second", null, { id: "second", dependsOn: ["input"], after: "1h" });
+      await kron.jobs.remove("input");
+    };
+    await kron.checkpoint();
+    equal([onRewrite, app.find("zq7old"), app.find("zq7new")], [undefined, [], []]);
+
+    // This process may have the row in a cache.
+    await app.open();
+    app.kron.task("second", async ({ dependencies }) => (await dependencies())[0]?.result);
+    await clock.advance("2h");
+    is((await app.kron.jobs.get("second"))?.result, "zq7input");
+    await app.kron.jobs.remove("second");
+    await app.kron.checkpoint();
+    equal(app.find("zq7input"), []);
+  })();
+});
+
 test(
   "alerts quote a dead job's error, and nothing does once it's removed",
   scenario({ notify: [{ task: "alert", on: ["dead", "warning", "critical"] }] }, async (app) => {

@@ -38,36 +38,54 @@ export function definePlantedTasks(kron: Kron): void {
 
 /** Returns the files that have the marker in their names or contents. */
 export function findInFiles(directory: string, marker: string): string[] {
-  return readdirSync(directory, { recursive: true, withFileTypes: true }).flatMap((entry) => {
-    const path = join(entry.parentPath, entry.name);
-    const isFound = entry.name.includes(marker) || (entry.isFile() && hasMarker(readIfExists(path), marker));
-    return isFound ? [relative(directory, path)] : [];
-  });
+  return findIn(readFiles(directory), marker);
 }
 
 /** Returns the tables of the default schema that have the marker in a live row. */
 export async function findInTables(url: string, marker: string): Promise<string[]> {
+  return findIn(await readTables(url, "kron"), marker);
+}
+
+/** What each file or table has, along with whatever is compressed in it. */
+export type Contents = ReadonlyMap<string, readonly Buffer[]>;
+
+export function findIn(contents: Contents, marker: string): string[] {
+  return [...contents].filter(([, parts]) => parts.some((part) => part.includes(marker))).map(([name]) => name);
+}
+
+export function readFiles(directory: string): Contents {
+  const contents = new Map<string, Buffer[]>();
+  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
+    const path = join(entry.parentPath, entry.name);
+    const parts = entry.isFile() ? withHistoryBlocks(readIfExists(path)) : [];
+    contents.set(relative(directory, path), [Buffer.from(entry.name), ...parts]);
+  }
+  return contents;
+}
+
+export async function readTables(url: string, schema: string): Promise<Contents> {
   const { Client } = createRequire(import.meta.url)("pg") as { Client: new (url: string) => PgClient };
   const client = new Client(url);
   await client.connect();
   try {
-    const found: string[] = [];
-    const { rows: tables } = await client.query("select tablename from pg_tables where schemaname = 'kron'");
+    const contents = new Map<string, Buffer[]>();
+    const { rows: tables } = await client.query(`select tablename from pg_tables where schemaname = '${schema}'`);
     for (const { tablename } of tables) {
-      const values = (await client.query(`select * from kron."${tablename}"`)).rows.flatMap(Object.values);
+      const values = (await client.query(`select * from "${schema}"."${tablename}"`)).rows.flatMap(Object.values);
       const parts = values.map((value) => (Buffer.isBuffer(value) ? value : Buffer.from(JSON.stringify(value))));
       // A snapshot's parts are compressed.
-      if (parts.some((part) => hasMarker(part, marker) || inflate(part).includes(marker))) found.push(`${tablename}`);
+      contents.set(`${tablename}`, [...parts.flatMap(withHistoryBlocks), ...parts.map(inflate)]);
     }
-    return found;
+    return contents;
   } finally {
     await client.end();
   }
 }
 
-/** Also looks in the two compressed sections of each history block. See docs/internals/history-format.md. */
-function hasMarker(bytes: Buffer, marker: string): boolean {
+/** Adds the two compressed sections of each history block. See docs/internals/history-format.md. */
+function withHistoryBlocks(bytes: Buffer): Buffer[] {
   const headerBytes = 88;
+  const parts = [bytes];
   for (
     let at = bytes.indexOf("KHBd");
     at >= 0 && at + headerBytes <= bytes.length;
@@ -76,10 +94,9 @@ function hasMarker(bytes: Buffer, marker: string): boolean {
     const block = bytes.subarray(at);
     const valuesAt = block.readUInt32LE(16);
     const rows = block.subarray(headerBytes + 4 * block.readUInt32LE(12), valuesAt);
-    const values = block.subarray(valuesAt, block.readUInt32LE(20));
-    if (inflate(rows).includes(marker) || inflate(values).includes(marker)) return true;
+    parts.push(inflate(rows), inflate(block.subarray(valuesAt, block.readUInt32LE(20))));
   }
-  return bytes.includes(marker);
+  return parts;
 }
 
 function inflate(bytes: Buffer): Buffer {
