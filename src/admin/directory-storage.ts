@@ -80,6 +80,10 @@ export class DirectoryStorage implements Storage {
     return (await import("./journal-maintenance.ts")).scanJournal(this.#options.dataDir, from, visit);
   }
 
+  waitForOutbox(): Promise<number> {
+    return Promise.resolve(0);
+  }
+
   async backUp(path: string, options: Omit<BackupOptions, "progress">): Promise<WrittenBackup> {
     const { dataDir, progress } = this.#options;
     return (await import("./backup.ts")).backUpDirectory(dataDir, path, { ...options, progress });

@@ -49,6 +49,11 @@ export interface Storage {
    * PostgreSQL or if the scan stopped early.
    */
   scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
+  /**
+   * Waits for a running leader to take in the jobs that are in a store's outbox, so that a `read` has them. Resolves to
+   * how many are left.
+   */
+  waitForOutbox(): Promise<number>;
   /** Writes a backup file. If it rejects, any existing file is unchanged. */
   backUp(path: string, options: Omit<BackupOptions, "progress">): Promise<WrittenBackup>;
   close(): Promise<void>;

@@ -7,9 +7,10 @@ import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { search } from "../support/inspect.ts";
 import { listAll } from "../support/list-all.ts";
-import { codeOf, createKron } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { databaseOver, freshLogTable } from "./log-tables.ts";
 
@@ -85,6 +86,33 @@ test("a dump contains every timer that existed when it started, despite later ch
     equal((await search(restored)).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, index + 1));
     await restored.shutdown();
   }
+});
+
+test("a backup or an export has the jobs in the outbox, or says that it lacks them", async () => {
+  const store = { url: server.url, schema: "outboxed" };
+  const flags = ["--store", `${server.url}?kron_schema=outboxed`];
+  const backUp = (...extra: string[]) => kronAsync(["backup", freshDirectory(), "--json", ...extra, ...flags]);
+  await using first = createKron({ dataDir: undefined, store });
+  await first.start();
+  await first.shutdown();
+
+  await using web = createKron({ dataDir: undefined, store, role: "producer" });
+  await web.enqueueMany([1, 2, 3].map((payload) => ({ task: "mail", payload, after: "1d" })));
+  for (const { exitCode, stdout, stderr } of await Promise.all([backUp(), kronAsync(["export", ...flags])])) {
+    is(exitCode, 6);
+    match(stdout + stderr, /3 jobs .*outbox/);
+  }
+  const accepted = await backUp("--accept-loss");
+  equal([accepted.exitCode, JSON.parse(accepted.stdout).jobsAndTimers], [0, 0]);
+  match(accepted.stderr, /3 jobs .*outbox/);
+
+  await using worker = createKron({ dataDir: undefined, store });
+  await worker.start();
+  // Without the trigger, a row waits for the worker's next poll.
+  await server.sql("drop trigger notify_kron on outboxed.outbox");
+  await web.enqueue("mail", 4, { after: "1d" });
+  const whole = await backUp();
+  equal([whole.exitCode, JSON.parse(whole.stdout).jobsAndTimers], [0, 4]);
 });
 
 test("each restore of the same dump yields new keys and higher tokens, and warns that changes may be lost", async () => {

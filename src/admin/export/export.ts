@@ -21,10 +21,11 @@ import { toJsonValue } from "../../core/values/json.ts";
 import { createOfflineContext } from "../../host/storage/offline-engine.ts";
 import { hex } from "../../journal/format/base.ts";
 import type { Progress } from "../../ports.ts";
-import { isKronError } from "../../primitives/errors.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { hasUnacceptedLoss } from "../lost-history.ts";
 import type { Offline } from "../offline.ts";
+import { isOvertaken, type ReadAgain } from "../overtaken.ts";
 import { checkLineStructure, exportFormat, maxLineBytes } from "./export-format.ts";
 import { historyLine, inputLine, jobStatusOf, subjectOf } from "./history-line.ts";
 import { exportedStateOf, itemLine } from "./item-line.ts";
@@ -44,6 +45,8 @@ export interface ExportOptions {
   /** Serializes a line, without its newline. */
   readonly format: (line: object) => string;
   readonly write: (text: string) => void;
+  /** Set it if Kron may be running on the source. */
+  readonly readAgain?: ReadAgain;
 }
 
 /** What an export doesn't have, or doesn't have as it was. */
@@ -68,13 +71,16 @@ export interface Omissions {
   redactedJobs: number;
 }
 
-/** Changes `source.state`, which must be a private copy. Rejects with a history read error, or whatever `write` throws. */
+/**
+ * Changes `source.state`, which must be a private copy. Rejects with a history read error, or whatever `write` throws. If
+ * it's overtaken, it rejects with `KRON_BACKUP_FAILED` before the closing line, so that an import refuses it.
+ */
 export async function writeExport(
   source: Pick<Offline, "state" | "history" | "recurrences">,
   options: ExportOptions,
 ): Promise<Omissions> {
   const { state, history } = source;
-  const { version, uuid, nowMs, hasHistory } = options;
+  const { version, uuid, nowMs, hasHistory, readAgain } = options;
   const origin = { source: uuid === undefined ? null : hex(uuid), asOfEntry: state.appliedIndex, asOfMs: state.atMs };
 
   const context = createOfflineContext(source, { ...systemClock(), nowMs: () => state.atMs });
@@ -93,10 +99,19 @@ export async function writeExport(
   for (const line of settingsLines(state, options.withSecrets)) writer.write(line);
   if (hasHistory) for (const line of reservationLines(state)) writer.write(line);
   writer.writeItems(itemIndexes);
-  writer.write({ kind: "end", historyLines: await writer.writeHistory() });
+  const historyLines = await writer.writeHistory();
+
+  if (selection.hasRows && readAgain && (await isOvertaken(source, origin.asOfEntry, readAgain)))
+    throw overtakenError();
+  writer.write({ kind: "end", historyLines });
 
   const isHistoryDamaged = selection.hasRows && (await hasUnacceptedLoss(history, history.isDamaged));
   return { ...writer.omissions, interrupted, isHistoryDamaged };
+}
+
+function overtakenError(): KronError {
+  const message = "The export is incomplete: Kron erased or pruned some of the history before it was read";
+  return new KronError("KRON_BACKUP_FAILED", message, { hint: "Export again", details: { isIncomplete: true } });
 }
 
 /** Ends the running attempts as a crash would, since the copy can't wait for their results. Returns how many there were. */
@@ -216,7 +231,7 @@ class ExportWriter {
 
     for (const seq of [...missing].sort((a, b) => b - a)) {
       const row = await newestRun(history, { above: seq - 1, below: seq + 1, includesExpired: true });
-      if (row === undefined) continue;
+      if (row === undefined || row.erasure === "all") continue;
 
       this.write(inputLine(row), row.timerId);
       count += 1;
