@@ -197,6 +197,8 @@ class ClientRequests implements LinkCarrier {
   #lastSeq = 0;
   #welcome: Welcome | undefined;
   #deadlineMs = never;
+  /** When the server last answered a call that others were queued behind. */
+  #movedAtMs = Number.NEGATIVE_INFINITY;
   #endedBy: KronError | undefined;
 
   constructor(options: ClientRequestsOptions) {
@@ -277,11 +279,13 @@ class ClientRequests implements LinkCarrier {
     switch (kind) {
       case FRAME_KIND.response: {
         if (exchange.channel === CHANNEL.stream) throw unexpectedFrameError(frame);
+        this.#onAnswered(exchange);
         if (exchange.onResponse(parseResponse(body))) this.#remove(seq);
         return;
       }
       case FRAME_KIND.error: {
         const error = parseErrorFrame(body);
+        if (error.code !== "KRON_REQUEST_TIMEOUT") this.#onAnswered(exchange);
         this.#remove(seq);
         if (exchange.channel === CHANNEL.link) exchange.link?.closed(error);
         exchange.failed(error);
@@ -319,6 +323,7 @@ class ClientRequests implements LinkCarrier {
     this.#deadlineMs = never;
     for (const exchange of [...this.#queue.slice(this.#queueStart), ...this.#open.values()]) {
       if (exchange.seq === cancelledSeq) continue;
+      if (exchange.seq === 0) this.#extendDeadline(exchange);
       if (exchange.deadlineAtMs > now) this.#trackDeadline(exchange);
       else {
         this.cancelRequest(exchange);
@@ -355,6 +360,17 @@ class ClientRequests implements LinkCarrier {
     return this.queuedBytes <= this.#options.limits.softMaxQueuedBytes;
   }
 
+  /** The end of a wait or of a cancelled call doesn't show that the server is getting through its work. */
+  #onAnswered({ deadlineMs }: AnyExchange): void {
+    if (deadlineMs !== 0 && this.#queue.length > this.#queueStart) this.#movedAtMs = this.#options.now();
+  }
+
+  /** A burst may take any time to get through, so a queued call only times out once the line has stopped moving. */
+  #extendDeadline(exchange: AnyExchange): void {
+    if (exchange.isPatient !== true) return;
+    exchange.deadlineAtMs = Math.max(exchange.deadlineAtMs, this.#movedAtMs + exchange.deadlineMs);
+  }
+
   #remove(seq: number): void {
     this.#open.delete(seq);
     this.#waits.delete(seq);
@@ -365,7 +381,10 @@ class ClientRequests implements LinkCarrier {
     while (this.#hasRoom && this.#queueStart < this.#queue.length) {
       const exchange = this.#queue[this.#queueStart] as AnyExchange;
       this.#queueStart += 1;
-      if (exchange.seq !== cancelledSeq) this.#send(exchange);
+      if (exchange.seq === cancelledSeq) continue;
+
+      this.#extendDeadline(exchange);
+      this.#send(exchange);
     }
 
     if (this.#queueStart < this.#queue.length) return;
@@ -449,6 +468,8 @@ export interface Exchange extends Request {
   readonly deadlineMs: number;
   /** The deadline on the session's clock. */
   deadlineAtMs: number;
+  /** See `CallOptions.isPatient`. */
+  readonly isPatient?: boolean;
   /** The request number, or 0 until it's sent. */
   seq: number;
   /** Receives the response. Returns true if no more frames will follow. */
