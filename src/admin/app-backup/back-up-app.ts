@@ -55,7 +55,7 @@ async function findDataDirectory({ lifecycle, calls }: App): Promise<string> {
   // A node's files don't say that its latest entries are committed, so the copy could lack them.
   if (existsSync(join(dataDir, voteName))) {
     const hint = "Run `kron backup <file> --data-dir <directory>` on a node";
-    throw optionError("cluster", "backup() can't copy the data of a server or a cluster", hint);
+    throw optionError("cluster", "backup() can't copy a cluster's data", hint);
   }
   return dataDir;
 }
