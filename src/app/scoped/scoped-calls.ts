@@ -137,8 +137,10 @@ export class ScopedCalls {
     const { outbox } = this.parts;
     if (outbox !== undefined) return withCallerStacks(outbox.within(transaction, caller));
 
-    const hint = "Use kron.configure({ outbox: process.env.DATABASE_URL }), with the same database as the transaction";
-    throw optionError("outbox", "within() requires the outbox or store option", hint);
+    const hint =
+      "On PostgreSQL, use kron.configure({ outbox: process.env.DATABASE_URL }), with the same database as the transaction. " +
+      'On SQLite or any other database, use your own outbox table: see "SQLite and other databases" in docs/guide/transactions.md';
+    throw optionError("outbox", "within() only works on PostgreSQL, with the outbox or store option", hint);
   }
 
   queue(tenant: string | undefined, queue: string): Queue {
