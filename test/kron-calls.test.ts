@@ -2,7 +2,8 @@
 
 import * as assert from "uvu/assert";
 import type { Kron, KronError } from "../src/index.ts";
-import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "./support/runtimes.ts";
+import { VirtualClock } from "../src/testing.ts";
+import { assertRejects, codeOf, createKron, freshDirectory, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("Kron calling conventions");
@@ -30,6 +31,28 @@ test("calls made during start() wait for it", async () => {
   await other.shutdown();
   assert.is(await again, "KRON_STOPPED");
   assert.is(other.state, "stopped");
+});
+
+test("by default, a shutdown gives up on a stuck job well before docker stop would kill the process", async () => {
+  const clock = new VirtualClock();
+  const kron = createKron({ clock });
+  const started = Promise.withResolvers<void>();
+  kron.task("stuck", () => new Promise(() => started.resolve()));
+  await kron.start();
+  await kron.enqueue("stuck");
+  await started.promise;
+
+  const stopped = codeOf(kron.shutdown());
+  await clock.advance("8s");
+  assert.is(await stopped, "KRON_SHUTDOWN_TIMEOUT");
+});
+
+test("within() without PostgreSQL points to the recipe for other databases", async () => {
+  const { hint } = await assertRejects(
+    () => createKron().within({ query: () => Promise.resolve() }),
+    "KRON_OPTION_INVALID",
+  );
+  assert.match(hint ?? "", "docs/guide/transactions.md");
 });
 
 test("a loop that awaits unchanged timers lets the event loop turn", async () => {
@@ -154,6 +177,11 @@ test("options from list() round-trip through schedule(), unless they contain red
   ]);
   await second.shutdown();
 });
+
+/** An adapter for another queue library must compile without a cast. Never executed. */
+export function enqueueGeneric<Payload>(kron: Kron, name: string, payload: Payload): Promise<unknown> {
+  return kron.enqueue<unknown>(name, payload);
+}
 
 /** Calls that must fail to compile. Never executed. */
 export function invalidCalls(kron: Kron): void {

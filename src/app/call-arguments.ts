@@ -34,7 +34,7 @@ export interface StartOptions {
   /**
    * Shut down gracefully on SIGINT (Ctrl-C) and SIGTERM, then exit with code 0, or 1 if the shutdown failed. A SIGINT
    * during the shutdown exits immediately, with code 130. If your app also listens for the signal, it's responsible for
-   * exiting. Pass `{ drain: "5m" }` instead of `true` to change the 10-second drain timeout. Defaults to false.
+   * exiting. Pass `{ drain: "5m" }` instead of `true` to change the 5-second drain timeout. Defaults to false.
    */
   readonly signals?: boolean | DrainOptions | undefined;
   /**
@@ -48,7 +48,7 @@ export interface StartOptions {
 
 /** Options for `kron.drain`, `task.stop`, and the `signals` option of `start`. */
 export interface DrainOptions {
-  /** How long running attempts get to finish before their signals are aborted. Defaults to 10 seconds. */
+  /** How long running attempts get to finish before their signals are aborted. Defaults to 5 seconds. */
   readonly drain?: DurationInput | undefined;
 }
 

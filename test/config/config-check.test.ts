@@ -57,7 +57,7 @@ test("validateConfig() accepts runtime and config-only options", () => {
   assert.is(Object.keys(runtime).length, 11);
   assert.equal([drainMs, logLevel, name, timezone], [5_000, "warn", "main", "Europe/Riga"]);
   const empty = check(undefined);
-  assert.equal([empty.drainMs, empty.logLevel, empty.timezone, empty.timers], [10_000, undefined, undefined, []]);
+  assert.equal([empty.drainMs, empty.logLevel, empty.timezone, empty.timers], [5_000, undefined, undefined, []]);
 });
 
 test("flags override environment variables, which override the file", () => {

@@ -11,7 +11,7 @@ import { sleep } from "../../system/waiting.ts";
 import { stoppedEarlyError } from "../call-arguments.ts";
 
 const retryDelayMs = 100;
-/** Long enough for the other process to shut down. Its drain timeout defaults to 10 seconds. */
+/** Long enough for the other process to shut down. Its drain timeout defaults to 5 seconds. */
 const defaultTimeoutMs = 30_000;
 
 /**
