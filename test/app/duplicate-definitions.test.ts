@@ -1,7 +1,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { is } from "uvu/assert";
+import { equal, is } from "uvu/assert";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Kron } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
@@ -34,6 +35,41 @@ for (const [name, define] of Object.entries<(kron: Kron, version: number) => unk
     await define(kron, 0);
     await kron.start();
     is(kron.state, "running");
+  });
+}
+
+test("two handlers that share a wrapper are reported, but one that's declared twice isn't", async () => {
+  const warned: unknown[] = [];
+  await using kron = createKron({ logger: { ...quiet, warn: (fields) => void warned.push(fields) } });
+  const monitored = (handler: () => number) => () => handler();
+  const [sessions, uploads] = [monitored(() => 1), monitored(() => 2)];
+
+  for (const handler of [sessions, uploads]) await kron.schedule("cleanup", { every: "1h" }, handler);
+  for (const handler of [sessions, sessions]) await kron.schedule("repeated", { every: "1h" }, handler);
+  await kron.start();
+  equal(warned, [{ timers: ["cleanup"] }]);
+});
+
+for (const [name, optionsAt] of Object.entries<(nowMs: number) => object>({
+  starts: (nowMs) => ({ every: "1h", starts: new Date(nowMs) }),
+  "calendar starts": (nowMs) => ({ every: "1mo", timezone: "UTC", starts: new Date(nowMs) }),
+  ends: (nowMs) => ({ every: "1h", ends: new Date(nowMs + 86_400_000) }),
+  at: (nowMs) => ({ at: new Date(nowMs + 3_600_000) }),
+})) {
+  test(`a computed ${name} isn't a difference, but one that's further off is`, async () => {
+    for (const [offsetMs, code] of [
+      [0, "none"],
+      [30_000, "KRON_OPTION_INVALID"],
+    ] as const) {
+      const clock = new VirtualClock();
+      await using kron = createKron({ clock });
+      const declare = (atMs: number) => kron.schedule("poll", { task: "send", ...optionsAt(atMs) } as never);
+
+      await declare(clock.nowMs());
+      await clock.advance("5s");
+      await declare(clock.nowMs() + offsetMs);
+      is(await codeOf(() => kron.start()), code);
+    }
   });
 }
 
