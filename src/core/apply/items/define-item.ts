@@ -11,16 +11,23 @@ export const inCode = Number.MAX_SAFE_INTEGER;
 /** Added to the `declaredTime` of a one-time timer that a worker declared. It's far above any instant or delay. */
 export const inCodeOffset = 2 ** 52;
 export const jobsInCodeSinceFormat = 9;
+/** Added as well once the workers have stopped declaring it before its time. It means nothing to `apply`. */
+export const droppedOffset = 2 ** 51;
 
 /** Whether a worker's code declared the timer, which ties it to that code. */
 export function isInCode({ items }: State, itemIndex: number): boolean {
   return items.declaredTime.get(itemIndex) >= inCodeOffset;
 }
 
+/** Whether a one-time timer has its `droppedOffset`. */
+export function isDropped({ items }: State, itemIndex: number): boolean {
+  return items.declaredTime.get(itemIndex) >= inCodeOffset + droppedOffset;
+}
+
 /** Returns the `declaredTimeOf` a job's latest declaration, whoever made it, or 0. */
 export function storedDeclaredTimeOf({ items }: State, itemIndex: number): number {
   const time = items.declaredTime.get(itemIndex);
-  return time === inCode ? 0 : time % inCodeOffset;
+  return time === inCode ? 0 : time % droppedOffset;
 }
 
 /** A job can't be `inCode`, or it would count as declared, and never expire. */
