@@ -388,7 +388,9 @@ for (const [removed, difference] of [
   ["child", { peer: ["parent is waiting"], kron: ["parent is dead"] }],
 ] as const) {
   test.scenario(`removing a ${removed} affects the rest of its flow differently`, {
-    quotes: ["**Removing a parent leaves its children,** and removing an unfinished child kills its parent."],
+    quotes: [
+      "**Removing a job leaves the jobs that it `dependsOn`,** and removing an unfinished one of those kills it.",
+    ],
     async peer(context) {
       const { queue, connection } = open(context);
       const flows = new bullmq.FlowProducer({ connection });
