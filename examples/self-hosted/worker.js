@@ -28,6 +28,7 @@ kron.task("relay", { queue: "storage" }, async () => {
   }
 });
 
+// Each backup is a folder that DATA_DIR can point to. A real app would also delete the old ones.
 kron.task("backup", { queue: "storage" }, async () => {
   const unfinished = join(backupsDir, "unfinished");
   rmSync(unfinished, { recursive: true, force: true });

@@ -46,7 +46,7 @@ shared.task = ((...rest: unknown[]) => {
 // A fragment that only works with existing jobs or queues continues from a sample that started Kron.
 const code = readFileSync(file, "utf8");
 const hasOwnSetup = /"kron-scheduler"|kron\.(configure|task|schedule|start)\b/.test(code);
-if (!hasOwnSetup && /kron\.(jobs|queue)\b/.test(code)) await shared.start();
+if (!hasOwnSetup && /kron\.(jobs|queues?|backup)\b/.test(code)) await shared.start();
 
 await import(pathToFileURL(resolve(file)).href);
 for (const [kron, timers] of timersByInstance) {
