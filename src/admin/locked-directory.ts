@@ -5,9 +5,10 @@ import { apply } from "../core/apply/apply.ts";
 import { checkStoredEntry } from "../core/model/record-shape.ts";
 import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { lockRecoveredJournal } from "../host/storage/local-journal.ts";
 import { DirectoryOpener, type DirectorySettings, type OpenedDirectory } from "../host/storage/open-directory.ts";
 import type { JournalNotice } from "../journal/format/errors.ts";
-import { type FileJournal, lockJournal } from "../journal/journal.ts";
+import type { FileJournal } from "../journal/journal.ts";
 import type { SnapshotNotice } from "../snapshot/errors.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { DirectoryOptions } from "./offline.ts";
@@ -77,7 +78,7 @@ async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, overr
 async function openDirectory(dataDir: string, settings: DirectorySettings): Promise<OpenedDirectory> {
   const opener = new DirectoryOpener<FileJournal>(dataDir, settings);
   try {
-    const log = await opener.lock(lockJournal);
+    const log = await opener.lock(lockRecoveredJournal);
     const snapshot = await opener.loadSnapshot(log);
     return await opener.recover(log, snapshot, (index, term, entry) => {
       apply(snapshot.state, index, term, checkStoredEntry(entry, index, snapshot.state.format));

@@ -10,8 +10,9 @@ import { lockName, voteName } from "../disk/files.ts";
 import { isAlive, readHolder } from "../disk/lock.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { portFileName, socketFileName } from "../ipc/endpoint.ts";
-import type { JournalReadResult } from "../journal/reader.ts";
+import { type JournalReadResult, readJournal } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
+import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { hostPath } from "../system/process/host-path.ts";
 
 /** The status of the last process to write the log. `crashed` means it exited without a clean shutdown. */
@@ -79,6 +80,16 @@ export function checkHasJournal(directory: string, journalResult: JournalReadRes
   throw new KronError("KRON_PATH_NOT_FOUND", message, {
     hint: "Point --data-dir or KRON_HOME at a data directory",
   });
+}
+
+/** Throws `KRON_PATH_NOT_FOUND` if the directory has neither a snapshot nor a journal. */
+export function checkHasData(directory: string): void {
+  const snapshots = backendKinds.flatMap((kind) => [snapshotPath(directory, kind), olderSnapshotPath(directory, kind)]);
+  if (snapshots.some((path) => nodeDisk.exists(path))) return;
+  checkHasJournal(
+    directory,
+    readJournal(directory, nodeDisk, () => undefined, { from: Number.MAX_SAFE_INTEGER }),
+  );
 }
 
 /** Whether the directory has a socket or port file. */

@@ -3,6 +3,7 @@
  * an error.
  */
 
+import { join } from "node:path";
 import type { Entry } from "../core/model/record.ts";
 import { activeName } from "../disk/files.ts";
 import type { Disk, Progress } from "../ports.ts";
@@ -156,6 +157,18 @@ export function overrideDisk(disk: Disk, methods: Partial<Disk>): Disk {
   });
   // Overrides are own properties, so the journal's write path bypasses the slow proxy.
   return Object.setPrototypeOf({ ...methods }, fallback) as Disk;
+}
+
+/** Returns a view of `disk` for reading, in which the files at `paths` don't exist. */
+export function withoutFiles(disk: Disk, paths: readonly string[]): Disk {
+  return overrideDisk(disk, {
+    exists: (path) => !paths.includes(path) && disk.exists(path),
+    list: (directory) => disk.list(directory).filter((name) => !paths.includes(join(directory, name))),
+    openRead(path) {
+      if (paths.includes(path)) throw Object.assign(new Error(`${path} is hidden`), { code: "ENOENT" });
+      return disk.openRead(path);
+    },
+  });
 }
 
 /** Starts the progress phase for reading the journal after `base`. Throws the same errors as `inspectJournal`. */

@@ -7,74 +7,86 @@
  */
 
 import { join } from "node:path";
-import { activeName, findSealed, nextName, syncMarkerName, tornBytesPath, voteName } from "../disk/files.ts";
-import { type AcquireLock, acquireLock } from "../disk/lock.ts";
+import { timestampOf } from "../core/model/record.ts";
+import { rejectNewerVersion } from "../core/model/record-shape.ts";
+import { modifiedAtMs } from "../disk/copy-stamp.ts";
+import { FileWindow } from "../disk/file-window.ts";
+import { activeName, findSealed, nextName, syncMarkerName, tornBytesPath } from "../disk/files.ts";
 import type { Clock, Disk } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
-import type { Base, Damage, SkippedDamage } from "./format/base.ts";
+import { isCutByCopy } from "./copied-tail.ts";
+import type { Base, Damage } from "./format/base.ts";
 import { createSyncMarker } from "./format/sync-marker.ts";
-import { foreignSyncMarker, type JournalFiles, readJournalFiles } from "./journal-files.ts";
-import { clusteredError } from "./opening.ts";
+import { foreignSyncMarker, type JournalFiles, type OnSegmentEntry, readJournalFiles } from "./journal-files.ts";
+import { withoutFiles } from "./reader.ts";
 import { truncateTail } from "./recovery.ts";
 
-interface RepairOptions {
-  /** If false, this is a dry run. */
-  readonly acceptLoss: boolean;
-  readonly clock: Clock;
-  /** The snapshot that the next start will use. */
-  readonly base?: Base | undefined;
-  /** Defaults to `acquireLock`. */
-  readonly acquireLock?: AcquireLock;
-}
-
-export interface RepairReport {
-  readonly outcome: "nothing to do" | "loss not accepted" | "repaired";
+/** What a repair would keep. */
+export interface RepairAssessment {
+  /** What a start would refuse the journal for. */
   readonly damage: Damage | undefined;
-  /** Damage that needs no repair, because recovery skips it. */
-  readonly skipped: SkippedDamage | undefined;
-  /** The last entry known to have been acknowledged. */
-  readonly knownIndex: number;
+  /** The readable part of the journal. */
+  readonly files: JournalFiles;
   /** The last surviving entry, in either the journal or the snapshot. */
   readonly lastIndex: number;
-  /** Paths of the files that hold the discarded data. */
-  readonly quarantined: readonly string[];
+  /** The time of the last change in the journal, if that's after the snapshot. */
+  readonly lastAtMs: number | undefined;
+  /** The last entry known to have been acknowledged. */
+  readonly knownIndex: number;
+  /** Whether the journal is only short, as in a copy of a running Kron, so that a repair discards nothing that it had. */
+  readonly keepsEveryEntry: boolean;
 }
 
 /**
- * Truncates the journal in `directory` just before the first damaged entry that recovery needs, if any.
- *
- * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for a cluster node's directory, `KRON_DATA_VERSION`,
- * `KRON_SNAPSHOT_FOREIGN`, `KRON_JOURNAL_CORRUPT` if there's no readable segment or sync marker, or a disk error.
+ * Reads the journal after `base`, which is the snapshot that the next start will use. Throws `KRON_DATA_VERSION`,
+ * `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
-export function repairJournal(directory: string, disk: Disk, options: RepairOptions): RepairReport {
-  const lock = (options.acquireLock ?? acquireLock)(directory);
+export function assessRepair(directory: string, disk: Disk, base: Base | undefined): RepairAssessment {
+  let lastAtMs: number | undefined;
+  const onEntry: OnSegmentEntry = (_segment, index, term, entry) => {
+    rejectNewerVersion(index, term, entry);
+    if (entry.length > 1) lastAtMs = timestampOf(entry);
+  };
+
+  const found = readJournalFiles(directory, disk, onEntry, { base });
+  const { damage, syncMarker } = found;
+  // A sync marker from later on says that the journal starts after entries that may still be here.
+  const isMarkerLate = damage?.segment === syncMarkerName && damage.fault !== foreignSyncMarker;
+  const unmarked = withoutFiles(disk, [join(directory, syncMarkerName)]);
+  const files = isMarkerLate ? readJournalFiles(directory, unmarked, onEntry, { base }) : found;
+
+  const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
+  const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, syncMarker?.durable ?? 0);
+  const keepsEveryEntry = damage === undefined || isOnlyShort(directory, disk, files, lastIndex);
+  return { damage, files, lastIndex, lastAtMs, knownIndex, keepsEveryEntry };
+}
+
+function isOnlyShort(directory: string, disk: Disk, { active, damage }: JournalFiles, lastIndex: number): boolean {
+  if (active?.salt === undefined || (damage !== undefined && damage.segment !== activeName)) return false;
+  if (active.end.kind === "end") return true;
+
+  const path = join(directory, activeName);
+  const file = disk.openRead(path);
   try {
-    const { base } = options;
-    const files = readJournalFiles(directory, disk, () => undefined, { base });
-    const { damage, skipped } = files;
-    const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
-    const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.syncMarker?.durable ?? 0);
-    const summary = { damage, skipped, knownIndex, lastIndex };
-
-    if (damage === undefined) return { outcome: "nothing to do", ...summary, quarantined: [] };
-    if (!options.acceptLoss) return { outcome: "loss not accepted", ...summary, quarantined: [] };
-    // A node must not vote after losing entries it has acknowledged.
-    if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
-
-    const quarantined = truncateJournal(directory, disk, options, files, damage);
-    return { outcome: "repaired", ...summary, quarantined };
+    const tail = { offset: active.end.offset, salt: active.salt, lastIndex, modifiedAtMs: modifiedAtMs(path) };
+    return isCutByCopy(new FileWindow(disk, file), tail);
   } finally {
-    lock.release();
+    disk.close(file);
   }
 }
 
-function truncateJournal(
+/**
+ * Truncates a damaged journal just before the damage, and returns the paths of the files that hold the discarded data.
+ * The caller must hold the lock. Throws `KRON_JOURNAL_CORRUPT` if there's no readable segment or sync marker, or a disk
+ * error.
+ */
+export function truncateJournal(
   directory: string,
   disk: Disk,
-  { clock, base }: RepairOptions,
-  files: JournalFiles,
-  damage: Damage,
+  clock: Clock,
+  { files, lastIndex }: RepairAssessment,
 ): string[] {
+  const { damage } = files;
   const uuid = files.chain.uuid ?? files.syncMarker?.uuid;
   if (uuid === undefined) {
     throw new KronError(
@@ -87,7 +99,6 @@ function truncateJournal(
   }
 
   const quarantined: string[] = [];
-  const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
   // If the surviving entries end before the snapshot does, start an empty journal right after the snapshot.
   const isBehindSnapshot = files.chain.index < lastIndex;
 
@@ -100,7 +111,7 @@ function truncateJournal(
   };
 
   // The segments are fine. Only the sync marker needs replacing.
-  if (damage.fault === foreignSyncMarker) return finish();
+  if (damage === undefined || damage.fault === foreignSyncMarker) return finish();
   const names = disk.list(directory);
   if (names.includes(nextName)) disk.remove(join(directory, nextName));
 

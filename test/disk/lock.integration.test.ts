@@ -16,6 +16,7 @@ import {
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { equal, is, match, ok, throws } from "uvu/assert";
+import { repairDirectory } from "../../src/admin/repair-directory.ts";
 import { prepareDirectory } from "../../src/disk/directory.ts";
 import {
   acquireLock,
@@ -32,7 +33,6 @@ import type { ReportNotice } from "../../src/journal/format/errors.ts";
 import type { FileJournal } from "../../src/journal/journal.ts";
 import { createJournal } from "../../src/journal/opening.ts";
 import { readJournal } from "../../src/journal/reader.ts";
-import { repairJournal } from "../../src/journal/repair.ts";
 import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { entryOf, numbersOf, open, TestClock, TestSink, testRandom } from "../journal/harness.ts";
 import { openJournal } from "../support/open-journal.ts";
@@ -405,7 +405,7 @@ test("prepareDirectory() skips ownership and permission checks on platforms with
   is(statSync(path).mode & 0o777, 0o755);
 });
 
-test("openJournal() and repairJournal() acquire the directory lock", async () => {
+test("openJournal() and repairDirectory() acquire the directory lock", async () => {
   const directory = join(root, "locked");
   const clock = new TestClock();
   const journal = await openJournal(
@@ -421,9 +421,9 @@ test("openJournal() and repairJournal() acquire the directory lock", async () =>
     () => undefined,
   );
   is(errorOf(() => acquireLock(directory))?.code, "KRON_DIR_LOCKED");
-  is(errorOf(() => repairJournal(directory, nodeDisk, { clock, acceptLoss: true }))?.code, "KRON_DIR_LOCKED");
+  is((await repairDirectory(directory, true).catch((error) => error)).code, "KRON_DIR_LOCKED");
   await journal.close();
-  is(repairJournal(directory, nodeDisk, { clock, acceptLoss: true }).outcome, "nothing to do");
+  is((await repairDirectory(directory, true)).outcome, "nothing to do");
   acquireLock(directory).release();
 });
 

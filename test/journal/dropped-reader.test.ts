@@ -3,7 +3,6 @@
 import { equal, is, ok, throws } from "uvu/assert";
 import type { Base } from "../../src/journal/format/base.ts";
 import { type ReadOptions, readJournal } from "../../src/journal/reader.ts";
-import { repairJournal } from "../../src/journal/repair.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { casesOf } from "../support/seeded.ts";
 import { SimDisk } from "../support/sim-disk.ts";
@@ -19,6 +18,7 @@ import {
   sealedPaths,
   tinyLimits,
 } from "./long-journal.ts";
+import { repairJournal } from "./repair-journal.ts";
 
 const test = suite("journal reader after dropped segments");
 const active = `${directory}/kron.aof`;

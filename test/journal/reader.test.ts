@@ -2,11 +2,11 @@ import { equal, is, ok } from "uvu/assert";
 import { FileWindow } from "../../src/disk/file-window.ts";
 import { createSyncMarker } from "../../src/journal/format/sync-marker.ts";
 import { readJournal } from "../../src/journal/reader.ts";
-import { repairJournal } from "../../src/journal/repair.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, TestClock, testRandom, turns } from "./harness.ts";
+import { repairJournal } from "./repair-journal.ts";
 
 const test = suite("journal reader and repair");
 const active = `${directory}/kron.aof`;

@@ -55,6 +55,8 @@ const issue = object({
   by: optional(string("Who paused the queue")),
   names: optional(array(string(), "The processes, nodes or groups involved")),
   freeBytes: optional(integer()),
+  keptUntilMs: optional(integer("The time of the last change that a recovered directory has")),
+  lacksHistory: optional(boolean("Whether it also lacks some jobs that had finished by then")),
   resource: optional(string("What limits the backlog: `payloads`, `heap`, `memory` or `disk`")),
   usedBytes: optional(integer()),
   limitBytes: optional(integer()),

@@ -1,6 +1,7 @@
 /** Notices about problems that the journal handled but an operator should know about, and errors for disk failures. */
 
-import type { PermissionsNotice } from "../../disk/directory.ts";
+import { otherOwnerHint, type PermissionsNotice } from "../../disk/directory.ts";
+import { isOthersFileIn } from "../../disk/ownership.ts";
 import { isError, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { SkippedDamage } from "./base.ts";
 
@@ -21,6 +22,17 @@ export type JournalNotice =
       /** The first missing index. */
       readonly firstIndex: number;
     }
+  /** The directory only has the changes through `lastIndex`, although its files show that there were later ones. */
+  | {
+      readonly kind: "recovered";
+      readonly lastIndex: number;
+      /** The time of that entry. */
+      readonly keptUntilMs: number;
+      /** The files that hold what was set aside. */
+      readonly savedAs: readonly string[];
+    }
+  /** The subdirectory at `path` has data too, which isn't being used. */
+  | { readonly kind: "second-journal"; readonly path: string }
   /** Damaged bytes were skipped, because they held no entries or the snapshot covers them. */
   | ({ readonly kind: "damage-skipped" } & SkippedDamage)
   /**
@@ -88,8 +100,10 @@ export function toOpenError(error: unknown, directory: string, action = "open th
   if (isKronError(error) || !isError(error) || !("code" in error)) return error;
 
   const isFull = isDiskFull(error);
-  const hint =
-    "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
+  const isOthers = error.code === "EACCES" && "path" in error && isOthersFileIn(directory, String(error.path));
+  const hint = isOthers
+    ? otherOwnerHint(directory)
+    : "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_DIR_UNUSABLE",
     `Cannot ${action} ${directory}: ${error.message}`,

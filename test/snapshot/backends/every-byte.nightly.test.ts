@@ -11,10 +11,11 @@ import { encodeDefinition } from "../../../src/core/model/items/definition-codec
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
-import { readDirectory, readReplayBase } from "../../../src/host/storage/read-directory.ts";
+import { readDirectory } from "../../../src/host/storage/read-directory.ts";
+import { recoverDirectory } from "../../../src/host/storage/recover-directory.ts";
+import { planRecovery } from "../../../src/host/storage/recovery-plan.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { decide, endTable, frameTable, sourceTable } from "../../../src/journal/recovery-table.ts";
-import { repairJournal } from "../../../src/journal/repair.ts";
 import { directory, TestClock } from "../../journal/harness.ts";
 import { casesOf } from "../../support/seeded.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
@@ -99,11 +100,10 @@ async function checkRecovered(disk: SimDisk, count: number, label: string): Prom
     await rejects(open(disk), { code: "KRON_JOURNAL_CORRUPT" }, label);
     deepEqual(filesOf(disk), before, label);
   }
-  const base = await readReplayBase(directory, disk, clock);
-  const acquireLock = () => ({ release: () => undefined });
-  const repair = repairJournal(directory, disk, { base, clock, acquireLock, acceptLoss: true });
-  const outcome = isComplete ? "nothing to do" : "repaired";
-  deepEqual([repair.outcome, repair.lastIndex, repair.knownIndex], [outcome, count, entries.length], label);
+  const plan = await planRecovery({ directory, disk, clock });
+  const { lastIndex, knownIndex } = plan.journal;
+  deepEqual([plan.needsConsent, lastIndex, knownIndex], [!isComplete, count, entries.length], label);
+  recoverDirectory({ directory, disk, clock }, plan);
   const machine = await open(disk);
   strictEqual(machine.digest, digests[count], label);
   const notices = machine.notices.map(({ kind }) => kind);
