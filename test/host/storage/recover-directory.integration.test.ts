@@ -62,7 +62,8 @@ test("a crash at any point of a recovery loses nothing, and health still says so
   for (let count = 1; ; count++) {
     const copy = clone(folder);
     const { disk, hasDied } = diskThatDiesAt(count);
-    await FolderApp.use(copy, () => Promise.resolve(), { disk, snapshot: "file" }).catch(() => undefined);
+    const options = { disk, snapshot: "file" } as const;
+    await FolderApp.use(copy, () => Promise.resolve(), options).catch(() => undefined);
     const isPastRecovery = !readFileSync(join(copy, "kron.sync")).equals(readFileSync(join(folder, "kron.sync")));
 
     ok(hasDied());
