@@ -23,7 +23,7 @@ export function resolveImport(specifier: string, importer: string): string[] | u
 /** TypeScript imports a file by the name that it will be compiled to, or without an extension. */
 function requiredFileOf(name: string, importer: string): string[] {
   const { resolve } = nodeModule.createRequire(importer);
-  for (const each of [name, name.replace(/js(x?)$/, "ts$1"), `${name}.ts`, `${name}/index.ts`]) {
+  for (const each of [name, name.replace(/js(x?)$/, "ts$1"), `${name}.ts`, `${name}.tsx`, `${name}/index.ts`]) {
     const file = ignoreErrors(() => resolve(each));
     if (file !== undefined) return [file];
   }

@@ -1,6 +1,6 @@
 /** The steps that earlier attempts began and didn't finish. */
 
-import { isOnPath, type LedgerEntry } from "../../../core/model/runs/ledger.ts";
+import { isOnPath, isStep, type LedgerEntry } from "../../../core/model/runs/ledger.ts";
 import { endedNamesOf } from "../../../core/model/runs/tries.ts";
 import { tryMarkOf } from "../../../core/model/runs/try-marks.ts";
 
@@ -17,13 +17,17 @@ export class TriedSteps {
   readonly #owed = new Map<string, TriedStep>();
   /** Those that still have no outcome. */
   readonly #unended: Map<string, TriedStep>;
+  /** The names of those since the last wait. The job stopped at these. */
+  readonly #latest = new Set<string>();
   #hasMadeNewCall = false;
+  #hasComeBack = false;
 
   constructor(entries: readonly LedgerEntry[]) {
     let after = 0;
     let ended: ReadonlySet<string> | undefined;
     for (const entry of entries) {
       if (isOnPath(entry)) after += 1;
+      if (isOnPath(entry) && !isStep(entry)) this.#latest.clear();
 
       const mark = tryMarkOf(entry);
       if (mark === undefined || mark === "excused") continue;
@@ -31,7 +35,10 @@ export class TriedSteps {
       // A deploy may have removed a step that never ran, so it's enough to get to where it was.
       const pastAt = mark === "next" ? after : after + 1;
       ended ??= endedNamesOf(entries);
-      if (!ended.has(entry.name)) this.#owed.set(entry.name, { entry, hasFailed: mark === "failed", pastAt });
+      if (ended.has(entry.name)) continue;
+
+      this.#owed.set(entry.name, { entry, hasFailed: mark === "failed", pastAt });
+      this.#latest.add(entry.name);
     }
     this.#unended = new Map(this.#owed);
   }
@@ -41,12 +48,18 @@ export class TriedSteps {
     return this.#hasMadeNewCall;
   }
 
+  /** Whether it has come back to a step that the job stopped at, or to `allowChange` in its place. */
+  get hasComeBack(): boolean {
+    return this.#hasComeBack;
+  }
+
   get hasFailingStep(): boolean {
     return this.#unended.values().some(({ hasFailed }) => hasFailed);
   }
 
   /** Call as a step or a wait without an outcome starts. */
   onCall(name: string): void {
+    this.#hasComeBack ||= this.#latest.has(name);
     if (!this.#owed.delete(name)) this.#hasMadeNewCall = true;
   }
 
@@ -56,6 +69,7 @@ export class TriedSteps {
   }
 
   excuse(name: string): void {
+    this.#hasComeBack ||= this.#latest.has(name);
     this.#owed.delete(name);
     this.#unended.delete(name);
   }
