@@ -110,13 +110,13 @@ async function checkPlan(plan: Plan): Promise<void> {
   }
 }
 
-test.slow("through errors and timeouts", () =>
-  fc.assert(fc.asyncProperty(plans(["error", "error", "timeout"], 4), checkPlan), { numRuns: roundsOf(50) }),
-);
+test.slow("through errors and timeouts", async () => {
+  await fc.assert(fc.asyncProperty(plans(["error", "error", "timeout"], 4), checkPlan), { numRuns: roundsOf(50) });
+});
 
-test.slow("through crashes too", () =>
-  fc.assert(fc.asyncProperty(plans(["crash", "crash", "error", "timeout"], 2), checkPlan), { numRuns: roundsOf(5) }),
-);
+test.slow("through crashes too", async () => {
+  await fc.assert(fc.asyncProperty(plans(["crash", "crash", "error", "timeout"], 2), checkPlan), { numRuns: roundsOf(5) });
+});
 
 for (const kind of ["renamed", "asked"] as const) {
   test(`a call that's ${kind} with a new name in each attempt doesn't excuse an error`, () =>
