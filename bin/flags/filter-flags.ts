@@ -36,7 +36,9 @@ export function parseFilterFlags(
       ? undefined
       : toIso(parseTimeOption(flags.until, "--until", context, { isAfter: true }) - 1);
   const tags = flags.tag?.flatMap((list) => list.split(","));
-  const conditions = { timer, task, queue, state, held, group, tags, prefix, error, text, since, until, query };
+  const shared = { timer, task, queue, state, group, tags, prefix, error, text, since, until, query };
+  // An operation rejects a field that it doesn't have, even if it's undefined.
+  const conditions = { ...shared, ...(held && { held }) };
 
   const timezone = query === undefined ? undefined : displayZone(context).name;
   return {
