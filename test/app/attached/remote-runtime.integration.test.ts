@@ -574,7 +574,7 @@ test("attach: true opens the directory itself if the leader has just exited", as
   await close(standby);
 });
 
-test("start() on a locked directory suggests attach: true", async () => {
+test("start() on a locked directory suggests sharing it", async () => {
   const { leader, attached, dataDir } = await startPair();
   const error = await createKron(dataDir)
     .start()
@@ -583,7 +583,7 @@ test("start() on a locked directory suggests attach: true", async () => {
       (reason: unknown) => reason,
     );
   assert.ok(isKronError(error, "KRON_DIR_LOCKED"));
-  assert.match(error.hint ?? "", "attach: true");
+  assert.match(error.hint ?? "", 'attach: "auto"');
   await close(attached, leader);
 });
 
