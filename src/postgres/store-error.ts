@@ -49,7 +49,7 @@ function hintFor(error: unknown): string {
   const deniedFlag = deniedFlagOf(error);
   if (deniedFlag !== undefined) return permissionHint(deniedFlag);
   if (isChannelBindingError(error))
-    return "Channel binding needs TLS and a SCRAM password. Set those up, or remove channel_binding from the URL";
+    return "Channel binding needs TLS, a SCRAM password, and pg 8.14 or later. Set those up, or remove channel_binding from the URL and unset PGCHANNELBINDING";
   if (isRowSecurityViolation(error))
     return "Disable row-level security on Kron's tables, or give the user a policy that covers all rows";
   if (code === "42501") {
