@@ -4,6 +4,8 @@ import { codeOf, isKronError, messageOf } from "../primitives/errors.ts";
 import { deniedFlagOf } from "../system/process/permission.ts";
 import { channelBindingFailure } from "./channel-binding.ts";
 
+const connectErrors = new WeakSet<object>();
+
 /** Whether the error is transient: the server was unreachable, busy, shutting down or read-only. */
 export function isTransient(error: unknown): boolean {
   const code = codeOf(error);
@@ -17,8 +19,15 @@ export function isTransient(error: unknown): boolean {
   return /^(08|40|53|57|58)/.test(code) && code !== "53100";
 }
 
+/** Notes that the error came from opening a connection, before any statement was sent. */
+export function markAsConnectError(error: unknown): void {
+  connectErrors.add(Object(error));
+}
+
 /** Whether a statement may have taken effect despite this error, as opposed to being refused or never sent. */
 export function mayHaveExecuted(error: unknown): boolean {
+  if (connectErrors.has(Object(error))) return false;
+
   const wasRefused =
     isReadOnly(error) || /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|53300|55P03|57P03)$/.test(String(codeOf(error)));
   return isTransient(error) && !wasRefused && !isMisconfigured(error);

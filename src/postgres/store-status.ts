@@ -3,6 +3,7 @@
 import { KronError } from "../primitives/errors.ts";
 import type { Database } from "./database.ts";
 import { formatLeader, parsePresence } from "./leader-presence.ts";
+import { neonTimelineSql } from "./neon.ts";
 import { throwStoreError } from "./store-error.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { findSnapshot } from "./tables/snapshots.ts";
@@ -61,10 +62,10 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
       `select pg_catalog.current_setting('server_version_num')::int / 10000 as version,
         pg_catalog.current_setting('synchronous_commit') as commit, pg_catalog.current_setting('fsync') as fsync,
         pg_catalog.current_setting('full_page_writes') as pages, pg_catalog.current_setting('synchronous_standby_names') as names,
-        (select pg_catalog.count(*)::int from pg_catalog.pg_stat_replication) as standbys`,
+        (select pg_catalog.count(*)::int from pg_catalog.pg_stat_replication) as standbys, ${neonTimelineSql} is null as has_own_disk`,
     )
     .catch(throwStoreError);
-  const { version, commit, fsync, pages, names, standbys } = rows[0] ?? {};
+  const { version, commit, fsync, pages, names, standbys, has_own_disk: hasOwnDisk } = rows[0] ?? {};
 
   const problems: (StoreProblem | false)[] = [
     Number(version) < minVersion && {
@@ -79,18 +80,20 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
       message: "The server acknowledges commits before they reach disk",
       hint: 'Run `alter role … set synchronous_commit = on`, or set Kron\'s durability option to "everysec"',
     },
-    fsync === "off" && {
-      name: "fsync",
-      isCritical: true,
-      message: "The server doesn't sync to disk, so a crash could corrupt the whole database",
-      hint: "Set fsync = on",
-    },
-    pages === "off" && {
-      name: "full_page_writes",
-      isCritical: true,
-      message: "A crash could leave partially written pages",
-      hint: "Set full_page_writes = on, unless your file system prevents torn writes",
-    },
+    hasOwnDisk === true &&
+      fsync === "off" && {
+        name: "fsync",
+        isCritical: true,
+        message: "The server doesn't sync to disk, so a crash could corrupt the whole database",
+        hint: "Set fsync = on",
+      },
+    hasOwnDisk === true &&
+      pages === "off" && {
+        name: "full_page_writes",
+        isCritical: true,
+        message: "A crash could leave partially written pages",
+        hint: "Set full_page_writes = on, unless your file system prevents torn writes",
+      },
     Number(standbys) > 0 &&
       names === "" && {
         name: "synchronous_standby_names",
