@@ -46,7 +46,7 @@ test("detects Slack, Discord and Teams from the webhook's host", () => {
   ];
   assert.equal(
     hosts.map((host) => detectFormat(new URL(`https://${host}/x`))),
-    ["slack", "discord", "teams", "teams", "json"],
+    ["slack", "discord", "json", "teams", "json"],
   );
 });
 
@@ -192,6 +192,21 @@ test("reports to Cronitor and Uptime Kuma in the query string, and never marks a
       "GET /api/push/key?status=down&msg=Failed&ping=",
     ],
   );
+});
+
+test("warns of a heartbeat that Healthchecks.io ignores with status 200", async () => {
+  const hook = await HookServer.start();
+  const warnings: string[] = [];
+  for (const body of ["OK", "OK (not found)", "OK (rate limited)"]) {
+    const clock = new VirtualClock("2026-01-01T00:00:00Z");
+    const heartbeats = new Heartbeats(clock, { ...quiet, warn: () => void warnings.push(body) });
+    hook.respond = (response) => void response.end(body);
+    heartbeats.send({ url: hook.url, step: "success", timerId: "t", runKey: "one" });
+    if (body !== "OK") await until(() => clock.advance("1s").then(() => warnings.includes(body)), "it has warned");
+    // Otherwise, closing would wait for a retry.
+    await Promise.all([heartbeats.close(), body === "OK" || clock.advance("1m")]);
+  }
+  assert.equal(warnings, ["OK (not found)", "OK (rate limited)"]);
 });
 
 test("Google Chat gets plain text with no mentions", () => {
