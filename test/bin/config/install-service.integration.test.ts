@@ -41,6 +41,14 @@ test("--dry-run prints a system unit without writing it", () => {
   assert.is(json.outcome, "would be written");
 });
 
+test("passes --allow to a runtime on a store, or to a server", () => {
+  const install = (...flags: string[]) => kron(["install-service", "--dry-run", "--allow", "http", ...flags]);
+  const store = ["--store", "postgres://db.invalid/app"];
+  assert.match(install(...store, "--allow", "command").stdout, /^ExecStart=.* start --allow=http --allow=command\b/m);
+  assert.match(install("--as-server").stdout, /^ExecStart=.* server start --allow=http\b/m);
+  assert.equal([install().exitCode, install(...store, "--app", programPath).exitCode], [2, 2]);
+});
+
 test("writes units for cluster nodes, and keeps the secret out of them", () => {
   const app = join(scratchDirectory(), "app.mjs");
   writeFileSync(app, "");
