@@ -1,6 +1,7 @@
 /** What's kept is whole, what's removed is gone, and a copy starts in a state that once existed. */
 
 import assert from "node:assert/strict";
+import { until } from "../../scripts/harness/deadline.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { findIn } from "../host/erasure/markers.ts";
 import { allowNeededResults } from "../support/erasure-leftovers.ts";
@@ -52,6 +53,11 @@ export async function checkCopy({ dataDir, load, candidates }: Copy, hasPruned: 
 
   const found: Jobs[] = [];
   for (const [caller, states] of candidates) found.push(await findState(kron, caller, states, hasPruned));
+  // A copy of a store gives the original's workers ten real seconds to report their attempts.
+  await until(async () => {
+    await clock.advance(1);
+    return (await kron.jobs.count({ state: "running" })) === 0;
+  }, "no attempt is left over");
   await clock.advance("25h");
   for (const jobs of found) await checkResults(kron, jobs);
 }
