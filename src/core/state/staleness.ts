@@ -1,4 +1,5 @@
 import { type JobRows, retentionMsOf } from "../model/runs/history.ts";
+import { hourMs } from "../time/units.ts";
 
 /** Each time is absent if there's nothing of its kind. */
 export type StoredStaleness = Partial<Record<(typeof timeNames)[number], number>>;
@@ -10,6 +11,9 @@ export interface StaleScope extends StoredStaleness {
   /** Whether to read even the rows that nothing suggests are stale. */
   readonly checksEveryRow: boolean;
 }
+
+/** How long a pass waits. This lets one pass cover a day's removals, and leaves an hour for the work. */
+export const eraseDelayMs = 23 * hourMs;
 
 const timeNames = ["removedAtMs", "expiresAtMs", "oldestSuccessMs", "oldestFailureMs", "oldestNotificationMs"] as const;
 /** Beyond this, looking each one up costs more than it saves. */
@@ -64,6 +68,12 @@ export class Staleness {
     this.#times.removedAtMs = Math.min(this.#times.removedAtMs, atMs);
     if (id === undefined || this.#removedIds?.size === maxRemovedIds) this.#removedIds = undefined;
     else this.#removedIds?.add(id);
+  }
+
+  /** Call when a job or timer stays, but loses something that it had. That needs no row to be read. */
+  onReplaced(atMs: number): void {
+    // A row only expires after its time, and this has already gone.
+    this.#times.expiresAtMs = Math.min(this.#times.expiresAtMs, atMs - 1);
   }
 
   /** Makes the next pass read the whole history. */

@@ -23,7 +23,14 @@ export interface NodeErasure {
   readonly last: PassResult;
 }
 
-export function serveErasure(cluster: ClusterControl, eraser: { start(): number; readonly status: NodeErasure }): void {
+interface NodeEraser {
+  readonly status: NodeErasure;
+  start(): number;
+  deleteSetAsideFiles(): string[];
+}
+
+export function serveErasure(cluster: ClusterControl, eraser: NodeEraser): void {
+  cluster.handleRequests("erasure.deleteSetAside", async () => eraser.deleteSetAsideFiles());
   cluster.handleRequests("erasure.start", async () => eraser.start());
   cluster.handleRequests("erasure.status", async () => eraser.status);
 }
@@ -35,10 +42,13 @@ export async function eraseCluster(
 ): Promise<Omit<PassResult, "erasureRecord">> {
   const results = new Map<number, PassResult>();
   try {
+    // A follower's pass can't tell that someone asked for it.
+    const undeleted = (await cluster.broadcast("erasure.deleteSetAside", null)) as ReadonlyMap<number, string[]>;
     const afterRecord = (await cluster.request("erasure.start", null)) as number;
     const nodes = await waitForNodes(cluster);
     const neededRecord = Math.max(afterRecord + 1, latestRecordOf(nodes));
-    for (const [id, { last }] of nodes) if (last.erasureRecord >= neededRecord) results.set(id, last);
+    for (const [id, { last }] of nodes)
+      if (last.erasureRecord >= neededRecord) results.set(id, withUndeleted(last, undeleted.get(id)));
   } catch (error) {
     if (!isKronError(error, "KRON_NOT_LEADER")) throw error;
     results.set(cluster.view().nodeId, await eraseHere());
@@ -53,6 +63,17 @@ export async function eraseCluster(
     for (const leftover of result?.left ?? []) if (leftover.kind === "files") left.push({ ...leftover, nodeId });
   }
   return { ...first, left };
+}
+
+/** Adds files to what a pass has left. */
+export function withUndeleted(result: PassResult, undeleted: readonly string[] = []): PassResult {
+  if (undeleted.length === 0) return result;
+
+  const { files = [], others = [] } = Object.groupBy(result.left, ({ kind }) =>
+    kind === "files" ? "files" : "others",
+  );
+  const names = new Set([...files.flatMap((leftover) => ("names" in leftover ? leftover.names : [])), ...undeleted]);
+  return { ...result, left: [...others, { kind: "files", names: [...names] }] };
 }
 
 /** Resolves to the nodes that respond, once none is erasing or about to. */

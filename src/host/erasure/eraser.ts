@@ -11,7 +11,7 @@ import { requireErased } from "../../contract/text/erasure-text.ts";
 import { erasureFormat } from "../../core/model/format.ts";
 import { doubledMs } from "../../core/model/items/retry.ts";
 import { retentionMsOf } from "../../core/model/runs/history.ts";
-import type { Staleness } from "../../core/state/staleness.ts";
+import { eraseDelayMs, type Staleness } from "../../core/state/staleness.ts";
 import { hourMs, minuteMs } from "../../core/time/units.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { CancelWait, Clock, Progress } from "../../ports.ts";
@@ -19,13 +19,12 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 import { type ReportSnapshotNotice, writeError } from "../../snapshot/errors.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { maxWaitMs } from "../../system/system.ts";
-import { eraseCluster, type NodeErasure, serveErasure } from "./cluster-erasure.ts";
+import { eraseCluster, type NodeErasure, serveErasure, withUndeleted } from "./cluster-erasure.ts";
 import type { PassDeps, PassResult } from "./erasure-pass.ts";
+import { deleteSetAsideFiles, listSetAsideFiles } from "./set-aside-files.ts";
 
 const loadPass = lazily(() => import("./erasure-pass.ts"));
 
-/** This lets one pass cover a day's removals, and leaves an hour for the work. */
-const eraseDelayMs = 23 * hourMs;
 const minRetryMs = minuteMs;
 const maxRetryMs = 4 * hourMs;
 
@@ -136,6 +135,26 @@ export class Eraser {
     return { startedAtMs, finishedAtMs: clock.nowMs(), left, ...(repliesExpireAtMs && { repliesExpireAtMs }) };
   }
 
+  /** Deletes even the recent ones, which a pass would leave. Returns the names of those that are left. */
+  deleteSetAsideFiles(): string[] {
+    const { directory, disk } = this.#deps;
+    return deleteSetAsideFiles(directory, disk, listSetAsideFiles(directory, disk));
+  }
+
+  /**
+   * Resolves once no pass is running or overdue, so that a process that only runs for a moment still erases. Never rejects:
+   * a failure is reported.
+   */
+  async finishOverdue(): Promise<void> {
+    const { engine, historyWriter, clock } = this.#deps;
+    if (this.#isClosed || engine.state.format < erasureFormat) return;
+
+    // A pass reports this failure too.
+    await historyWriter.loadStaleness().catch(() => undefined);
+    if (!this.isBusy && this.#dueAtMs <= clock.nowMs()) this.start();
+    await this.#queue;
+  }
+
   /** Stops scheduling passes. A running one stops at its next step, once the checkpointer has closed. */
   close(): void {
     this.#isClosed = true;
@@ -148,12 +167,17 @@ export class Eraser {
       await checkpointer.compact();
       return { left: [{ kind: "format" }] };
     }
-    if (cluster === undefined) return await this.#runPass();
+    if (cluster === undefined) return await this.#eraseHere();
 
-    const result = await eraseCluster(cluster, () => this.#runPass());
+    const result = await eraseCluster(cluster, () => this.#eraseHere());
     // Otherwise, the next `checkpoint()` would find nothing to erase here, and succeed.
     if (result.left.length > 0) this.#staleness.add({ removedAtMs: clock.nowMs() });
     return result;
+  }
+
+  async #eraseHere(): Promise<PassResult> {
+    const names = this.deleteSetAsideFiles();
+    return withUndeleted(await this.#runPass(), names);
   }
 
   get #dueAtMs(): number {

@@ -5,7 +5,7 @@
  *     2. Moment      settles what's removed and what's needed, so that later removals wait for the next pass
  *     3. Snapshots   are both written afresh, once for each batch of payloads that's moved out of files with gaps
  *     4. History     has the segments with such rows rewritten, one at a time, so that checkpoints can come in between
- *     5. Files       of those runs' output are deleted, along with whatever recovery has set aside
+ *     5. Files       of those runs' output are deleted, along with what was set aside over a day ago
  *
  * The stored staleness only rises after the last step, so a pass that fails or crashes is repeated.
  */
@@ -29,7 +29,8 @@ import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { captureMoment } from "./erasure-moment.ts";
 import { Remains, type StorageFailures } from "./remains.ts";
-import { deleteOutput, deleteSetAsideFiles, findOldFiles, listOutput, listOutputBefore } from "./stale-files.ts";
+import { deleteSetAsideFiles, isRecent, listSetAsideFiles, type SetAsideFile } from "./set-aside-files.ts";
+import { deleteOutput, findOldFiles, listOutput, listOutputBefore, syncDeletions } from "./stale-files.ts";
 import { createStaleCheck } from "./stale-segments.ts";
 
 export interface PassDeps {
@@ -62,6 +63,7 @@ interface PassScope extends StaleScope {
 interface StaleFiles extends Pick<PassScope, "throughEntry"> {
   /** Paths of captured output, by run. */
   readonly output: ReadonlyMap<number, readonly string[]>;
+  readonly setAside: readonly SetAsideFile[];
   readonly payloadFileIds: readonly number[];
 }
 
@@ -175,7 +177,13 @@ async function eraseStorage(deps: PassDeps, scope: PassScope, remains: Remains):
   // We can't tell whose output has to stay.
   if (eraser.unreadablePaths.size > 0) output.clear();
   const unreadableNames = [...eraser.unreadablePaths].map((path) => relative(directory, path));
-  const undeletedNames = await deleteFiles(deps, { output, throughEntry: scope.throughEntry, payloadFileIds });
+  const { recent = [], old: setAside = [] } = Object.groupBy(listSetAsideFiles(directory, deps.disk), (file) =>
+    isRecent(file, engine.clock.nowMs()) ? "recent" : "old",
+  );
+  for (const file of recent) remains.addSetAsideFile(file);
+
+  const { throughEntry } = scope;
+  const undeletedNames = await deleteFiles(deps, { output, setAside, throughEntry, payloadFileIds });
   return { fileNames: [...unreadableNames, ...undeletedNames], hasOldRows };
 }
 
@@ -220,7 +228,8 @@ async function eraseHistory(deps: PassDeps, eraser: RowEraser, throughRow: numbe
 }
 
 /** Resolves to the names of the files that are left. */
-async function deleteFiles(deps: PassDeps, { output, throughEntry, payloadFileIds }: StaleFiles): Promise<string[]> {
+async function deleteFiles(deps: PassDeps, files: StaleFiles): Promise<string[]> {
+  const { output, setAside, throughEntry, payloadFileIds } = files;
   const { directory, disk, engine, checkpointer, progress } = deps;
 
   // In a cluster, the old segment may have ended with entries that some node had yet to apply.
@@ -228,10 +237,12 @@ async function deleteFiles(deps: PassDeps, { output, throughEntry, payloadFileId
   if (findOld().length > 0) await checkpointer.compact();
 
   progress.begin("deleting files", "");
-  return [
+  const names = [
     ...(await deleteOutput(directory, output, (run) => engine.state.runs.has(run))),
     ...(await deleteExpiredOutput(deps)),
-    ...deleteSetAsideFiles(directory, disk),
+    ...deleteSetAsideFiles(directory, disk, setAside),
     ...findOld(),
   ];
+  syncDeletions(directory, disk);
+  return names;
 }

@@ -4,10 +4,12 @@ import type { Leftover } from "../../contract/results/erasure-results.ts";
 import { notificationPrefix } from "../../core/model/notification.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { sessionLimits } from "../../core/state/session-table.ts";
+import { eraseDelayMs } from "../../core/state/staleness.ts";
 import type { State } from "../../core/state/state.ts";
 import type { History } from "../../history/history.ts";
 import type { RowFate } from "../../history/row-fate.ts";
 import { finishedAtMsOf } from "./erasure-moment.ts";
+import type { SetAsideFile } from "./set-aside-files.ts";
 import { countUnsentMentions, mentionsRemovedJob } from "./stale-notifications.ts";
 
 /** What a pass couldn't get rid of. */
@@ -59,6 +61,11 @@ export class Remains {
       staleness.add({ oldestNotificationMs: row.finishedAtMs });
       if (mentionsRemovedJob(this.#state, row)) this.notificationIds.push(row.timerId);
     }
+  }
+
+  /** It may have what has been removed, so the next pass is due once its day is over. */
+  addSetAsideFile({ keptUntilMs }: SetAsideFile): void {
+    this.#state.staleness.add({ removedAtMs: keptUntilMs - eraseDelayMs });
   }
 
   /** Call once the pass has done what it can. Returns what's left. */

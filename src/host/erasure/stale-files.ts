@@ -3,14 +3,10 @@
 import { readdir, rm, rmdir, stat } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { parseRunId } from "../../core/model/runs/run.ts";
-import { findSealed, removeIfExists } from "../../disk/files.ts";
+import { findSealed } from "../../disk/files.ts";
 import { isMissing, runIdOfFile, runLogsPath } from "../../output/run-log-paths.ts";
 import type { Disk } from "../../ports.ts";
-import { ignoreErrors } from "../../primitives/errors.ts";
 import { payloadFileName, payloadsPath } from "../../snapshot/payloads/payload-paths.ts";
-
-/** What recovery has set aside. */
-const setAsidePattern = /^kron\.(aof\.torn-|snapshot.*\.damaged-)/;
 
 /** Returns the paths of the matching runs' captured output, by run. */
 export async function listOutput(directory: string, matches: (run: number) => boolean): Promise<Map<number, string[]>> {
@@ -53,14 +49,10 @@ export async function deleteOutput(
   return left;
 }
 
-export function deleteSetAsideFiles(directory: string, disk: Disk): string[] {
-  const names = disk.list(directory).filter((name) => setAsidePattern.test(name));
-  for (const name of names) ignoreErrors(() => removeIfExists(disk, join(directory, name)));
-
-  // This also makes the checkpointer's deletions durable, which it has no need for.
+/** This also covers the checkpointer's deletions, which it has no need to sync. */
+export function syncDeletions(directory: string, disk: Disk): void {
   disk.syncDirectory(directory);
   if (disk.exists(payloadsPath(directory))) disk.syncDirectory(payloadsPath(directory));
-  return names.filter((name) => disk.exists(join(directory, name)));
 }
 
 /** Finds the journal segments with entries through `index`, and these payload files. */

@@ -312,6 +312,98 @@ test(
   }),
 );
 
+test(
+  "a pass that nobody asked for leaves a file that was set aside for a day",
+  scenario({}, async (app) => {
+    const setAside = (): string[] => {
+      const names = ["kron.aof.torn-", "kron.snapshot.pages.damaged-"].map((name) => `${name}${app.clock.nowMs()}-2`);
+      for (const name of names) writeFileSync(join(app.dataDir, name), marker);
+      return names;
+    };
+    const plantAndWait = async (): Promise<string[]> => {
+      await app.plant();
+      await app.kron.jobs.removeMany({ group: marker });
+      await app.clock.advance("22h");
+      const names = setAside();
+      await app.clock.advance("2h");
+      equal(app.find().sort(), names);
+      return names;
+    };
+
+    const names = await plantAndWait();
+    await app.open();
+    await app.clock.advance("21h");
+    equal(app.find().sort(), names);
+    await app.clock.advance("61m");
+    equal(app.find(), []);
+
+    await plantAndWait();
+    await app.kron.checkpoint();
+    equal(app.find(), []);
+  }),
+);
+
+test(
+  "a shutdown finishes an overdue pass",
+  scenario({}, async (app) => {
+    await app.plant();
+    await app.kron.jobs.removeMany({ group: marker });
+    await app.kron.shutdown();
+    not.equal(app.find(), []);
+
+    await app.clock.advance("1d");
+    await app.open();
+    await app.kron.shutdown();
+    equal(app.find(), []);
+  }),
+);
+
+const later = { id: "job", after: "9d" };
+const replacements: Readonly<Record<string, (app: App) => Promise<() => Promise<unknown>>>> = {
+  async "an updated payload"({ kron }) {
+    await kron.enqueue("echo", marker, later);
+    return () => kron.jobs.update("job", { payload: "anonymous" });
+  },
+  async "a merged payload"({ kron }) {
+    await kron.enqueue("echo", marker.repeat(20_000), later);
+    return () => kron.enqueue("echo", "anonymous", { ...later, unique: "waiting" });
+  },
+  async "a timer's old payload"({ kron }) {
+    await kron.schedule("timer", { every: "9d", task: "echo", payload: marker });
+    return () => kron.schedule("timer", { every: "9d", task: "echo", payload: "anonymous" });
+  },
+  async "a timer's old tag"({ kron }) {
+    await kron.schedule("timer", { every: "9d", task: "echo", tags: [marker] });
+    return () => kron.schedule("timer", { every: "9d", task: "echo", tags: ["anonymous"] });
+  },
+  async "a step that a restart forgot"({ kron, clock }) {
+    const results = [marker];
+    kron.task("lookup", async ({ step, sleep }) => {
+      await step("find", () => results.pop());
+      await sleep("pause", "9d");
+    });
+    await kron.enqueue("lookup", undefined, { id: "job" });
+    await clock.advance("1s");
+    return () => kron.jobs.update("job", { payload: null }, { from: "find" });
+  },
+};
+
+for (const [name, prepare] of Object.entries(replacements)) {
+  test(`erases ${name}, on demand or within a day`, async () => {
+    for (const erase of [(app: App) => app.kron.checkpoint(), (app: App) => app.clock.advance("1d")]) {
+      await scenario({}, async (app) => {
+        const replace = await prepare(app);
+        await app.kron.checkpoint();
+        await replace();
+        not.equal(app.find(), []);
+
+        await erase(app);
+        equal(app.find(), []);
+      })();
+    }
+  });
+}
+
 test("fails while a segment can't be deleted, and tries again by itself", async () => {
   let isStuck = false;
   const remove: Disk["remove"] = (path) => {

@@ -1,8 +1,10 @@
 /** Erasure on demand in every deployment mode, and what `kron journal compact` says about it. */
 
-import { readdirSync } from "node:fs";
+import { readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { equal, is, not, ok } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import type { Erasure } from "../../../src/contract/results/erasure-results.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
@@ -65,6 +67,28 @@ for (const mode of ["attached", "server", "postgres leader", "postgres follower"
   });
 }
 
+test("on PostgreSQL, a worker that only starts and shuts down finishes an overdue pass", async () => {
+  if (postgresMissing !== undefined) return test.skipRest(postgresMissing);
+
+  const server = await PostgresServer.start("fsync=off");
+  const store = { url: server.url };
+  try {
+    const clock = new VirtualClock(Date.now() - 3 * 86_400_000);
+    await using past = createKron({ dataDir: undefined, store, clock });
+    await past.start();
+    await past.jobs.remove((await past.enqueue("echo", marker, { after: "90d" })).id);
+    await past.shutdown();
+    not.equal(await findInTables(server.url, marker), []);
+
+    await using worker = createKron({ dataDir: undefined, store });
+    await worker.start();
+    await worker.shutdown();
+    equal(await findInTables(server.url, marker), []);
+  } finally {
+    await server.remove();
+  }
+});
+
 test("a cluster names a node that's down, which erases when it's back", async () => {
   const peers = await allocatePeers("n1", "n2", "n3");
   const directories = Object.keys(peers).map(() => freshDirectory());
@@ -85,6 +109,7 @@ test("a cluster names a node that's down, which erases when it's back", async ()
 
     await plant(kron);
     await until(() => find(down).length > 0, "every node has the marker");
+    writeFileSync(join(directories[follower] as string, `kron.aof.torn-${Date.now()}`), marker);
     await nodes[down]?.shutdown();
     await kron.jobs.removeMany({ group: "customer" });
 

@@ -374,6 +374,8 @@ function update(change: ItemChange, record: TimerUpdated): ItemOutcome | Rejecti
   setDefinition(state, itemIndex, definition);
   setPayload(state, itemIndex, payload);
   if (tags !== undefined) {
+    const hasLostTag = items.ownTags(itemIndex).some((tag) => !tags.includes(tag));
+    if (hasLostTag || (items.groups.get(itemIndex) ?? group) !== group) state.staleness.onReplaced(atMs);
     items.setTags(itemIndex, tags);
     items.groups.set(itemIndex, group || undefined);
   }

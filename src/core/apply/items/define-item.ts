@@ -3,7 +3,7 @@
 import type { ItemDefinition } from "../../model/items/item-definition.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
 import type { State } from "../../state/state.ts";
-import type { EncodedValue } from "../../values/encoded-value.ts";
+import { type EncodedValue, isEqualValue } from "../../values/encoded-value.ts";
 
 /** The `declaredTime` of a recurring timer that a worker declared. No job has this one. */
 export const inCode = Number.MAX_SAFE_INTEGER;
@@ -69,6 +69,10 @@ function pinLimits(state: State, itemIndex: number, next: ItemDefinition): void 
 export function setPayload(state: State, itemIndex: number, payload: EncodedValue | null): void {
   const { payloads, revision } = state.items;
   const hadLarge = payloads.hasLarge(itemIndex);
+  // Comparing a large one could mean reading its file.
+  if (hadLarge || (payloads.has(itemIndex) && !isEqualValue(payloads.get(itemIndex), payload ?? undefined)))
+    state.staleness.onReplaced(state.atMs);
+
   payloads.set(itemIndex, payload);
   revision.set(itemIndex, state.recordCount);
   state.evictable.recount(itemIndex);

@@ -102,6 +102,7 @@ export function restartLedger(
 function forget(state: State, atMs: number, ledger: EncodedValue | undefined, rewind: Rewind): EncodedValue {
   const rewound = rewindLedger(ledger, rewind, atMs);
   abandonForgottenChildren(state, ledger, rewound);
+  if (ledger !== undefined) state.staleness.onReplaced(atMs);
   return rewound;
 }
 
