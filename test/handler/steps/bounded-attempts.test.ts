@@ -115,7 +115,9 @@ test.slow("through errors and timeouts", async () => {
 });
 
 test.slow("through crashes too", async () => {
-  await fc.assert(fc.asyncProperty(plans(["crash", "crash", "error", "timeout"], 2), checkPlan), { numRuns: roundsOf(5) });
+  await fc.assert(fc.asyncProperty(plans(["crash", "crash", "error", "timeout"], 2), checkPlan), {
+    numRuns: roundsOf(5),
+  });
 });
 
 for (const kind of ["renamed", "asked"] as const) {
