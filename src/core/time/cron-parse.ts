@@ -14,6 +14,8 @@ export const maxYear = 9999;
 /** Listing every second, minute, and hour takes about 400 characters. */
 const maxExpressionLength = 1000;
 
+const zonePattern = /^(?:(?:[A-Z]{4,}|Etc|US)\/[A-Z]\S*|UTC|GMT|[A-Z]{1,2}[SD]T)$/i;
+
 const nicknames: ReadonlyMap<string, string> = new Map([
   ["@yearly", "0 0 1 1 *"],
   ["@annually", "0 0 1 1 *"],
@@ -47,6 +49,7 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
   }
 
   const words = splitWords(expression);
+  rejectOtherSyntax(expression, words);
   rejectTrailingZone(expression, words);
   if (words.length > 5) rejectSpacedList(expression);
   const nickname = words[0];
@@ -81,14 +84,45 @@ export function rejectAmbiguousCron(expression: string): void {
   rejectOpenWeekdayStep(expression, words);
 }
 
+/** Recognizes what people paste from elsewhere. Read as fields, it would be blamed on the wrong one. */
+function rejectOtherSyntax(expression: string, words: readonly Word[]): void {
+  const dash = expression.search(/[\u2010-\u2015\u2212]/);
+  if (dash >= 0) {
+    const hint = "Replace it with -. Word processors and web pages often change that";
+    throw cronError(expression, { offset: dash, length: 1 }, `Expected a hyphen, got "${expression[dash]}"`, hint);
+  }
+
+  const { text: first = "", offset = 0 } = words[0] ?? {};
+  if (/^(?:CRON_)?TZ=/i.test(first)) throw zoneError(expression, { text: first, offset });
+
+  const clock = words.find(({ text }) => /^[\d*,./]+:[\d*,./]+(?::[\d*,./]+)?$/.test(text));
+  if (clock !== undefined) {
+    const hint = 'Give the minute and the hour as separate fields: "0 3 * * *" is systemd\'s "*-*-* 03:00:00"';
+    const location = { offset: clock.offset, length: clock.text.length };
+    throw cronError(expression, location, `Expected cron fields, got the time ${quoteAscii(clock.text)}`, hint);
+  }
+
+  // In a crontab, the command follows the fifth field. A word that starts like a weekday is more likely a typo.
+  const sixth = words[5];
+  const isCommand = /^(?:[/~$.]\D|(?!su[n\W]|mo|tu|we|th|fr|sa)[a-z][a-z\d])/.test(sixth?.text ?? "");
+  if (sixth !== undefined && isCommand && !zonePattern.test(sixth.text)) {
+    const hint = "Keep only the first five fields. To import a crontab, run `kron import crontab`";
+    const location = { offset: sixth.offset, length: expression.trimEnd().length - sixth.offset };
+    throw cronError(expression, location, "Expected only a schedule, got a command after it", hint);
+  }
+}
+
 /** Sidekiq's schedulers take a zone after the expression. No valid field looks like one. */
 function rejectTrailingZone(expression: string, words: readonly Word[]): void {
   const { text = "", offset = 0 } = words.at(-1) ?? {};
-  if (words.length < 2 || !/^(?:(?:[A-Z]{4,}|Etc|US)\/[A-Z]\S*|UTC|GMT|[A-Z]{1,2}[SD]T)$/i.test(text)) return;
+  if (words.length < 2 || !zonePattern.test(text)) return;
+  throw zoneError(expression, { text, offset });
+}
 
+function zoneError(expression: string, { text, offset }: Word): KronError {
   const message = `A cron expression can't include a time zone, got ${quoteAscii(text)}`;
   const hint = "Put the zone in the timezone option instead, or in --tz on the command line";
-  throw cronError(expression, { offset, length: text.length }, message, hint);
+  return cronError(expression, { offset, length: text.length }, message, hint);
 }
 
 /** A space starts the next field, so the error would otherwise be about the wrong one. */
@@ -238,11 +272,11 @@ export function cronError(expression: string, location: CronLocation, message: s
   });
 }
 
-/** Quotes a string for a terminal, truncating it and escaping everything but printable ASCII. */
+/** Quotes a string for a terminal, truncating it and escaping everything but printable ASCII and dashes. */
 export function quoteAscii(text: string): string {
   const truncated = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
   return JSON.stringify(truncated).replace(
-    /[^ -~]/g,
+    /[^ -~\u2010-\u2015\u2212]/g,
     (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }
