@@ -29,6 +29,12 @@ export function isPausedByCopy({ items }: State, itemIndex: number): boolean {
   return latest?.action === "paused" && latest.by === pausedByCopy;
 }
 
+/** Returns when a recurring timer was last resumed, or 0. */
+export function resumedAtMsOf(state: State, itemIndex: number): number {
+  if (state.isJob(itemIndex)) return 0;
+  return pauseHistoryOf(state.items, itemIndex).findLast(({ action }) => action === "resumed")?.atMs ?? 0;
+}
+
 /** Returns an item's latest pauses and resumes, oldest first. */
 export function pauseHistoryOf({ pauseHistories }: ItemTable, itemIndex: number): readonly PauseChange[] {
   return (decodeValue(pauseHistories.get(itemIndex)) as PauseChange[] | undefined) ?? [];
