@@ -8,7 +8,7 @@ import type { ChangePlan } from "../../core/plan/change-plans.ts";
 import { checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { jobNotFoundError } from "../../engine/commands/find-item.ts";
 import { taskOf } from "../../engine/commands/registration.ts";
-import { checkTriggerPayload } from "../../engine/commands/stale-options.ts";
+import { requireTimersOptions } from "../../engine/commands/stale-options.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { requireVersion } from "../shared/job-version.ts";
@@ -23,7 +23,7 @@ export async function editTimerJob(context: QueryContext, input: InputOf<"job.up
   const name = quote(splitScopedId(id).name);
   if (timerOfJob(state, id) === undefined) throw jobNotFoundError(state, id);
 
-  const { payload: value, ...others } = options;
+  const { payload: value, group, cost, ...others } = options;
   if (input.andRetry !== true || value === undefined || Object.values(others).some((other) => other !== undefined)) {
     const timerName = quote(splitScopedId(timerIdOfJob(id) as string).name);
     const hint = `Update its timer, ${timerName}, instead. If the job is dead, you can pass only a payload, with andRetry`;
@@ -40,7 +40,7 @@ export async function editTimerJob(context: QueryContext, input: InputOf<"job.up
     if (task !== undefined && task !== taskOf(definition)) throw jobNotFoundError(state, id);
     requireVersion(engine, id, version);
     checkMayPassPayload(definition, input.targets);
-    checkTriggerPayload(state, itemIndex);
+    requireTimersOptions(state, itemIndex, { group, cost });
 
     const job = found && jobOfRow(state, found.row);
     if (job === undefined) throw new KronError("KRON_JOB_STATE", `Cannot retry ${name}: it isn't dead`);
