@@ -17,15 +17,14 @@ import { outcomeLabels, type TimeFormatter } from "./text.ts";
 /** `entries` is newest first. */
 export function TimerHistory(props: {
   readonly entries: readonly HistoryEntry[];
-  readonly pauses: readonly PauseChange[];
-  readonly changes: readonly RecordedChange[];
+  readonly changes: readonly (PauseChange | RecordedChange)[];
 }): VNode {
   const lines = [
     ...props.entries.map((entry, index) => ({
       atMs: happenedAtMs(entry),
       row: <EntryRow key={index} entry={entry} />,
     })),
-    ...[...props.pauses, ...props.changes]
+    ...props.changes
       .map((change, index) => ({ atMs: change.atMs, row: <ChangeRow key={`change ${index}`} change={change} /> }))
       .reverse(),
   ];
@@ -44,12 +43,18 @@ export function describePassedOver(entry: HistoryEntry, times: TimeFormatter): r
   return [isMissedOnPurpose(reason) ? "skipped" : label, what + why];
 }
 
-function describeRun({ outcome, failures, isManual, lateMs = 0 }: HistoryEntry): readonly [IconName, string] {
+function describeRun({
+  outcome,
+  failures,
+  isManual,
+  startedBy,
+  lateMs = 0,
+}: HistoryEntry): readonly [IconName, string] {
   const label = outcomeLabels[outcome];
   const failure = outcome === "DEAD" ? failures.at(-1) : undefined;
   const parts = [
     capitalize(label),
-    isManual && "triggered manually",
+    isManual && `triggered ${startedBy === undefined ? "manually" : `by ${bidiIsolate(startedBy)}`}`,
     lateMs >= minLateMs && `started ${formatDurationLabel(lateMs)} late`,
   ];
   const error = failure === undefined ? "" : `: ${bidiIsolate(summarizeError(failure.error))}`;
@@ -63,7 +68,7 @@ function EntryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   const when = <Time atMs={happenedAtMs(entry)} />;
 
   return (
-    <li>
+    <li class="entry">
       <Icon name={icon} />
       <span class="day long">{runId === undefined ? when : <Link href={runHref(timerId, runId)}>{when}</Link>}</span>
       <span class={`rest ${iconTone(icon) || "soft"}`}>{text}</span>
@@ -76,7 +81,7 @@ const changeIcons: Readonly<Record<string, IconName>> = { paused: "paused", canc
 
 function ChangeRow({ change }: { readonly change: PauseChange | RecordedChange }): VNode {
   return (
-    <li>
+    <li class="entry">
       <Icon name={changeIcons[change.action] ?? "started"} />
       <span class="day long">
         <Time atMs={change.atMs} />

@@ -2,6 +2,7 @@
 
 import type { InputOf } from "../../src/contract/operations.ts";
 import type { JobState } from "../../src/contract/results/job-views.ts";
+import type { TimerCondition } from "../../src/core/views/views.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { displayZone, parseTimeOption } from "../format/times.ts";
@@ -12,6 +13,7 @@ export type FilterFlags = Options<
   "allTenants" | "held"
 > & {
   readonly state?: readonly JobState[];
+  readonly condition?: readonly TimerCondition[];
   readonly tag?: readonly string[];
   readonly text?: readonly string[];
 };
@@ -23,7 +25,7 @@ export type FilterFlags = Options<
 export function parseFilterFlags(
   context: CommandContext,
   flags: FilterFlags,
-): { readonly filter: InputOf<"job.count">; readonly hasCondition: boolean } {
+): { readonly filter: InputOf<"job.count"> & Pick<FilterFlags, "condition">; readonly hasCondition: boolean } {
   const { timer, task, queue, state, held, group, prefix, error, text, query, tenant, allTenants } = flags;
   if (tenant !== undefined && allTenants)
     throw new CommandError(ExitCode.USAGE, "--tenant can't be combined with --all-tenants");
@@ -38,7 +40,7 @@ export function parseFilterFlags(
   const tags = flags.tag?.flatMap((list) => list.split(","));
   const shared = { timer, task, queue, state, group, tags, prefix, error, text, since, until, query };
   // An operation rejects a field that it doesn't have, even if it's undefined.
-  const conditions = { ...shared, ...(held && { held }) };
+  const conditions = { ...shared, ...(held && { held }), ...(flags.condition && { condition: flags.condition }) };
 
   const timezone = query === undefined ? undefined : displayZone(context).name;
   return {

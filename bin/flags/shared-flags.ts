@@ -2,6 +2,7 @@
 
 import { jobStates } from "../../src/contract/results/job-views.ts";
 import { policies } from "../../src/core/options/option-table.ts";
+import { timerConditions } from "../../src/core/views/timer-condition.ts";
 import { timerStates } from "../../src/core/views/views.ts";
 import type { KronCommand } from "../command.ts";
 
@@ -14,7 +15,7 @@ export function addFilterOptions(command: KronCommand, noun: Noun): KronCommand 
     command
       .option("--timer <id>", "Filter by the timer that created the job")
       .option("--held", "Only the jobs that are held, because their handler has changed");
-  }
+  } else command.choices("--condition <conditions>", "Filter by condition (comma-separated)", timerConditions);
 
   return command
     .option("--task <name>", "Filter by task")

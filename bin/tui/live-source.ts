@@ -7,7 +7,7 @@ import type { JobSummary, TableTimer } from "../../src/contract/results/dashboar
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/contract/results/results.ts";
 import { fillPage } from "../../src/contract/search-query.ts";
 import { requireErased } from "../../src/contract/text/erasure-text.ts";
-import { changesAmong, happenedAtMs, listedAtMs } from "../../src/contract/text/history-text.ts";
+import { happenedAtMs, listedAtMs } from "../../src/contract/text/history-text.ts";
 import { hasJobPage, isEarlierRun } from "../../src/contract/text/job-text.ts";
 import { formatLimits } from "../../src/contract/text/queue-text.ts";
 import { formatSelectionResult, formatTimerCount } from "../../src/contract/text/selection-text.ts";
@@ -208,8 +208,8 @@ type Fetchers = {
 
 function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
   return {
-    async timers({ match, state, ...rest }, signal) {
-      const query = { ...rest, match: match || undefined, state: state && [state], omitJobs: true };
+    async timers({ match, condition, ...rest }, signal) {
+      const query = { ...rest, match: match || undefined, show: condition, omitJobs: true };
       const { rows, offset, total, scanMs } = await client.call("timer.table", query, { signal });
       return { rows: rows.map((row) => ({ ...toTimerInfo(row, zone), cursor: row.cursor })), offset, total, scanMs };
     },
@@ -280,9 +280,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         lines: [...(delay ? [["delayed", delay] as const] : []), ...definitionLines(row, zone)],
         history: [
           ...history.map((entry) => toHistoryInfo(entry, zone)),
-          ...changesAmong([...(row.pauses ?? []), ...(row.changes ?? [])], history, historyLimit)
-            .map(toChangeInfo)
-            .reverse(),
+          ...[...(row.pauses ?? []), ...(row.changes ?? [])].map(toChangeInfo).reverse(),
         ].sort((a, b) => b.atMs - a.atMs),
         runs: runs.map(withTenant),
         output: hasOutput ? await lastOutput(client, id, signal) : undefined,
@@ -451,7 +449,9 @@ function toTimerInfo(
   zone: DisplayZone,
 ): TimerInfo {
   const isOneTime = timer.schedule.kind === "after" || timer.schedule.kind === "at";
-  return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone), isOneTime };
+  // A leader on the previous release sends no condition.
+  const { condition = timer.state } = timer;
+  return { ...timer, condition, schedule: formatSchedule(timer, timer.anchorMs, zone), isOneTime };
 }
 
 /** Formats an error's message, cause, and stack, then its code and details. */
@@ -508,7 +508,8 @@ function toHistoryInfo(entry: HistoryEntry, zone: DisplayZone): HistoryInfo {
     return { ...failure, error: errorSummary(failure.error, maxNoteLength) + termination };
   });
   const through = entry.count > 1 && `through ${formatLocalTime(entry.lastScheduledAtMs, zone)}`;
-  const note = [through, historyNote(entry)].filter(Boolean).join(": ");
+  const by = entry.startedBy !== undefined && `by ${printable(entry.startedBy)}`;
+  const note = [by, through, historyNote(entry)].filter(Boolean).join(": ");
   return { ...entry, atMs: happenedAtMs(entry), note, failures };
 }
 

@@ -3,13 +3,17 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { TimerDetails } from "../../src/contract/results/timer-details.ts";
-import { changesAmong, describeChange, isMissedOnPurpose } from "../../src/contract/text/history-text.ts";
+import {
+  describeChange,
+  happenedAtMs,
+  isMissedOnPurpose,
+  typicalDurationMs,
+} from "../../src/contract/text/history-text.ts";
 import { confirmJobAction, describeWaiting, hasJobPage } from "../../src/contract/text/job-text.ts";
 import { otherLimitsApply } from "../../src/contract/text/queue-text.ts";
 import { describeEndingWait, describeWaitUntil } from "../../src/contract/text/step-text.ts";
 import { type CronSpec, isZoned, type TargetSpec } from "../../src/core/model/items/definition.ts";
 import { nextOccurrence } from "../../src/core/plan/recurrence.ts";
-import { isLeftOver } from "../../src/core/views/delay.ts";
 import { isFinishedState } from "../../src/core/views/item-status.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
@@ -94,21 +98,25 @@ function Timer(data: TimerData): VNode {
   const isSuperseded =
     !triggered.isBusy && triggered.runId !== undefined && triggered.runId !== (data.runs[0] ?? entries[0])?.runId;
 
-  const durations = entries
-    .flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : []))
-    .sort((a, b) => a - b);
-  const typicalMs = durations[durations.length >> 1];
+  // Among the runs, an earlier change would hide that there were more in between.
+  const hasMoreEntries = entries.length === historyCount;
+  const listedFromMs = hasMoreEntries ? Math.min(...entries.map(happenedAtMs)) : 0;
+  const allChanges = [...pauses, ...changes];
+  const listedChanges = allChanges.filter(({ atMs }) => atMs >= listedFromMs);
+  const earlierChanges = allChanges.filter(({ atMs }) => atMs < listedFromMs);
 
-  const lastState = entries[0]?.outcome === "DEAD" ? "dead" : "completed";
+  const typicalMs = typicalDurationMs(entries.toReversed());
+  const isUndeclared = timer.condition === "undeclared";
+  const lastState = timer.condition === "dead" ? "dead" : "completed";
   const isFinished = isFinishedState(state);
-  const isActive = !isFinished && !isLeftOver(timer);
+  const isActive = !isFinished && !isUndeclared;
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
   const canReopen = isJob && (state === "dead" || state === "missed" || state === "dismissed");
   const isHeld = isJob && data.runs[0]?.state === "scheduled" && data.runs[0].hold !== undefined;
   const canRun =
     !isHeld &&
-    !isLeftOver(timer) &&
+    (!isUndeclared || (isJob && target.kind !== "callback")) &&
     state !== "cancelled" &&
     state !== "completed" &&
     !(isJob && (state === "running" || state === "paused"));
@@ -128,14 +136,14 @@ function Timer(data: TimerData): VNode {
           <>
             {describeSchedule(schedule, id)}. <Status {...data} />{" "}
             <ActionResult message={!isSuperseded && triggered.message}>
-              <LatestRun {...data} />
+              <Loss {...data} /> <LatestRun {...data} />
             </ActionResult>
           </>
         }
       >
         <div class="actions">
           {!isFinished && <CancelButton timer={timer} />}
-          {(state === "cancelled" || isLeftOver(timer)) && <RemoveTimerButton id={id} />}
+          {(state === "cancelled" || isUndeclared) && <RemoveTimerButton id={id} />}
           {isActive && (
             <DialogButton renderDialog={(close) => <PauseDialog timer={timer} close={close} />}>
               {state === "paused" ? "Resume…" : "Pause…"}
@@ -194,18 +202,19 @@ function Timer(data: TimerData): VNode {
           >
             {entries.length === 0 && <p class="soft">No finished runs yet.</p>}
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
-            <TimerHistory
-              entries={entries}
-              pauses={changesAmong(pauses, entries, historyCount)}
-              changes={changesAmong(changes ?? [], entries, historyCount)}
-            />
-            {entries.length === historyCount && (
+            <TimerHistory entries={entries} changes={listedChanges} />
+            {hasMoreEntries && (
               <p class="faint below">
                 These are the latest {historyCount}.{" "}
                 <Link href={searchHref(searchTerm("id", id))}>Search all runs</Link>
               </p>
             )}
           </Section>
+          {earlierChanges.length > 0 && (
+            <Section name="Earlier changes">
+              <TimerHistory entries={[]} changes={earlierChanges} />
+            </Section>
+          )}
           {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && isActive ? (
             <SchedulePreview definition={definition} schedule={schedule} id={id} dueMs={dueMs} />
           ) : (
@@ -268,7 +277,8 @@ async function retry(
 /** Says so if the timer isn't following its schedule. */
 function Status({ row: { timer, pauses } }: TimerData): VNode | null {
   const { times } = usePageState();
-  const { state } = timer;
+  const { state, condition } = timer;
+  if (condition === "undeclared") return <span class="warn">No longer in the code, so it starts no jobs.</span>;
   if (state === "paused") {
     const last = pauses?.at(-1);
     return (
@@ -276,15 +286,42 @@ function Status({ row: { timer, pauses } }: TimerData): VNode | null {
     );
   }
 
-  if (isLeftOver(timer)) return <span class="warn">No longer in the code, so it starts no jobs.</span>;
   if (state === "cancelled") return <span>Cancelled.</span>;
   return isFinishedState(state) ? <span>Ended.</span> : null;
 }
 
-/** Describes the timer's unfinished run, or else its last outcome if that's notable. */
-function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNode | null {
+/** Says so if the timer's latest job was lost, which lasts while the next one runs, or was missed on purpose. */
+function Loss({ row: { timer }, entries }: TimerData): VNode | null {
   const { times } = usePageState();
-  const { id, state, delayedBy, nextRetryAtMs } = timer;
+  const { id, condition } = timer;
+  if (condition === "dead") {
+    const dead = entries.find(({ outcome }) => outcome === "DEAD");
+    return (
+      <a class="bad" href={dead === undefined ? searchHref(searchTerm("id", id), "is:dead") : runHref(id, dead.runId)}>
+        Failed{dead && ` ${times.recently(dead.finishedAtMs)}`}.
+      </a>
+    );
+  }
+
+  const isLoss = condition === "missed";
+  const missed = (isLoss ? entries : entries.slice(0, 1)).find(
+    ({ outcome, reason }) => outcome === "MISSED" && isMissedOnPurpose(reason) !== isLoss,
+  );
+  if (missed === undefined) return isLoss ? <span class="warn">Missed a run.</span> : null;
+
+  const what = missed.count === 1 ? "a run" : `${pluralize(missed.count, "run")}, the last`;
+  const why = missed.reason === "paused" && "while paused";
+  return (
+    <span class={isLoss ? "warn" : ""}>
+      {sentence(`Missed ${what} ${times.recently(missed.lastScheduledAtMs)}`, why)}
+    </span>
+  );
+}
+
+/** Describes the timer's unfinished run, or what's holding up its next one. */
+function LatestRun({ row: { timer }, runs: [run] }: TimerData): VNode | null {
+  const { times } = usePageState();
+  const { id, state, condition, delayedBy, nextRetryAtMs } = timer;
   const link = (tone: string, runId: string | undefined, text: string): VNode =>
     runId === undefined ? (
       <span class={tone}>{text}</span>
@@ -294,12 +331,14 @@ function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData):
       </a>
     );
 
-  if (isLeftOver(timer)) return null;
+  if (condition === "undeclared" && run === undefined) return null;
   if (state === "orphaned") return link("warn", undefined, describeWaiting(timer, times));
   if (run?.state === "scheduled" && run.hold !== undefined)
     return link("warn", run.runId, `Held at "${bidiIsolate(run.hold.step)}".`);
   if (run?.state === "running")
-    return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
+    return condition === "retrying"
+      ? link("warn", run.runId, `An attempt failed. Retrying since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`)
+      : link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
   if (run?.state === "scheduled" && run.waitingFor !== undefined)
     return link(
       "live",
@@ -309,14 +348,7 @@ function LatestRun({ row: { timer }, entries: [last], runs: [run] }: TimerData):
   if (nextRetryAtMs !== undefined)
     return link("warn", run?.runId, `An attempt failed. Next attempt ${times.relative(nextRetryAtMs)}.`);
   if (state === "waiting" || delayedBy !== undefined) return link("warn", run?.runId, describeWaiting(timer, times));
-  if (last?.outcome === "DEAD") return link("bad", last.runId, `Failed ${times.recently(last.finishedAtMs)}.`);
-  if (last?.outcome !== "MISSED") return null;
-  const missed = last.count === 1 ? "a run" : `${pluralize(last.count, "run")}, the last`;
-  const text = sentence(
-    `Missed ${missed} ${times.recently(last.lastScheduledAtMs)}`,
-    last.reason === "paused" && "while paused",
-  );
-  return link(isMissedOnPurpose(last.reason) ? "" : "warn", undefined, text);
+  return null;
 }
 
 /** Links to the same page in a timer's own zone. */

@@ -1,15 +1,15 @@
-/** The Timers screen. Failed timers come first, then running ones, then the rest by next due time. */
+/** The Timers screen. Unhealthy timers come first, then running ones, then the rest by next due time. */
 
 import type { VNode } from "preact";
 import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/contract/results/dashboard-views.ts";
-import { isLeftOver } from "../../src/core/views/delay.ts";
+import { hasUnhealthy, needsAttention, timerConditions } from "../../src/core/views/timer-condition.ts";
+import type { TimerCondition } from "../../src/core/views/views.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, sentence, sentences } from "../../src/text/prose.ts";
 import {
   ButtonLink,
   Filter,
   Icon,
-  type IconName,
   type ScreenView,
   SegmentedControl,
   StableList,
@@ -22,13 +22,16 @@ import { href, hrefWithQuery, type Route, timerGroupHref, timerHref } from "../r
 import { describeSchedule } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
 import { timerGroupName } from "../text.ts";
+import { conditionIcons, conditionLabels, describeConditions, notableConditions } from "../timer-condition.ts";
+import { RemoveUndeclaredButton } from "../timer-remove.tsx";
 
-const stateFilters = ["dead", "running", "paused"] as const;
+/** These are always offered, so that the filters stay put while timers come and go. */
+const standingFilters: readonly TimerCondition[] = ["dead", "running", "paused"];
 const pageSize = 100;
 
 /** Route: `#/timers?show=dead&q=renew&after=…`. */
 export async function timersScreen({ query }: Route): Promise<ScreenView> {
-  const show = stateFilters.find((name) => name === query.get("show"));
+  const show = timerConditions.find((name) => name === query.get("show"));
   const match = query.get("q") ?? "";
   const cursor = query.get("after") ?? "";
 
@@ -57,22 +60,24 @@ function Timers({
 }: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
   const { rows, total, next } = table;
   const { counts, groups } = table.summary as TableSummary;
+  const conditions = describeConditions(counts);
   const description = sentences(
     `${pluralize(counts.all, "timer")}.`,
-    sentence(
-      counts.dead > 0 && `${formatCount(counts.dead)} dead`,
-      counts.running > 0 && `${formatCount(counts.running)} running`,
-      counts.paused > 0 && `${formatCount(counts.paused)} paused`,
-      counts.cancelled > 0 && `${formatCount(counts.cancelled)} cancelled`,
-    ),
+    conditions !== "" && sentence(conditions),
     match !== "" && `${pluralize(total, "matches", "match")} the filter.`,
   );
 
-  const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
+  const filters = timerConditions.filter(
+    (name) => name === show || standingFilters.includes(name) || (needsAttention(name) && name in counts),
+  );
+  const urgentCount = rows.filter(({ condition }) => needsAttention(condition) || condition === "running").length;
   const nextMs = (row: TableTimer | TableGroup): number => nextAtMsOf(row) ?? Number.MAX_VALUE;
   const all = [
+    ...groups.filter((group) => hasUnhealthy(group.counts)),
     ...rows.slice(0, urgentCount),
-    ...[...rows.slice(urgentCount), ...groups].sort((a, b) => nextMs(a) - nextMs(b)),
+    ...[...rows.slice(urgentCount), ...groups.filter((group) => !hasUnhealthy(group.counts))].sort(
+      (a, b) => nextMs(a) - nextMs(b),
+    ),
   ];
 
   return (
@@ -87,8 +92,9 @@ function Timers({
             label="Show"
             name="show"
             selected={show}
-            choices={[["", "All"], ...stateFilters.map((name) => [name, capitalize(name)] as const)]}
+            choices={[["", "All"], ...filters.map((name) => [name, capitalize(conditionLabels[name])] as const)]}
           />
+          {show === "undeclared" && total > 0 && <RemoveUndeclaredButton match={match} count={total} />}
         </div>
       </Title>
       <StableList key={`${show} ${match} ${page}`} rows={all} keyOf={keyOf}>
@@ -136,45 +142,31 @@ function Timers({
   );
 }
 
-const stateIcons: Partial<Record<TableTimer["state"], { readonly icon: IconName; readonly label: string }>> = {
-  running: { icon: "running", label: "running" },
-  retrying: { icon: "waiting", label: "retrying" },
-  waiting: { icon: "waiting", label: "waiting" },
-  orphaned: { icon: "waiting", label: "waiting for a process" },
-  paused: { icon: "paused", label: "paused" },
-  completed: { icon: "passed", label: "ended" },
-  missed: { icon: "missed", label: "ended" },
-  cancelled: { icon: "cancelled", label: "cancelled" },
-};
-
-const leftOverStatus = { icon: "warning", label: "no longer in the code" } as const;
-
 function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
-  const { schedule, isDead, lastRuns, lastFinishedAtMs, typicalMs } = timer;
+  const { schedule, condition, lastRuns, lastFinishedAtMs, typicalMs } = timer;
   const { times } = usePageState();
-  const status = isLeftOver(timer) ? leftOverStatus : stateIcons[timer.state];
-  const { icon, label: state } =
-    isDead && timer.state !== "running"
-      ? ({ icon: "failed", label: "dead" } as const)
-      : (status ?? ({ icon: "none", label: "" } as const));
+  const label = condition === "scheduled" ? "" : conditionLabels[condition];
   const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
 
   return (
     <tr>
       <td>
         <div class="named">
-          <Icon name={icon} />
-          <a class="truncate" href={timerHref(timer.id)} title={sentences(timer.id, state && `(${state})`)} dir="auto">
+          <Icon name={conditionIcons[condition] ?? "none"} />
+          <a class="truncate" href={timerHref(timer.id)} title={sentences(timer.id, label && `(${label})`)} dir="auto">
             <b>{timer.id}</b>
           </a>
-          <span class="sr-only">{state}</span>
+          <span class="sr-only">{label}</span>
         </div>
         <p class="second soft truncate">{scheduleText}</p>
       </td>
       <td class="medium soft truncate" title={scheduleText}>
         {scheduleText}
       </td>
-      <NextCells atMs={nextAtMsOf(timer)} fallback={timer.state === "dead" ? "never" : (status?.label ?? "")} />
+      <NextCells
+        atMs={nextAtMsOf(timer)}
+        fallback={timer.state === "paused" && condition !== "undeclared" ? "paused" : label}
+      />
       <td class="wide soft truncate">
         {lastFinishedAtMs !== undefined && <Time atMs={lastFinishedAtMs}>{times.brief(lastFinishedAtMs)}</Time>}
       </td>
@@ -192,16 +184,14 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
   // `H` resolves to a different value for each timer.
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
   const scheduleText = isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
-  const states = [...stateFilters, "cancelled" as const]
-    .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${name}`)
-    .filter(Boolean)
-    .join(", ");
+  const states = describeConditions(counts);
+  const worst = notableConditions(counts).find(needsAttention);
 
   return (
     <tr>
       <td>
         <div class="named">
-          <Icon name="none" />
+          <Icon name={(worst && conditionIcons[worst]) ?? "none"} />
           <a class="truncate" href={timerGroupHref(group)}>
             <b>{timerGroupName(group)}</b>
           </a>
@@ -212,16 +202,19 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
       <td class="medium soft truncate">{scheduleText}</td>
       <NextCells atMs={nextAtMs} fallback="" />
       <td class="wide" colSpan={2} />
-      <td class="medium soft truncate">{states}</td>
+      <td class="medium soft">{states}</td>
     </tr>
   );
 }
 
-function NextCells({ atMs, fallback }: { readonly atMs: number | undefined; readonly fallback: string }): VNode {
-  const { times } = usePageState();
+function NextCells(props: { readonly atMs: number | undefined; readonly fallback: string }): VNode {
+  const { times, pulse } = usePageState();
+  const { fallback } = props;
+  // What becomes of a due time that passed while Kron was stopped depends on the code that starts it.
+  const atMs = pulse.isLive || (props.atMs ?? 0) > times.nowMs ? props.atMs : undefined;
   return (
     <>
-      <td class="right truncate">
+      <td class={atMs === undefined ? "right" : "right truncate"}>
         {atMs === undefined ? <span class="faint">{fallback}</span> : <Time atMs={atMs} />}
       </td>
       <td class="wide faint truncate">{atMs !== undefined && times.relative(atMs)}</td>
@@ -231,7 +224,7 @@ function NextCells({ atMs, fallback }: { readonly atMs: number | undefined; read
 
 function nextAtMsOf(row: TableTimer | TableGroup): number | undefined {
   if (!("state" in row)) return row.nextAtMs;
-  return row.state === "paused" ? undefined : (row.nextRetryAtMs ?? row.nextRunAtMs);
+  return row.state === "paused" || row.condition === "orphaned" ? undefined : (row.nextRetryAtMs ?? row.nextRunAtMs);
 }
 
 function keyOf(row: TableTimer | TableGroup): string {

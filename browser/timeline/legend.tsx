@@ -18,6 +18,7 @@ export function Legend(): VNode {
     ["running", 22, bar("running", 0, 22)],
     ["dead", 16, failedBlock(0, 16, 1)],
     ["missed", 16, bar("missed", 1, 14)],
+    ["missed on purpose", 16, bar("quiet", 1, 14)],
     ["waiting", 22, bar("waiting", 0, 22)],
     ["due, with typical duration", 22, [bar("length", 0, 22), bar("due", 0, 2)]],
     ["repeated hour (DST), runs once", 8, <circle key="" class="once" cx={4} cy={rowMiddle} r={3} />],

@@ -5,11 +5,13 @@
 import type { VNode } from "preact";
 import type { Mark, PastSeries, TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
+import { needsAttention } from "../../src/core/views/timer-condition.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, sentence, sentences } from "../../src/text/prose.ts";
 import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeSchedule } from "../schedule-text.ts";
 import { jobOutcomeLabels, outcomeLabels, type TimeFormatter } from "../text.ts";
+import { conditionLabels, describeConditions, notableConditions } from "../timer-condition.ts";
 import type { Bucket, Scale } from "./scale.ts";
 import {
   bar,
@@ -79,7 +81,8 @@ export function drawRow(row: TimelineRow, context: ChartContext): DrawnRow {
     drawMissed(drawing, "missed");
     drawFailures(drawing);
   } else drawCounts(drawing);
-  drawCurrent(drawing);
+  drawRunning(drawing);
+  drawStatus(drawing);
 
   const chart = (
     <svg class="chart" width={context.scale.right} height={rowHeight} aria-hidden="true">
@@ -97,7 +100,7 @@ function drawRuns(drawing: Drawing): void {
   if (gap < minRunGap) {
     for (const { left, right } of mergeSpans(runs, gap * 1.5 + 1)) {
       const from = left - scale.left < gap ? scale.left : left;
-      const to = scale.middle - right < gap && row.pausedCount === 0 ? scale.middle : right + 1;
+      const to = scale.middle - right < gap && row.nextAtMs !== undefined ? scale.middle : right + 1;
       shapes.push(bar("succeeded", from, Math.max(3, to - from), 4));
     }
   }
@@ -116,7 +119,7 @@ function drawRuns(drawing: Drawing): void {
       continue;
     }
 
-    const { outcome, dueAtMs, fromMs, toMs, runId } = mark;
+    const { outcome, dueAtMs, fromMs, durationMs, runId } = mark;
     const hasWaited = scale.pixels(fromMs - dueAtMs) > 3;
     if (gap >= minRunGap && runId !== undefined) {
       if (hasWaited) shapes.push(bar("waited", scale.x(dueAtMs), left - scale.x(dueAtMs) - 1));
@@ -124,7 +127,7 @@ function drawRuns(drawing: Drawing): void {
     }
 
     const text = sentences(
-      runId !== undefined && `Took ${formatDurationLabel(toMs - fromMs)}.`,
+      durationMs !== undefined && `Took ${formatDurationLabel(durationMs)}.`,
       hasWaited && `Was due ${times.at(dueAtMs)}.`,
     );
     hotspots.push({
@@ -146,10 +149,11 @@ function drawMissed(drawing: Drawing, list: "missed" | "dropped"): void {
     shapes.push(bar(isOnPurpose ? "quiet" : "missed", left, right - left));
 
     const wasDown = view.downtimes.some((downtime) => downtime.fromMs <= fromMs && toMs <= downtime.toMs);
+    const verb = isOnPurpose ? "missed on purpose" : "missed";
     const title =
       count === 1 && missed.mark
-        ? `${capitalize(formatInstant(drawing, fromMs))}, missed`
-        : `${pluralize(count, "run")} missed, ${formatSpan(missed, times)}`;
+        ? `${capitalize(formatInstant(drawing, fromMs))}, ${verb}`
+        : `${pluralize(count, "run")} ${verb}, ${formatSpan(missed, times)}`;
     const text = isOnPurpose
       ? "The timer was paused, changed, or cancelled."
       : sentences(wasDown && "Kron wasn't running.", "Missed runs won't be made up.");
@@ -157,7 +161,7 @@ function drawMissed(drawing: Drawing, list: "missed" | "dropped"): void {
       left,
       right,
       title,
-      text,
+      text: sentences(text, missed.mark?.isEstimated && "Its schedule has changed since, so the times are estimates."),
       tone: isOnPurpose ? undefined : "warn",
       href: missedHref(drawing),
     });
@@ -198,9 +202,6 @@ function drawFailures(drawing: Drawing): void {
 function drawDueTimes(drawing: Drawing): void {
   const { row, view, scale, times, shapes, hotspots } = drawing;
   const { id, nextAtMs, typicalMs, schedule } = row;
-  if (row.pausedCount > 0) shapes.push(label("", scale.middle + 8, "paused"));
-  if (row.pausedCount > 0) return;
-
   const usually = typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`;
   const due = (atMs: number): Hotspot => ({
     left: Math.max(scale.middle, scale.x(atMs)),
@@ -320,7 +321,6 @@ function drawCounts(drawing: Drawing): void {
   }
 
   if (row.nextAtMs !== undefined && row.nextAtMs >= scale.toMs) shapes.push(offscreenLabel(row.nextAtMs, drawing));
-  if (row.pausedCount > 0 && row.pausedCount === row.timerCount) shapes.push(label("", scale.middle + 8, "paused"));
 }
 
 /** A label like `Mon 06:30 →`, for a due time past the right edge. */
@@ -330,9 +330,8 @@ function offscreenLabel(atMs: number, { scale, times }: ChartContext): VNode {
   return label("faint", scale.right - 6, `${times.when(atMs) === clock ? "" : `${day} `}${clock} →`, "end");
 }
 
-/** Draws what's running or waiting right now. */
-function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
-  const { typicalMs, waitingCount, waitingSinceMs = times.nowMs } = row;
+function drawRunning({ row, scale, times, shapes, hotspots }: Drawing): void {
+  const { typicalMs } = row;
   for (const { timerId, runId, fromMs } of row.kind === "timer"
     ? row.marks.filter(({ outcome }) => outcome === "RUNNING")
     : []) {
@@ -350,17 +349,38 @@ function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
       href: runHref(timerId, runId),
     });
   }
+}
+
+/** Labels a row, beside the "now" line, with its timers' conditions and what's waiting. */
+function drawStatus({ row, scale, times, shapes, hotspots }: Drawing): void {
+  const { conditions = {}, waitingCount, waitingSinceMs = times.nowMs } = row;
+  const isAllPaused = conditions.paused === row.timerCount;
+  const shown = notableConditions(conditions).filter(
+    (name) => needsAttention(name) || (name === "paused" && isAllPaused),
+  );
+  const isUniform = row.kind === "timer" || isAllPaused;
+  const status = isUniform ? shown.map((name) => conditionLabels[name]).join() : describeConditions(conditions, shown);
 
   // A busy queue always has jobs that wait briefly, so ignore short waits.
-  if (waitingCount === 0 || times.nowMs - waitingSinceMs < 5_000) return;
+  const waitingLabel =
+    waitingCount > 0 && times.nowMs - waitingSinceMs >= 5_000 && `${formatCount(waitingCount)} waiting`;
+  const text = [waitingLabel, status, row.isRemoved && "removed"].filter(Boolean).join(", ");
+  const isWarning = waitingLabel !== false || shown.some(needsAttention);
+  if (text === "") return;
+
+  shapes.push(label(isWarning ? "warn halo" : "halo", scale.middle + 8, text));
+  const right = scale.middle + 8 + textWidth(text);
+  if (waitingLabel === false) {
+    hotspots.push({ left: scale.middle + 8, right, title: capitalize(text), tone: isWarning ? "warn" : undefined });
+    return;
+  }
 
   const left = Math.min(scale.x(waitingSinceMs), scale.middle - 6);
-  const waitingLabel = `${formatCount(waitingCount)} waiting`;
-  shapes.push(bar("waiting", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, waitingLabel));
+  shapes.push(bar("waiting", left, scale.middle - left, 14));
   hotspots.push({
     left,
-    right: scale.middle + 8 + textWidth(waitingLabel),
-    title: waitingLabel,
+    right,
+    title: text,
     text: `Since ${times.when(waitingSinceMs)}.`,
     tone: "warn",
     href: searchHref(timerGroupSearchTerm(row), "is:waiting"),

@@ -8,13 +8,15 @@ import { useMemo, useState } from "preact/hooks";
 import type { PastSeries, TimelineRow, TimelineView } from "../../src/contract/results/dashboard-views.ts";
 import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
+import { type ConditionCounts, needsAttention, timerConditions } from "../../src/core/views/timer-condition.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, sentence, sentences } from "../../src/text/prose.ts";
 import { Filter, type ScreenView, SegmentedControl, StableList, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { useLive, usePageState, useWidth } from "../live.ts";
-import { type Route, timerGroupHref } from "../route.ts";
+import { type Route, searchHref, timerGroupHref, timerGroupSearchTerm } from "../route.ts";
 import { timerGroupName, zoneCity } from "../text.ts";
+import { describeConditions } from "../timer-condition.ts";
 import { Axis, Background, NowLine, zoneChangesInView } from "./axis.tsx";
 import { Legend } from "./legend.tsx";
 import { type ChartContext, type DrawnRow, drawRow, type Hotspot, spansFor } from "./row.tsx";
@@ -226,7 +228,7 @@ function Row(props: {
       <div class="name">
         <a
           class="truncate"
-          href={timerGroupHref(row)}
+          href={row.isRemoved ? searchHref(timerGroupSearchTerm(row)) : timerGroupHref(row)}
           title={row.id}
           onKeyDown={onKeyDown}
           onBlur={() => onSelect(undefined)}
@@ -282,7 +284,7 @@ function keyOf({ kind, id }: TimelineRow): string {
 }
 
 function groupName({ needsAttention, kind, tag }: TimelineRow, hasTags: boolean): string {
-  if (needsAttention) return "Failed or waiting";
+  if (needsAttention) return "Needs attention";
   if (kind === "task") return "Tasks";
   if (kind === "others") return "More";
   if (tag !== undefined) return capitalize(tag);
@@ -303,7 +305,13 @@ function summary(context: ChartContext, spanLabel: string): string {
   ].filter(Boolean);
   const problemText = `${view.isComplete ? "" : "at least "}${problems.join(" and ")}`;
 
-  const healthyText = sum("succeeded") > 0 ? "no runs failed" : "nothing ran";
+  const succeededCount = sum("succeeded");
+  const healthyText = succeededCount > 0 ? `${pluralize(succeededCount, "run")} succeeded` : "no runs finished";
+
+  const conditions: ConditionCounts = {};
+  for (const name of timerConditions.filter(needsAttention))
+    conditions[name] = view.rows.reduce((total, row) => total + (row.conditions?.[name] ?? 0), 0);
+  const unhealthy = describeConditions(conditions);
   const [change] = zoneChangesInView(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${zoneCity(change?.zone.name ?? "")}`;
 
@@ -312,6 +320,7 @@ function summary(context: ChartContext, spanLabel: string): string {
       (view.isComplete || problems.length > 0) &&
       `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : problemText}.`,
     droppedCount > 0 && `${pluralize(droppedCount, "run was", "runs were")} missed on purpose, as during a pause.`,
+    unhealthy !== "" && `Timers: ${unhealthy}.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.relative(change.atMs)}.`,
     !view.isComplete && "Still loading…",
   );

@@ -10,7 +10,7 @@ import { scopedId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import { parseInteger, parseTriggerOptions } from "../core/options/option-parser.ts";
 import type { Storable } from "../core/options/storable.ts";
-import type { HistoryEntry, TimerState, TimerView } from "../core/views/views.ts";
+import type { HistoryEntry, TimerCondition, TimerState, TimerView } from "../core/views/views.ts";
 import type { Received } from "../handler/received.ts";
 import type { ToDate } from "../ports.ts";
 import { withCallerStacks } from "../system/caller-stack.ts";
@@ -30,7 +30,10 @@ import {
 } from "./job-handle.ts";
 
 /** Selects timers for a bulk change. */
-export type TimerBulkFilter = Omit<BulkFilter<TimerState>, "timer">;
+export interface TimerBulkFilter extends Omit<BulkFilter<TimerState>, "timer"> {
+  /** Matches timers in any of these conditions. */
+  readonly condition?: readonly TimerCondition[] | undefined;
+}
 
 /** Selects timers as a bulk change does, and says which page of them to return. */
 export interface TimerListQuery extends Omit<TimerBulkFilter, "all" | "asOf">, Pick<JobListQuery, "limit" | "cursor"> {}
@@ -163,7 +166,7 @@ export function createTimersHandle(backend: HandleBackend, jobs: Jobs): Timers {
 }
 
 async function listPage(backend: HandleBackend, query: unknown): Promise<TimerList> {
-  const { allTenants, ...fields } = parseReadFilter(query, "limit", "cursor", "allTenants");
+  const { allTenants, ...fields } = parseReadFilter(query, "condition", "limit", "cursor", "allTenants");
   const limit = parseInteger(fields.limit ?? defaultJobsPerPage, "limit", 1, 1_000);
   const given = Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 

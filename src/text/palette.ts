@@ -54,7 +54,7 @@ const extendedPalettes: Readonly<Record<"dark" | "light", Palette>> = {
 
 const tones: ReadonlyMap<string, Tone> = new Map<string, Tone>([
   ...(["running", "SUCCEEDED", "ready"] as const).map((word) => [word, "good"] as const),
-  ...(["retrying", "waiting", "orphaned", "missed", "MISSED", "SKIPPED_OVERLAP"] as const).map(
+  ...(["retrying", "waiting", "orphaned", "undeclared", "missed", "MISSED", "SKIPPED_OVERLAP"] as const).map(
     (word) => [word, "warn"] as const,
   ),
   ...(["dead", "DEAD", "FAILED", "TIMED_OUT", "LOST", "failed"] as const).map((word) => [word, "bad"] as const),

@@ -14,7 +14,7 @@ import type { RecordedChange } from "../core/model/recorded-change.ts";
 import type { RunOutcome } from "../core/model/runs/outcome.ts";
 import type { RestartOptions } from "../core/model/runs/restart.ts";
 import type { QueuePart } from "../core/policy/queue.ts";
-import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
+import type { AttemptView, HistoryEntry, RunView, TimerCondition, TimerView } from "../core/views/views.ts";
 
 /** A user action. `kind` is the name of the API operation, except for `job.change`, `job.preview`, `job.retry`, and `jobs.change`. */
 export type Action =
@@ -148,7 +148,14 @@ export interface Source {
 export interface TimerInfo
   extends Pick<
     TimerView,
-    "id" | "state" | "nextRunAtMs" | "nextRetryAtMs" | "lastFinishedAtMs" | "lastOutcome" | "lastDurationMs"
+    | "id"
+    | "state"
+    | "condition"
+    | "nextRunAtMs"
+    | "nextRetryAtMs"
+    | "lastFinishedAtMs"
+    | "lastOutcome"
+    | "lastDurationMs"
   > {
   readonly schedule: string;
   readonly isOneTime?: boolean;
@@ -201,7 +208,7 @@ export interface TimersQuery {
   readonly sort: TimerSort;
   readonly descending: boolean;
   readonly match: string;
-  readonly state: TimerState | undefined;
+  readonly condition: TimerCondition | undefined;
   /** The window starts up to `before` rows above the row with this cursor, or above the end of the list for `"end"`. */
   readonly cursor: string | undefined;
   readonly before: number;

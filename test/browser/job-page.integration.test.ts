@@ -81,9 +81,9 @@ browserTest("a one-time timer doesn't run again for a dialog that was left open"
 
   await rig.open(app.urlOf("timer/once"));
   await rig.button("Run again…").click();
-  await kron.timers.trigger("once");
+  await kron.timers.trigger("once", { by: "olga" });
   await kron.jobs.finished("once");
-  await rig.waitForText("triggered manually");
+  await rig.waitForText("triggered by olga");
   await rig.button("Run again").click();
   await rig.waitForText("This job has changed since you opened it");
   is(runCount, 2);

@@ -60,7 +60,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
   [
     "timeline",
     "12 runs failed and 3 runs were missed",
-    "Failed or waiting",
+    "Needs attention",
     "Kron was down",
     "02–03 repeats (DST)",
     "Mon 16:05 →",

@@ -111,7 +111,7 @@ test("a timer's history has its delays and pauses, and the Timeline agrees", asy
   assert.is((await kron.timers.get("sync"))?.missedCount, 3);
   await rig.assertUsable();
   await rig.open(app.urlOf("timeline?span=1h"));
-  await rig.waitForText("no runs failed. 3 runs were missed on purpose");
+  await rig.waitForText("succeeded. 3 runs were missed on purpose");
 });
 
 test("a timer that's paused, cancelled, or over says so, also after Run now, and stays listed", async (rig) => {
@@ -131,7 +131,7 @@ test("a timer that's paused, cancelled, or over says so, also after Run now, and
   await rig.waitForText("Cancelled.");
 
   await rig.open(app.urlOf("timers"));
-  await rig.waitForText("2 timers. 1 cancelled.");
+  await rig.waitForText("2 timers. 1 ended, 1 cancelled.");
   const cellsOf = async (id: string) =>
     (await rig.page.getByRole("row", { name: id }).getByRole("cell").allInnerTexts()).slice(2, 5);
   assert.equal(await cellsOf("report"), ["cancelled", "", "12:02"]);

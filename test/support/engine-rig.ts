@@ -30,6 +30,7 @@ import { Engine } from "../../src/engine/engine.ts";
 import { EventHub } from "../../src/engine/events/event-hub.ts";
 import type { EventSink } from "../../src/engine/events/events.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
+import { timerConditionOf } from "../../src/engine/timer-condition.ts";
 import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
 import { itemStateOf, viewRow } from "../../src/engine/views.ts";
 import type { OutputSink } from "../../src/handler/callback-context.ts";
@@ -352,7 +353,8 @@ export class EngineRig {
 
   row(id: string): TimerRow {
     const itemIndex = findItem(this.engine.state, id);
-    return createTimerViewer(this.engine.state)(itemIndex, itemStateOf(this.engine, itemIndex));
+    const view = createTimerViewer(this.engine.state);
+    return view(itemIndex, itemStateOf(this.engine, itemIndex), timerConditionOf(this.engine, itemIndex));
   }
 
   history(id: string): HistoryEntry[] {

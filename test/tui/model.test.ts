@@ -2,7 +2,7 @@ import { equal, is, match, ok } from "uvu/assert";
 import { layout } from "../../src/tui/layout/layout.ts";
 import { rowText } from "../../src/tui/layout/row.ts";
 import type { Model } from "../../src/tui/model/model.ts";
-import { filterStates, timersQuery } from "../../src/tui/model/timers-pane.ts";
+import { filterConditions, timersQuery } from "../../src/tui/model/timers-pane.ts";
 import { subscriptionsFor } from "../../src/tui/model/update.ts";
 import type { TimersWindow } from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
@@ -151,8 +151,8 @@ test("cycles through sort orders and state filters", () => {
   const model = after(timerListModel(), ...keys("s", "s"));
   equal([model.timers.sort, model.timers.descending], ["last", true]);
   is(after(model, ...keys("S")).timers.descending, false);
-  is(after(timerListModel(), ...keys("f")).timers.state, "running");
-  is(after(timerListModel(), ...keys(...filterStates.map(() => "f"))).timers.state, undefined);
+  is(after(timerListModel(), ...keys("f")).timers.condition, "dead");
+  is(after(timerListModel(), ...keys(...filterConditions.map(() => "f"))).timers.condition, undefined);
 });
 
 test("risky actions need confirmation, and only y confirms", () => {

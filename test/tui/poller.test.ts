@@ -21,7 +21,7 @@ const query: TimersQuery = {
   sort: "id",
   descending: false,
   match: "",
-  state: undefined,
+  condition: undefined,
   cursor: undefined,
   before: 0,
   limit: 10,

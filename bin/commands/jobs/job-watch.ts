@@ -14,11 +14,12 @@ import { toneOf } from "../../../src/text/palette.ts";
 import { query, waitForRuntime, warnIfNotRunning } from "../../connect/connect.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { idOf } from "../../flags/tenant-flag.ts";
 import { formatJson } from "../../format/output.ts";
 import { printable } from "../../format/printable.ts";
 import { errorSummary, payloadPreview } from "../../format/timer-text.ts";
 import { displayZone, formatLocalTime } from "../../format/times.ts";
-import { idOf, jobNotFoundError } from "./jobs.ts";
+import { jobNotFoundError } from "./jobs.ts";
 
 const reconnectDelayMs = 200;
 

@@ -10,7 +10,7 @@ import { type FactSource, listJobFacts } from "../../../src/contract/text/job-fa
 import { describePipeline, pipelineLines } from "../../../src/contract/text/job-text.ts";
 import { editHint } from "../../../src/contract/text/restart-hints.ts";
 import { describeSignalResult } from "../../../src/contract/text/step-text.ts";
-import { lookupId, parseName, timerIdOfJob } from "../../../src/core/model/ids.ts";
+import { lookupId, timerIdOfJob } from "../../../src/core/model/ids.ts";
 import { parseRunId } from "../../../src/core/model/runs/run.ts";
 import { callOperation } from "../../../src/ipc/call-operation.ts";
 import type { Caller } from "../../../src/ipc/caller.ts";
@@ -27,6 +27,7 @@ import { type FilterFlags, parseFilterFlags } from "../../flags/filter-flags.ts"
 import { type FlagValues, optionsFromFlags, withZoneForAt } from "../../flags/option-flags.ts";
 import { parsePayloadOption } from "../../flags/payload-json.ts";
 import { parseRestartFlags, type RestartFlags, toRestartFlag } from "../../flags/restart-flags.ts";
+import { idOf } from "../../flags/tenant-flag.ts";
 import { formatJobFacts } from "../../format/job-facts.ts";
 import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
@@ -265,11 +266,6 @@ export async function jobLogs(
   const runId = options.run ?? run?.runId ?? history[0]?.runId;
   if (runId === undefined) context.output.message("(the job hasn't started)");
   else await runLogs(context, timerId, { ...options, run: runId });
-}
-
-/** Returns the ID to look up for a job's name and `--tenant`. */
-export function idOf(name: string, tenant: string | undefined): string {
-  return tenant === undefined ? name : (lookupId(parseName(tenant), name) ?? "");
 }
 
 function rethrowWithFlags(error: unknown): never {

@@ -230,7 +230,7 @@ async function callTool(
 function rejectNullConditions(name: MethodName, input: RawOptions): void {
   if (name !== "job.change" && name !== "timer.change" && name !== "queue.clear") return;
 
-  for (const condition of [...Object.keys(filterFields), "tenant", "asOf"]) {
+  for (const condition of [...Object.keys(filterFields), "condition", "tenant", "asOf"]) {
     if (input[condition] === null)
       throw optionError(condition, `Expected ${condition} to have a value, got null`, "Pass a value, or leave it out");
   }

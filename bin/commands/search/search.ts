@@ -75,7 +75,7 @@ export async function search(
 /** Prints the run history of all timers, newest first. */
 export async function historyOfAll(
   context: CommandContext,
-  range: Pick<InputOf<"search">, "since" | "until" | "limit">,
+  range: Pick<InputOf<"search">, "since" | "until" | "limit" | "tenant">,
 ): Promise<ExitCodeValue> {
   const { provenance, items, ...gaps } = await findAll(context, { ...range, state: ["finished"] });
   const entries = items.map(({ entry, tenant }) => ({ ...entry, tenant }));

@@ -2,6 +2,7 @@
 
 import type { InputOf } from "../../contract/operations.ts";
 import type { FailureList, RunExplanation } from "../../contract/results/dashboard-views.ts";
+import { typicalDurationMs } from "../../contract/text/history-text.ts";
 import { isHandlerTarget } from "../../core/model/items/definition.ts";
 import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
 import { formatRunId, parseRunId } from "../../core/model/runs/run.ts";
@@ -18,7 +19,7 @@ import { tailOutput } from "../shared/run-output.ts";
 import { getTimer } from "../timers/read-timers.ts";
 import { errorOf, lastPeriod, listFailures } from "./failures.ts";
 import type { ItemGrouping } from "./groups.ts";
-import { lastRunsOf, typicalDurationMs } from "./last-runs.ts";
+import { lastRunsOf } from "./last-runs.ts";
 
 const maxSuccessStreak = 100;
 const maxOutputLines = 200;

@@ -7,7 +7,6 @@ import type { GroupKey } from "../../contract/results/dashboard-views.ts";
 import { taskOfJob } from "../../core/apply/alerts/apply-alerts.ts";
 import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
 import type { FinishedRun } from "../../core/model/runs/history.ts";
-import { outcomeCode, Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 import { cachedScan } from "../shared/aggregates.ts";
 import type { QueryContext } from "../shared/query-context.ts";
@@ -181,19 +180,4 @@ export function scanAllItems(
 /** Returns a number below 2^16 that changes when the index is reused for another item. */
 function generationOf({ items }: State, itemIndex: number): number {
   return items.reference(itemIndex) % 65_521;
-}
-
-const dead = outcomeCode("DEAD");
-
-/**
- * Whether the item's latest run is dead, and nobody has dealt with that. A recurring timer stays dead until another run
- * finishes, but a job only until it's retried.
- */
-export function isDead(state: State, itemIndex: number): boolean {
-  const { items } = state;
-  if (items.lastOutcome.get(itemIndex) !== dead || items.dismissedAtMs.get(itemIndex) !== 0) return false;
-
-  const status = items.status.get(itemIndex);
-  if (state.isJob(itemIndex)) return status === Status.DEAD;
-  return status !== Status.CANCELLED && status !== Status.DISMISSED;
 }

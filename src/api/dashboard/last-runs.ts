@@ -1,17 +1,39 @@
 /** A timer's most recent runs, for sparklines and typical durations. */
 
 import type { LastRun } from "../../contract/results/dashboard-views.ts";
-import { median } from "../../primitives/median.ts";
-import { cached } from "../shared/aggregates.ts";
+import { maxLastRuns } from "../../contract/text/history-text.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import { cached, type Deadline } from "../shared/aggregates.ts";
 import type { QueryContext } from "../shared/query-context.ts";
+import type { Scope } from "./groups.ts";
 
-const maxLastRuns = 20;
 const maxCachedTimers = 2_000;
+/** Even past its deadline, a request reads the last runs of this many uncached timers, so that polling makes progress. */
+const minHistoryReads = 10;
 
 interface CachedRuns {
   /** The sequence number of the newest history row in `runs`. */
   readonly seq: number;
   readonly runs: readonly LastRun[];
+}
+
+/** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
+export async function readLastRuns(context: QueryContext, scope: Scope, ids: readonly string[], deadline: Deadline) {
+  const timeSlice = new TimeSlice(systemClock());
+  const runs = new Map<string, readonly LastRun[] | undefined>();
+  let isComplete = true;
+  let lateReads = 0;
+
+  for (const id of ids) {
+    const cached = peekLastRuns(context, scope.idOf(id));
+    const canRead = !deadline.isExpired || (cached.runs === undefined && lateReads++ < minHistoryReads);
+    runs.set(id, canRead ? await lastRunsOf(context, scope.idOf(id)) : cached.runs);
+    isComplete &&= canRead || cached.isCurrent;
+    if (timeSlice.isOver) await timeSlice.next();
+  }
+
+  return { runs, isComplete };
 }
 
 /** Returns a timer's last 20 runs, oldest first. They're cached, so the next call reads only new history rows. */
@@ -41,7 +63,7 @@ export async function lastRunsOf(context: QueryContext, timerId: string): Promis
 }
 
 /** Returns what's known without reading the history. `runs` is undefined if the timer has runs, but none are cached. */
-export function peekLastRuns(
+function peekLastRuns(
   context: QueryContext,
   timerId: string,
 ): { readonly runs: readonly LastRun[] | undefined; readonly isCurrent: boolean } {
@@ -49,11 +71,6 @@ export function peekLastRuns(
   if (rowCount === 0) return { runs: [], isCurrent: true };
   const entry = cacheOf(context).get(timerId);
   return { runs: entry?.runs, isCurrent: entry?.seq === lastRow };
-}
-
-/** Returns the median duration of the runs that succeeded. */
-export function typicalDurationMs(runs: readonly LastRun[]): number | undefined {
-  return median(runs.flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : [])));
 }
 
 function historyOf({ engine }: QueryContext, timerId: string): { readonly rowCount: number; readonly lastRow: number } {

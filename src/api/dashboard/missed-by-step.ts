@@ -18,11 +18,11 @@ export interface StepRange {
   readonly untilMs: number;
 }
 
-type MissedInStep = Pick<Mark, "fromMs" | "toMs" | "count">;
+type MissedInStep = Pick<Mark, "fromMs" | "toMs" | "count" | "isEstimated">;
 
 /**
- * Returns the first due time, the last, and the count for each step that has any. If the schedule has changed since, the
- * batch stays whole.
+ * Returns the first due time, the last, and the count for each step that has any. If the schedule has changed or gone
+ * since, they're taken to be evenly spaced.
  */
 export function missedByStep(
   engine: Engine,
@@ -30,8 +30,10 @@ export function missedByStep(
   { stepMs, sinceMs, untilMs }: StepRange,
 ): MissedInStep[] {
   const { scheduledAtMs: firstMs, lastScheduledAtMs: lastMs, count } = row;
-  const recurrence = count === 1 ? undefined : findRecurrence(engine, row);
-  if (recurrence === undefined) return [{ fromMs: firstMs, toMs: lastMs, count }];
+  if (count === 1) return [{ fromMs: firstMs, toMs: lastMs, count }];
+
+  const recurrence = findRecurrence(engine, row);
+  if (recurrence === undefined) return spreadEvenly(row, { stepMs, sinceMs, untilMs });
 
   const steps: MissedInStep[] = [];
   let fromMs = firstMs >= sinceMs ? firstMs : nextOccurrence(recurrence, sinceMs - 1);
@@ -41,6 +43,21 @@ export function missedByStep(
     const due = nextMs === undefined || nextMs > endMs ? undefined : occurrencesUntil(recurrence, fromMs, endMs);
     steps.push({ fromMs, toMs: due?.lastAtMs ?? fromMs, count: due?.count ?? 1 });
     fromMs = due === undefined ? nextMs : nextOccurrence(recurrence, endMs);
+  }
+  return steps;
+}
+
+function spreadEvenly(row: FinishedRun, { stepMs, sinceMs, untilMs }: StepRange): MissedInStep[] {
+  const { scheduledAtMs: firstMs, lastScheduledAtMs: lastMs, count } = row;
+  const gapMs = Math.max(1, lastMs - firstMs) / (count - 1);
+  const countBefore = (atMs: number): number => Math.min(count, Math.max(0, Math.ceil((atMs - firstMs) / gapMs)));
+  const dueMsOf = (index: number): number => Math.floor(firstMs + index * gapMs);
+
+  const steps: MissedInStep[] = [];
+  for (let from = countBefore(sinceMs); from < countBefore(untilMs);) {
+    const until = Math.max(from + 1, countBefore(floorToMultiple(dueMsOf(from), stepMs) + stepMs));
+    steps.push({ fromMs: dueMsOf(from), toMs: dueMsOf(until - 1), count: until - from, isEstimated: true });
+    from = until;
   }
   return steps;
 }

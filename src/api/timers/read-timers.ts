@@ -14,6 +14,7 @@ import {
   evictedItemOf,
   readEvictedItem,
 } from "../../engine/retention/evicted-items.ts";
+import { timerConditionOf } from "../../engine/timer-condition.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
 import { itemStateOf, viewRun } from "../../engine/views.ts";
 import { lazily } from "../../system/process/package-files.ts";
@@ -44,7 +45,8 @@ async function readTimer(
   const itemIndex = orNull === true ? engine.state.items.indexOf(id) : findItem(engine.state, id);
   if (itemIndex === undefined) return null;
 
-  const row = createTimerViewer(engine.state, maxPayloadSize)(itemIndex, itemStateOf(engine, itemIndex));
+  const view = createTimerViewer(engine.state, maxPayloadSize);
+  const row = view(itemIndex, itemStateOf(engine, itemIndex), timerConditionOf(engine, itemIndex));
   const delays =
     row.timer.state === "paused" && row.timer.waitingCount === 0 ? [] : engine.scheduler.delays.of(itemIndex);
 
@@ -107,7 +109,7 @@ export async function* listTimers(context: QueryContext, input: InputOf<"timer.l
       itemIndex === undefined ? (evicted.get(id) ?? (await readEvictedItem(engineState, history, id))) : undefined;
     const row =
       itemIndex !== undefined && matcher.match(itemIndex, clock.nowMs()) !== undefined
-        ? view(itemIndex, itemStateOf(engine, itemIndex))
+        ? view(itemIndex, itemStateOf(engine, itemIndex), timerConditionOf(engine, itemIndex))
         : evictedTimer && viewEvicted(evictedTimer);
     if (row === undefined || !matcher.states.includes(row.timer.state)) continue;
 
@@ -144,10 +146,10 @@ const evictedOverheadBytes = 512;
  */
 async function* findEvicted(
   matcher: JobMatcher,
-  { state, queue, prefix, cursor = "" }: InputOf<"timer.list">,
+  { state, condition, queue, prefix, cursor = "" }: InputOf<"timer.list">,
   ids: string[],
 ): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedItem>> {
-  const isFiltered = matcher.hasTerms || (matcher.ids ?? state ?? queue ?? prefix) !== undefined;
+  const isFiltered = matcher.hasTerms || (matcher.ids ?? state ?? condition ?? queue ?? prefix) !== undefined;
 
   const evictedById = new Map<string, EvictedItem>();
   let bytes = 0;

@@ -8,6 +8,7 @@ import { array, boolean, integer, object, oneOf, optional, schemaOf, string } fr
 import {
   bulkChange,
   changeInput,
+  condition,
   id,
   jobActionNames,
   jobFilter,
@@ -56,6 +57,7 @@ export const bulkOperations = {
       action: oneOf(timerActionNames),
       ...bulkChange,
       state: optional(array(oneOf(timerStates), "Defaults to unfinished ones, except for `dismiss` and `remove`", 100)),
+      condition,
     }),
     output: bulkResult,
     http: "POST /v1/timer-changes",

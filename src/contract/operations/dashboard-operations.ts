@@ -1,6 +1,7 @@
 /** The aggregate queries behind the dashboard and the terminal UI. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
+import { timerConditions } from "../../core/views/timer-condition.ts";
 import { timerStates } from "../../core/views/views.ts";
 import type { Activity } from "../results/activity-view.ts";
 import type {
@@ -67,20 +68,25 @@ export const dashboardOperations = {
     summary: "Get a page of the sorted, filtered timer list",
     input: object({
       tenant,
-      sort: optional(oneOf(timerSorts, "Default `id`. `attention` is dead, running, then by due time")),
+      sort: optional(
+        oneOf(
+          timerSorts,
+          "Default `id`. `state` is by condition, and `attention` is unhealthy, running, then by due time",
+        ),
+      ),
       descending: optional(boolean()),
       ids: optional(array(string(), "Only these timers, which skips the scan", 500)),
       match: optional(idSubstring),
       task: optional(string("Filter by task", { max: 200 })),
       state: optional(array(oneOf(timerStates), "", 100)),
-      show: optional(
-        oneOf(["dead", "running", "paused"], "Show only these timers. `dead` means that the last run is dead"),
-      ),
+      show: optional(oneOf(timerConditions, "Show only the timers in this condition")),
       cursor: optional(string("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
       before: optional(integer("Start up to this many rows before the cursor", 0, 500)),
       limit: optional(integer("Default 50", 1, 500)),
       omitJobs: optional(
-        boolean("Omit jobs that run a task and, without `state`, finished one-time timers unless they're dead"),
+        boolean(
+          "Omit jobs that run a task and, without `state` or `show`, finished one-time timers unless they're dead or missed",
+        ),
       ),
       lastRuns: optional(boolean("Include each timer's last 20 runs")),
       summary: optional(boolean("Add totals, group a tenant's timers by prefix, and omit what `omitJobs` does")),

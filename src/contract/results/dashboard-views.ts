@@ -10,7 +10,8 @@ import type { ItemDefinition } from "../../core/model/items/item-definition.ts";
 import type { RunOutcome } from "../../core/model/runs/outcome.ts";
 import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
-import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
+import type { ConditionCounts } from "../../core/views/timer-condition.ts";
+import type { HistoryEntry, RunView, TimerView } from "../../core/views/views.ts";
 import type { JobState } from "./job-views.ts";
 
 export interface AggregatedResponse {
@@ -70,7 +71,8 @@ export interface FailedTimerGroup extends GroupKey {
   readonly firstAtMs: number;
   readonly last: DeadRun;
   /**
-   * The number of its timers and jobs whose latest result is this failure, unless they've been cancelled or dismissed.
+   * The number of its timers and jobs whose latest result is this failure, unless they've been cancelled, dismissed, or
+   * removed.
    */
   readonly openCount: number;
   /** The most recent of those unresolved failures. */
@@ -206,13 +208,17 @@ export interface Mark {
   readonly fromMs: number;
   readonly toMs: number;
   readonly count: number;
+  /** Set for missed occurrences whose schedule has since changed or gone. They're taken to be evenly spaced. */
+  readonly isEstimated?: true;
+  /** How long a finished run's last attempt took. */
+  readonly durationMs?: number | undefined;
 }
 
 export interface TimelineRow extends GroupKey {
   /** The row's active timers and jobs, and its succeeded and dead runs within the window. */
   readonly timerCount: number;
   readonly runCount: number;
-  /** Whether it has unresolved failures, or runs that have been waiting for over a minute. */
+  /** Whether it has an unhealthy timer, unresolved failures of other jobs, or runs that have been waiting for over a minute. */
   readonly needsAttention: boolean;
   /** The first tag without a colon on one of the row's timers. */
   readonly tag?: string | undefined;
@@ -230,7 +236,10 @@ export interface TimelineRow extends GroupKey {
   /** Set for a single timer. */
   readonly schedule?: ItemDefinition["schedule"] | undefined;
   readonly typicalMs?: number | undefined;
-  readonly pausedCount: number;
+  /** The conditions of its timers. A task's row counts only its paused jobs. The previous release leaves it out. */
+  readonly conditions?: ConditionCounts;
+  /** Set for a single timer that no longer exists. */
+  readonly isRemoved?: true | undefined;
   /** Timers and jobs that are due but haven't started. Each counts once, however many of its runs are waiting. */
   readonly waitingCount: number;
   readonly waitingSinceMs?: number | undefined;
@@ -275,6 +284,7 @@ export interface TableTimer
     TimerView,
     | "id"
     | "state"
+    | "condition"
     | "nextRunAtMs"
     | "nextRetryAtMs"
     | "lastFinishedAtMs"
@@ -282,23 +292,19 @@ export interface TableTimer
     | "lastDurationMs"
     | "runningCount"
   > {
-  readonly delays?: TimerView["delays"] | undefined;
   /** Starts a page at this row. */
   readonly cursor: string;
   readonly schedule: ItemDefinition["schedule"];
   /** The instant that the schedule is anchored to. */
   readonly anchorMs: number;
-  readonly isDead: boolean;
   /** At most 20, oldest first. Empty unless the query sets `lastRuns`. */
   readonly lastRuns: readonly LastRun[];
   /** The median duration of the successful `lastRuns`. */
   readonly typicalMs?: number | undefined;
 }
 
-/** Timer counts. `dead` means that the latest run is dead. */
-export type TableCounts = Readonly<
-  Record<"all" | "dead" | Extract<TimerState, "running" | "paused" | "cancelled">, number>
->;
+/** How many timers there are, and how many are in each condition. */
+export type TableCounts = Readonly<ConditionCounts & { all: number }>;
 
 /** Timers that share a row of `timer.table`. */
 export interface TableGroup extends GroupKey {
@@ -310,7 +316,7 @@ export interface TableGroup extends GroupKey {
 
 /** Totals for `timer.table`. */
 export interface TableSummary {
-  /** Counts recurring timers, and unfinished or dead one-time ones that aren't tasks' jobs. Ignores the filters. */
+  /** Counts recurring timers, and unfinished, dead, or missed one-time ones that aren't tasks' jobs. Ignores the filters. */
   readonly counts: TableCounts;
   /** At most 100, and only on the first page of an unfiltered query. Their timers have no rows of their own. */
   readonly groups: readonly TableGroup[];

@@ -5,7 +5,9 @@ import type { RecordedChange } from "../../core/model/recorded-change.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { HistoryEntry, SearchItem } from "../../core/views/views.ts";
+import { median } from "../../primitives/median.ts";
 import { bidiIsolate, capitalize } from "../../text/prose.ts";
+import type { LastRun } from "../results/dashboard-views.ts";
 
 type Entry = Pick<HistoryEntry, "outcome" | "scheduledAtMs" | "startedAtMs" | "finishedAtMs">;
 
@@ -19,16 +21,13 @@ export function happenedAtMs(entry: Entry): number {
   return isPassedOver(entry) ? entry.scheduledAtMs : (entry.startedAtMs ?? entry.finishedAtMs);
 }
 
-/** Returns the changes to list among `entries`, the latest `limit`. An earlier one would hide the runs in between. */
-export function changesAmong<Change extends { readonly atMs: number }>(
-  changes: readonly Change[],
-  entries: readonly Entry[],
-  limit: number,
-): readonly Change[] {
-  if (entries.length < limit) return changes;
+/** How many of a timer's latest occurrences its sparkline and its typical duration cover. */
+export const maxLastRuns = 20;
 
-  const sinceMs = Math.min(...entries.map(happenedAtMs));
-  return changes.filter(({ atMs }) => atMs >= sinceMs);
+/** Returns the median duration of the last runs that succeeded. `runs` is oldest first. */
+export function typicalDurationMs(runs: readonly LastRun[]): number | undefined {
+  const succeeded = runs.slice(-maxLastRuns).filter(({ outcome }) => outcome === "SUCCEEDED");
+  return median(succeeded.flatMap(({ durationMs }) => durationMs ?? []));
 }
 
 /** Returns the time to list a search result under. */

@@ -18,7 +18,7 @@ import { lateMsOf } from "../model/runs/run-details.ts";
 import type { PlainMetadata } from "../model/runs/stored-metadata.ts";
 import type { State } from "../state/state.ts";
 import { minuteMs } from "../time/units.ts";
-import { statusOf } from "./item-status.ts";
+import { isOccurrenceOpen, statusOf } from "./item-status.ts";
 
 /** One bucket's counts. In a ledger, `waiting` and `retrying` are net changes. `sumLedgers` turns them into levels. */
 export class Tally {
@@ -93,6 +93,9 @@ export class Ledger {
 
   /** Adds an item's unfinished work as of `nowMs`. It's counted in the same state as in its queue's counts. */
   addUnfinished(state: State, itemIndex: number, nowMs: number): void {
+    const hasJob = state.isJob(itemIndex) || state.items.liveRuns.get(itemIndex) > 0;
+    if (!hasJob && !isOccurrenceOpen(state, itemIndex)) return;
+
     const { state: phase, atMs: dueMs } = statusOf(state, itemIndex, nowMs);
     const createdAtMs = state.items.createdAtMs.get(itemIndex);
     const pendingUntilMs = phase === "waiting" ? dueMs : nowMs;

@@ -94,11 +94,6 @@ export function isStanding({ kind }: Delay): boolean {
   return kind === "pause" || kind === "noProcess" || kind === "undeclared";
 }
 
-/** Whether a deploy has removed a timer from the code. */
-export function isLeftOver({ delays }: { readonly delays?: readonly Delay[] | undefined }): boolean {
-  return delays?.some((delay) => delay.kind === "undeclared" && delay.isLeftOver) === true;
-}
-
 export function delayOfHold({ step, message }: Hold): Delay {
   return { kind: "held", step, reason: message };
 }

@@ -112,7 +112,8 @@ export function createEvictedViewer(maxPayloadBytes?: number): (evicted: Evicted
     }
 
     const itemIndex = restoreItem(state, evicted.record, evicted.tombstone);
-    const row = createTimerViewer(state, maxPayloadBytes)(itemIndex, stateOfTombstone(evicted.tombstone));
+    const finishedState = stateOfTombstone(evicted.tombstone);
+    const row = createTimerViewer(state, maxPayloadBytes)(itemIndex, finishedState, finishedState);
     state.items.payloads.set(itemIndex, null);
     return row;
   };

@@ -51,7 +51,7 @@ function logSection({ zone }: Model, log: readonly EventInfo[], columns: number,
 function definitionSection(model: Model, { timer, lines, runs }: TimerDetail, width: number): Row[] {
   const state: Row = row(
     [cell("state", 11), "dim"],
-    [stateLabel(model, timer.state), toneOf(timer.state)],
+    [stateLabel(model, timer.condition), toneOf(timer.condition)],
     ...liveSpans(runs, model.progress),
   );
   const rest = lines.flatMap(([name, value]) =>

@@ -35,7 +35,8 @@ export function timersRows(model: Model, columns: number, height: number): Row[]
   const { rows, top, cursor, isLoaded, total } = timers;
   const visible = Math.max(1, Math.min(timerRows(model), height - 2));
   const shown = rows.slice(top, top + visible);
-  const widths = timerWidths(columns, stateWidthOf(model), shown);
+  const stateWidth = Math.max(stateWidthOf(model), ...shown.map(({ condition }) => condition.length));
+  const widths = timerWidths(columns, stateWidth, shown);
 
   const lines = shown.map((timer, at) => timerRow(model, timer, top + at, widths, top + at === cursor));
   if (!isLoaded) lines.splice(0, lines.length, row(["  …", "dim"]));
@@ -48,17 +49,17 @@ function stateWidthOf(model: Model): number {
 }
 
 function emptyMessage({ timers }: Model): string {
-  const isFiltered = timers.filter !== "" || timers.state !== undefined;
+  const isFiltered = timers.filter !== "" || timers.condition !== undefined;
   return isFiltered ? "  No matching timers (press Esc to clear the filter)" : "  No timers yet";
 }
 
 function titleRow({ timers }: Model, columns: number): Row {
-  const { filter, state, sort, descending, offset, top, cursor, total, rows } = timers;
+  const { filter, condition, sort, descending, offset, top, cursor, total, rows } = timers;
   const at = rows.length === 0 ? 0 : offset + cursor + 1;
   const left: Span[] = [[` ${formatCount(at)} of ${formatCount(total)}`, "strong"]];
   left.push([`  ${sortTitles[sort]} ${sortArrow(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
-  if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);
+  if (condition !== undefined) left.push(["  only ", "dim"], [condition, toneOf(condition)]);
 
   const scrollPercent = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)}%`;
   const rest = columns - displayWidth(rowText(row(...left))) - 1;
@@ -113,7 +114,7 @@ function timerRow(model: Model, timer: TimerInfo, index: number, widths: TimerWi
   };
 
   add(timer.schedule, widths.schedule, "dim");
-  add(stateLabel(model, timer.state), widths.state, toneOf(timer.state));
+  add(stateLabel(model, timer.condition), widths.state, toneOf(timer.condition));
   add(formatNextRun(model, timer, widths.next), widths.next, timer.nextRetryAtMs === undefined ? "plain" : "warn");
   add(formatLastRun(model, timer), widths.last, toneOf(timer.lastOutcome ?? ""));
   add(

@@ -5,7 +5,7 @@ import { timerChanges } from "../../contract/operations.ts";
 import { confirmJobAction } from "../../contract/text/job-text.ts";
 import { defaultJobState } from "../../contract/text/queue-text.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import type { TimerState } from "../../core/views/views.ts";
+import type { TimerCondition, TimerState } from "../../core/views/views.ts";
 import { capitalize } from "../../text/prose.ts";
 import type { Action, Question, TimerAction, TimerInfo, TimerSort } from "../source.ts";
 import {
@@ -49,7 +49,7 @@ import {
   withQueue,
 } from "./queue-commands.ts";
 import { filterJobs, openQueue, openSearchResult, openTab, selectedLeftoverTimerId } from "./queues.ts";
-import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
+import { filterConditions, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
 /** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
 type SingleAction = Extract<Action, { readonly kind: TimerAction | "journal.compact" | "supervisor.reload" }>;
@@ -308,7 +308,7 @@ function handleTimersKey(model: Model, key: string, delta: number): UpdateResult
       return withoutEffects(timer === undefined ? model : openTimer(model, timer.id));
     }
     case "escape":
-      return withoutEffects({ ...model, timers: resetList(timers, { filter: "", state: undefined }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { filter: "", condition: undefined }) });
     case "s": {
       const sort = timerSorts[(timerSorts.indexOf(timers.sort) + 1) % timerSorts.length] ?? "id";
       // Last run and duration sort in descending order by default.
@@ -320,8 +320,8 @@ function handleTimersKey(model: Model, key: string, delta: number): UpdateResult
     case "S":
       return withoutEffects({ ...model, timers: resetList(timers, { descending: !timers.descending }) });
     case "f": {
-      const state = filterStates[(filterStates.indexOf(timers.state) + 1) % filterStates.length];
-      return withoutEffects({ ...model, timers: resetList(timers, { state }) });
+      const condition = filterConditions[(filterConditions.indexOf(timers.condition) + 1) % filterConditions.length];
+      return withoutEffects({ ...model, timers: resetList(timers, { condition }) });
     }
     default:
       return handleTimerActionKey(model, key);
@@ -490,8 +490,8 @@ const palette: readonly PaletteEntry[] = [
     name: `${action} many`,
     description: "timers by ID, prefix, tag, task, state",
     run: (model: Model) => {
-      const state = model.view === "timers" && model.timers.state !== undefined ? `state:${model.timers.state} ` : "";
-      return openPalette(model, `${action} many ${state}`);
+      const condition = model.view === "timers" ? model.timers.condition : undefined;
+      return openPalette(model, `${action} many ${condition === undefined ? "" : `condition:${condition} `}`);
     },
   })),
   {
@@ -544,16 +544,23 @@ const palette: readonly PaletteEntry[] = [
 function selectionEntry(text: string): PaletteEntry | undefined {
   const action = timerActionNames.find((candidate) => text.startsWith(`${candidate} many `));
   if (action === undefined) return undefined;
-  return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (model, valuesOf) => {
-    const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
-    // The scheduler validates the states, and rejects an empty selection.
-    const state = valuesOf("state") as TimerState[] | undefined;
-    const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
-    return runAction(model, {
-      kind: "timer.change",
-      input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input,
-    });
-  });
+  return entryWithArgs(
+    text,
+    `${action} many`,
+    "id: prefix: tag: task: state: condition: error: all:",
+    (model, valuesOf) => {
+      const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
+      // The scheduler validates the states, and rejects an empty selection.
+      const state = valuesOf("state") as TimerState[] | undefined;
+      const condition = valuesOf("condition") as TimerCondition[] | undefined;
+      const filter = { ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error };
+      const input = { action, ...filter, ...(condition && { condition }), dryRun: true };
+      return runAction(model, {
+        kind: "timer.change",
+        input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input,
+      });
+    },
+  );
 }
 
 /** Parses a command such as `pause all for:2h reason:move`. Returns undefined for any other text. */

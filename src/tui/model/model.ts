@@ -6,7 +6,7 @@ import type { RuntimeStats, TaskView } from "../../contract/results/results.ts";
 import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
 import type { Health } from "../../core/health/health.ts";
 import type { Zone } from "../../core/time/zone.ts";
-import type { TimerState } from "../../core/views/views.ts";
+import type { TimerCondition } from "../../core/views/views.ts";
 import type {
   Action,
   Confirmation,
@@ -66,7 +66,7 @@ export interface TimersPane {
   readonly sort: TimerSort;
   readonly descending: boolean;
   readonly filter: string;
-  readonly state: TimerState | undefined;
+  readonly condition: TimerCondition | undefined;
   /** The pagination cursor that the window is anchored to, `"end"`, or undefined at the start of the list. */
   readonly anchor: string | undefined;
   readonly rows: readonly TimerListRow[];
@@ -240,7 +240,7 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
       sort: "id",
       descending: false,
       filter: "",
-      state: undefined,
+      condition: undefined,
       anchor: undefined,
       rows: [],
       offset: 0,

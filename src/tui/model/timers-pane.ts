@@ -1,38 +1,25 @@
 /** Windowing and cursor movement for the timer list. */
 
-import type { TimerState } from "../../core/views/views.ts";
+import { timerConditions } from "../../core/views/timer-condition.ts";
+import type { TimerCondition } from "../../core/views/views.ts";
 import type { TimerListRow, TimerSort, TimersQuery, TimersWindow } from "../source.ts";
 import { type Model, type TimersPane, timerRows } from "./model.ts";
 
 /** The sort orders that `s` cycles through. */
 export const timerSorts: readonly TimerSort[] = ["id", "next", "last", "duration", "state"];
-/** The state filters that `f` cycles through. Undefined means all states. */
-export const filterStates: readonly (TimerState | undefined)[] = [
-  undefined,
-  "running",
-  "retrying",
-  "waiting",
-  "dead",
-  "missed",
-  "paused",
-  "orphaned",
-  "scheduled",
-  "blocked",
-  "completed",
-  "dismissed",
-  "cancelled",
-];
+/** The filters that `f` cycles through. Undefined means all timers. */
+export const filterConditions: readonly (TimerCondition | undefined)[] = [undefined, ...timerConditions];
 /** The most rows the scheduler returns per request. */
 const maxWindowRows = 500;
 
 /** Returns the query for the window to load: about three screens of rows, centered on the visible one. */
 export function timersQuery(model: Model): TimersQuery {
-  const { sort, descending, filter, state, anchor } = model.timers;
+  const { sort, descending, filter, condition, anchor } = model.timers;
   const visible = timerRows(model);
   const limit = windowRows(visible);
   const aboveAnchor = anchor === "end" ? limit : rowsAbove(visible);
   const before = anchor === undefined ? 0 : aboveAnchor;
-  return { sort, descending, match: filter, state, cursor: anchor, before, limit };
+  return { sort, descending, match: filter, condition, cursor: anchor, before, limit };
 }
 
 /** How many rows to load above the visible ones. */

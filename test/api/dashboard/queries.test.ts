@@ -301,7 +301,7 @@ test("a short timeline shows missed occurrences at any point in a long outage", 
   }
 });
 
-test("missed occurrences are at their due times, and stay one batch once the schedule has changed", async () => {
+test("missed occurrences are at their due times, and are estimates once the schedule has changed", async () => {
   const shop = new Shop();
   const options = { cron: "0 9-11 * * *", misfire: "skip" } as const;
   await shop.add("office", options);
@@ -322,7 +322,11 @@ test("missed occurrences are at their due times, and stay one batch once the sch
     [33, 35, 3],
   ]);
   await shop.add("office", { ...options, cron: "0 * * * *" });
-  assert.equal(await marksOf(24), [[9, 35, 6]]);
+  const { rows } = await shop.query("timeline", { since: startMs, span: "48h", steps: 24 });
+  assert.equal(
+    rows[0]?.marks.map(({ fromMs, count, isEstimated }) => [(fromMs - startMs) / hour, count, isEstimated]),
+    [9, 14.2, 19.4, 24.6, 29.8, 35].map((at) => [at, 1, true]),
+  );
 });
 
 test("occurrences missed during a pause don't count as an outage on the timeline", async () => {
@@ -440,7 +444,7 @@ test("the timer table sorts failed timers first and supports grouping, filtering
     assert.is((await table({ match: "early" })).rows[0]?.lastRuns.length, runCount);
   }
   const { summary, next, total } = await table({ limit: 2 });
-  assert.equal([summary?.counts, total], [{ all: 23, dead: 1, running: 0, paused: 1, cancelled: 0 }, 3]);
+  assert.equal([summary?.counts, total], [{ all: 23, dead: 1, paused: 1, scheduled: 21 }, 3]);
   assert.equal(
     summary?.groups.map(({ id, counts, nextAtMs }) => [id, counts.all, nextAtMs]),
     [["renew-", 20, startMs + 9 * hour]],

@@ -42,13 +42,13 @@ test("timer list prints a table sorted by ID", () => {
   assert.snapshot(
     stdout,
     text(
-      "TIMER    STATE      NEXT RUN                  IN       LAST RUN    OUTCOME    SCHEDULE",
-      "fixed    scheduled  2026-03-30 07:00:00 EEST  2h       4h ago      SUCCEEDED  every 6h",
-      "flaky    scheduled  2026-03-30 07:00:00 EEST  2h       7h 59m ago  DEAD       every 10h",
-      "gone     cancelled  -                         -        1d 1h ago   SUCCEEDED  every 1h",
-      "nightly  scheduled  2026-03-31 03:30:00 EEST  22h 30m  1h 30m ago  SUCCEEDED  30 3 * * * Europe/Riga",
-      "once     completed  -                         -        1d 3h ago   SUCCEEDED  after 5m",
-      "paused   paused     -                         -        -           -          */5 * * * *",
+      "TIMER    STATE      NEXT RUN                  IN       LAST RUN    OUTCOME    SCHEDULE                CONDITION",
+      "fixed    scheduled  2026-03-30 07:00:00 EEST  2h       4h ago      SUCCEEDED  every 6h                -",
+      "flaky    scheduled  2026-03-30 07:00:00 EEST  2h       7h 59m ago  DEAD       every 10h               dead",
+      "gone     cancelled  -                         -        1d 1h ago   SUCCEEDED  every 1h                -",
+      "nightly  scheduled  2026-03-31 03:30:00 EEST  22h 30m  1h 30m ago  SUCCEEDED  30 3 * * * Europe/Riga  -",
+      "once     completed  -                         -        1d 3h ago   SUCCEEDED  after 5m                -",
+      "paused   paused     -                         -        -           -          */5 * * * *             -",
     ),
   );
 });
@@ -62,6 +62,14 @@ test("timer list --state filters by state", () => {
   const invalid = kron(exampleArgs("timer", "list", "--state", "payed"));
   assert.equal([invalid.exitCode, invalid.stdout], [2, ""]);
   assert.match(invalid.stderr, /^kron: Expected --state to be one of scheduled, .*, got "payed"\n$/);
+});
+
+test("timer list --condition finds a dead timer between its runs", () => {
+  assert.match(kron(exampleArgs("timer", "list", "--condition", "dead")).stdout, /^TIMER.*\nflaky .* dead\n$/);
+});
+
+test("timer status looks in the tenant that --tenant names", () => {
+  assert.is(kron(exampleArgs("timer", "show", "flaky", "--tenant", "acme")).exitCode, 3);
 });
 
 test("timer list --json includes each timer's state, options, and payload", () => {
@@ -89,6 +97,7 @@ test("timer status shows a timer's details and escapes control characters", () =
     text(
       "timer:        flaky",
       "state:        scheduled",
+      "condition:    dead",
       "schedule:     every 10h",
       "policies:     overlap skip; misfire once, no time limit; 2 attempts, exponential from 30s",
       "created:      2026-03-29 00:00:00 EET  1d 4h ago",
