@@ -73,7 +73,7 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
 
   const pending = pendingMarks(steps, marks);
   await store.mark([...changedOwnerMarks(request, otherMarks.get(source)), ...changedMarks(source, marks, pending)]);
-  const actions = await store.apply(changesOf(steps, timers));
+  const actions = await store.apply(changesOf(steps, timers, recorded));
   await store.mark(changedMarks(source, pending, settledMarks(steps, marks)));
 
   return { steps: steps.map((step) => resolveStep(step, actions.get(step.id))), isDone: true };
@@ -108,12 +108,17 @@ function resolveStep(step: SyncStep, action: ScheduleResult["action"] | undefine
   return { kind: "update", id, declared, adopts, changes };
 }
 
-function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[]): SyncChange[] {
+/** A paused timer is declared even if it's unchanged, which resumes it if it's only paused because the data is a copy. */
+function changesOf(
+  steps: readonly SyncStep[],
+  timers: readonly ConfiguredTimer[],
+  recorded: ReadonlyMap<string, StoredTimer>,
+): SyncChange[] {
   const byId = new Map(timers.map((timer) => [timer.id, timer]));
   return steps.flatMap((step): SyncChange[] => {
     if (step.kind === "prune") return [{ kind: "cancel", id: step.id }];
-    const isScheduled =
-      step.kind === "create" || step.kind === "update" || (step.kind === "unchanged" && step.isUncertain);
+    const isRepeated = step.kind === "unchanged" && (step.isUncertain || recorded.get(step.id)?.isPaused === true);
+    const isScheduled = step.kind === "create" || step.kind === "update" || isRepeated;
     const timer = isScheduled ? byId.get(step.id) : undefined;
     return timer === undefined ? [] : [{ kind: "schedule", timer, options: timer.options }];
   });

@@ -30,6 +30,7 @@ export interface StoredTimer extends Omit<DeclaredTimer, "atMs"> {
   /** Whether the definition's secrets have been replaced with `[redacted]`. */
   readonly hasRedactedSecrets?: boolean;
   readonly isCancelled?: boolean;
+  readonly isPaused?: boolean;
 }
 
 /**

@@ -24,7 +24,7 @@ import type { Clock, Heartbeat, Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import { DueRunQueue } from "../scheduling/run-queue.ts";
-import { type DataOrigin, hasHooks, removeInheritedHooks } from "./inherited-hooks.ts";
+import { type DataOrigin, hasHooks, type Leader, removeInheritedHooks } from "./inherited-hooks.ts";
 
 /** A process's `notify` option. `rules` is undefined if it wasn't set. */
 export interface DeclaredRules {
@@ -73,7 +73,7 @@ export class AlertScheduler {
   readonly #warnedVariables = new Set<string>();
   #proposedCount = 0;
 
-  constructor(logWriter: LogWriter, deps: AlertSchedulerDeps, readableFormat: number) {
+  constructor(logWriter: LogWriter, deps: AlertSchedulerDeps, leader: Leader) {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
     this.#deps = deps;
@@ -81,7 +81,7 @@ export class AlertScheduler {
 
     // Replace the rules first: as long as its rule exists, a cancelled notification is followed by a new one.
     if (deps.notify !== undefined) this.#declare(deps.notify);
-    if (deps.origin?.isCopy() === true) removeInheritedHooks(logWriter, deps.origin, { ...deps, readableFormat });
+    if (deps.origin?.isCopy() === true) removeInheritedHooks(logWriter, deps.origin, { ...deps, ...leader });
     if (hasAlerts(this.#state)) this.#armAll();
 
     // Rules that this process is about to replace are checked once their record is applied.

@@ -4,7 +4,7 @@
  *
  * The copy's first leader removes or pauses what it inherited, with ordinary records. Whatever the application or its
  * configuration declares on the copy then counts as new, so production gets its hooks back when it starts from a
- * backup.
+ * backup. A pause loses no work: it holds the timer's unfinished runs, and the timer catches up when it's resumed.
  */
 
 import { hasAlerts } from "../../core/apply/alerts/apply-alerts.ts";
@@ -12,12 +12,13 @@ import { isInCode } from "../../core/apply/items/define-item.ts";
 import { isEnvReference } from "../../core/model/items/definition.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/items/definition-codec.ts";
 import { Kind, type LogRecord, type NotifyRule, ruleFields } from "../../core/model/record.ts";
-import { runCancelRequested, timerEdited } from "../../core/model/record-builders.ts";
+import { timerEdited } from "../../core/model/record-builders.ts";
 import { isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import { hasEnded } from "../../core/plan/recurrence.ts";
 import { hasExternalTarget } from "../../core/state/items/definition-table.ts";
 import {
+  isPausedByCopy,
   oneTimePausesSinceFormat,
   pausedByCopy,
   pauseHistorySinceFormat,
@@ -26,6 +27,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
 import type { LogWriter, Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
+import type { Timeline } from "../scheduling/timeline.ts";
 
 /** Detects whether the data has been copied since its hooks were declared. */
 export interface DataOrigin {
@@ -34,13 +36,18 @@ export interface DataOrigin {
   claim(): void;
 }
 
-interface RemovalDeps {
+/** What the removal needs from the new leader. */
+export interface Leader {
+  readonly timeline: Pick<Timeline, "beginChange" | "endChange">;
+  /** See `Engine.readableFormat`. */
+  readonly readableFormat: number;
+}
+
+interface RemovalDeps extends Leader {
   /** This process's own `notify` option. */
   readonly notify?: { readonly source: string; readonly rules: readonly NotifyRule[] | undefined } | undefined;
   readonly logger: Logger;
   readonly recurrences: Recurrences;
-  /** See `Engine.readableFormat`. */
-  readonly readableFormat: number;
 }
 
 const maxLoggedTimers = 20;
@@ -56,9 +63,15 @@ export function hasHooks(state: State): boolean {
 export function removeInheritedHooks(
   logWriter: LogWriter,
   origin: DataOrigin,
-  { notify, logger, recurrences, readableFormat }: RemovalDeps,
+  { notify, logger, recurrences, timeline, readableFormat }: RemovalDeps,
 ): void {
   const { state } = logWriter;
+  const toPause = [...externalItems(state)].filter((itemIndex) => needsPause(state, itemIndex));
+
+  // `apply` would let these start, so they have to wait from now until the scheduler can see their pauses.
+  const withRuns = toPause.filter((itemIndex) => state.items.liveRuns.get(itemIndex) > 0);
+  for (const itemIndex of withRuns) timeline.beginChange(itemIndex, { holdsRuns: true });
+
   let pendingCount = 0;
   const propose = (record: LogRecord, estimatedBytes?: number): void => {
     pendingCount += 1;
@@ -66,16 +79,20 @@ export function removeInheritedHooks(
     const settle: Settle = (outcome) => {
       if (outcome === undefined) return;
       pendingCount -= 1;
-      if (pendingCount === 0) origin.claim();
+      if (pendingCount > 0) return;
+
+      origin.claim();
+      for (const itemIndex of withRuns) timeline.endChange(itemIndex);
     };
     logWriter.propose(record, settle, estimatedBytes);
   };
 
-  // In an older format, nothing would say why a one-time timer is paused, so it would get no health issue.
-  const toPause = [...externalItems(state)].filter((itemIndex) => needsPause(state, itemIndex));
-  const canRaise = state.format < oneTimePausesSinceFormat && readableFormat >= oneTimePausesSinceFormat;
-  if (canRaise && toPause.some((itemIndex) => state.isJob(itemIndex)))
-    propose([Kind.FORMAT_RAISED, oneTimePausesSinceFormat]);
+  // In an older format, nothing would say why a timer is paused, so it would get no health issue, and hold no runs.
+  const formatFor = (itemIndex: number) =>
+    state.isJob(itemIndex) ? oneTimePausesSinceFormat : pauseHistorySinceFormat;
+  const needed = toPause.reduce((format, itemIndex) => Math.max(format, formatFor(itemIndex)), state.format);
+  const format = needed <= readableFormat ? needed : state.format;
+  if (format > state.format) propose([Kind.FORMAT_RAISED, format]);
 
   // Sharing the entry's timestamp keeps a notification from becoming due between the plan and its records.
   logWriter.writeSeparately(undefined, (nowMs) => {
@@ -86,7 +103,7 @@ export function removeInheritedHooks(
     for (const itemIndex of inheritedNotifications(state, notify?.rules ?? [])) {
       for (const record of planCancel(false)({ state, recurrences, nowMs }, itemIndex)) propose(record);
     }
-    for (const record of targetStops(state, toPause)) propose(record);
+    for (const itemIndex of toPause) for (const record of pauseRecords(state, itemIndex, format)) propose(record);
   });
 
   const heartbeats = [...itemsWithHeartbeats(state)];
@@ -100,7 +117,7 @@ export function removeInheritedHooks(
   const timerIds = heartbeats.slice(0, maxLoggedTimers).map((itemIndex) => state.items.idOf(itemIndex));
   logger.warn(
     { heartbeatCount: heartbeats.length, timerIds, hint: "Declare and resume them if this copy replaces the original" },
-    "This data directory is a copy, so the notification rules and heartbeats it inherited were removed, and its command and HTTP timers paused",
+    "This data directory is a copy, so the notification rules and heartbeats it inherited were removed, and its command and HTTP timers paused, unless it declares them itself",
   );
 }
 
@@ -109,25 +126,25 @@ function* externalItems(state: State): Generator<number> {
     if (state.items.has(itemIndex) && hasExternalTarget(state.definitionOf(itemIndex))) yield itemIndex;
 }
 
-/** A timer that a worker declared already waits for this copy's code to declare it. */
 function needsPause(state: State, itemIndex: number): boolean {
-  if (state.items.status.get(itemIndex) !== Status.ACTIVE) return false;
-  if (state.isJob(itemIndex) && state.runs.ofItem(itemIndex).length > 0) return true;
-  return !isInCode(state, itemIndex) && !hasEnded(state, itemIndex) && state.runsLeftOf(itemIndex) > 0;
+  const status = state.items.status.get(itemIndex);
+  if (isFinishedStatus(status) || state.isJobPaused(itemIndex) || isPausedByCopy(state, itemIndex)) return false;
+  if (state.items.liveRuns.get(itemIndex) > 0) return true;
+
+  // A timer that a worker declared already waits for this copy's code to declare it.
+  if (status !== Status.ACTIVE || isInCode(state, itemIndex)) return false;
+  return !hasEnded(state, itemIndex) && state.runsLeftOf(itemIndex) > 0;
 }
 
-/** A pause holds a one-time timer's run, but a recurring timer's would carry on, so those are cancelled. */
-function* targetStops(state: State, toPause: readonly number[]): Generator<LogRecord> {
-  for (const itemIndex of externalItems(state)) {
-    if (state.isJob(itemIndex)) continue;
-    for (const { id } of state.runs.ofItem(itemIndex))
-      yield runCancelRequested({ run: id, reason: "requested", abort: true });
-  }
+/** Only a copy's pause holds a recurring timer's runs, so it replaces any other. */
+function pauseRecords(state: State, itemIndex: number, format: number): LogRecord[] {
+  const item = state.items.reference(itemIndex);
+  if (format < pauseHistorySinceFormat) return [[Kind.TIMER_PAUSED, item]];
 
-  for (const itemIndex of toPause) {
-    const item = state.items.reference(itemIndex);
-    yield state.format >= pauseHistorySinceFormat ? [Kind.TIMER_PAUSED, item, pausedByCopy] : [Kind.TIMER_PAUSED, item];
-  }
+  const pause: LogRecord = [Kind.TIMER_PAUSED, item, pausedByCopy];
+  return state.items.status.get(itemIndex) === Status.ACTIVE
+    ? [pause]
+    : [[Kind.TIMER_RESUMED, item, pausedByCopy], pause];
 }
 
 /** A reference such as `${env:URL}` can stay, because it resolves in the copy's own environment. */

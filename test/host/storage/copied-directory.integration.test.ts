@@ -1,17 +1,18 @@
 /** A copy of the data doesn't contact the original's webhooks and heartbeats. */
 
 import { once } from "node:events";
-import { cpSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { cpSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
+import { freePort } from "../../../scripts/harness/free-port.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
-import type { KronOptions } from "../../../src/index.ts";
+import type { Kron, KronOptions } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
-import { kronAsync } from "../../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../../bin/kron-process.ts";
 import { HookServer } from "../../support/hook-server.ts";
 import { activeJobs } from "../../support/inspect.ts";
 import { createKron } from "../../support/runtimes.ts";
@@ -200,13 +201,149 @@ test("a copy pauses the requests that it inherited, with a critical issue, and s
   await kron.start();
   const critical = async () =>
     (await kron.health()).issues.flatMap(({ severity, timerId }) => (severity === "critical" ? timerId : [])).sort();
-  equal(await critical(), ["hourly", "once", "retrying"]);
+  // The timer with a held retry is also reported as failing.
+  equal(await critical(), ["hourly", "once", "retrying", "retrying"]);
 
   await kron.timers.resume("once");
   await kron.timers.cancel("retrying");
   await later.clock.advance("1m");
   await until(async () => (await kron.timers.get("once"))?.state === "completed", "the resumed request");
   equal([called(), await critical()], [["once", "own"], ["hourly"]]);
+});
+
+/** Copies a directory whose monthly command has failed once. Its retry is due in an hour, and succeeds. */
+async function copyRetrying(prepare: (original: Kron) => Promise<unknown> = async () => undefined) {
+  const root = scratchDirectory();
+  const [original, dataDir, marker] = [join(root, "original"), join(root, "copy"), join(root, "bank-is-up")];
+  const command = [process.execPath, "-e", "require('node:fs').statSync(process.argv[1])", marker];
+  const payroll = { cron: "0 23 31 * *", command, retry: { maxAttempts: 5, base: "1h" } };
+
+  const before = new VirtualClock("2026-01-31T22:59:00Z");
+  await using kron = createKron({ dataDir: original, clock: before, logger: quiet });
+  await kron.schedule("payroll", payroll);
+  await kron.start();
+  await before.advance("2m");
+  await prepare(kron);
+  await kron.shutdown();
+  mkdirSync(marker);
+  cpSync(original, dataDir, { recursive: true });
+
+  const clock = new VirtualClock("2026-02-01T06:00:00Z");
+  return { dataDir, payroll, clock, createCopy: () => createKron({ dataDir, clock, logger: quiet }) };
+}
+
+async function attemptsOf(kron: Kron, timer: string) {
+  const { items } = await kron.jobs.list({ timer });
+  return items.filter(({ attempts }) => attempts > 0).map(({ state, attempts }) => [state === "completed", attempts]);
+}
+
+test("a copy holds a timer's overdue retry, across restarts, until the timer is resumed", async () => {
+  const { dataDir, clock, createCopy } = await copyRetrying();
+  for (const isResumed of [false, true]) {
+    await using kron = createCopy();
+    await kron.start();
+    await clock.advance("1h");
+    equal(await attemptsOf(kron, "payroll"), [[false, 1]]);
+    equal(
+      (await kron.health()).issues.map(({ kind }) => kind),
+      ["inherited", "failing"],
+    );
+    if (!isResumed) continue;
+
+    await kron.timers.resume("payroll");
+    await clock.advance("1m");
+    equal(await attemptsOf(kron, "payroll"), [[true, 2]]);
+  }
+  is((await kronAsync(["doctor", "--data-dir", dataDir])).exitCode, 0);
+});
+
+test("a server holds the retry too, although it starts runs as soon as it leads", async () => {
+  const { dataDir } = await copyRetrying();
+  const server = new KronProcess(["server", "start", "--data-dir", dataDir, "--http", `127.0.0.1:${await freePort()}`]);
+  try {
+    await using kron = createKron({ dataDir, role: "producer" });
+    await kron.start();
+    await until(async () => (await kron.timers.get("payroll"))?.state === "paused", "the timer is paused");
+    equal(await attemptsOf(kron, "payroll"), [[false, 1]]);
+  } finally {
+    server.child.kill("SIGTERM");
+    await server.exited();
+  }
+});
+
+test("a copy that declares the timer runs its retry", async () => {
+  const { payroll, clock, createCopy } = await copyRetrying();
+  await using kron = createCopy();
+  await kron.schedule("payroll", payroll);
+  await kron.start();
+  equal(
+    (await kron.health()).issues.filter(({ kind }) => kind === "inherited"),
+    [],
+  );
+  await clock.advance("1m");
+  equal(await attemptsOf(kron, "payroll"), [[true, 2]]);
+});
+
+test("a copy holds the retry of a timer that was already paused, and a declaration doesn't undo that pause", async () => {
+  const { dataDir, payroll, clock, createCopy } = await copyRetrying((original) => original.timers.pause("payroll"));
+  await using kron = createCopy();
+  await kron.schedule("payroll", payroll);
+  await kron.start();
+  await clock.advance("1h");
+  equal([(await kron.timers.get("payroll"))?.state, await attemptsOf(kron, "payroll")], ["paused", [[false, 1]]]);
+
+  await kron.timers.resume("payroll");
+  await clock.advance("1m");
+  equal(await attemptsOf(kron, "payroll"), [[true, 2]]);
+  await kron.shutdown();
+  is((await kronAsync(["doctor", "--data-dir", dataDir])).exitCode, 0);
+});
+
+test("resuming an inherited timer runs what came due in the meantime, unless it's told not to", async () => {
+  const { root, original, later, called } = await createCaller();
+  for (const [name, options, expected] of [
+    ["skipping", { catchUp: false }, []],
+    ["default", {}, ["hourly"]],
+  ] as const) {
+    cpSync(original, join(root, name), { recursive: true });
+    await using kron = createKron({ dataDir: join(root, name), ...later });
+    await kron.start();
+    await kron.timers.resume("hourly", options);
+    await later.clock.advance("1s");
+    const hasOutcome = async () => {
+      const timer = await kron.timers.get("hourly");
+      return timer !== undefined && timer.succeededCount + timer.missedCount === 1;
+    };
+    await until(hasOutcome, "the overdue occurrence has an outcome");
+    equal(called(), expected);
+  }
+});
+
+test("a config file's timers run in a copy, apart from those that were paused or that it no longer has", async () => {
+  const root = scratchDirectory();
+  const [original, copy] = [join(root, "original"), join(root, "copy")];
+  const timer = { every: "1h", command: [process.execPath, "--version"] };
+  const writeConfig = (timers: object) =>
+    writeFileSync(join(root, "kron.config.json"), JSON.stringify({ name: "office", timers }));
+  const sync = (dataDir: string) =>
+    kronAsync(["sync", "--no-prune", "--config", join(root, "kron.config.json"), "--data-dir", dataDir]);
+
+  writeConfig({ kept: timer, paused: timer, dropped: timer });
+  is((await sync(original)).exitCode, 0);
+  await using first = createKron({ dataDir: original, logger: quiet });
+  await first.start();
+  await first.timers.pause("paused");
+  await first.shutdown();
+  cpSync(original, copy, { recursive: true });
+
+  await using kron = createKron({ dataDir: copy, logger: quiet, ipc: true });
+  await kron.start();
+  const pausedIds = async () => (await kron.list({ state: "paused" })).map(({ id }) => id).sort();
+  equal(await pausedIds(), ["dropped", "kept", "paused"]);
+
+  writeConfig({ kept: timer, paused: timer });
+  is((await sync(copy)).exitCode, 0);
+  equal(await pausedIds(), ["dropped", "paused"]);
 });
 
 test("a restore says that it pauses them, and doesn't with --as-original", async () => {
