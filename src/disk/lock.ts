@@ -167,7 +167,7 @@ export function lockedError(directory: string, path: string): KronError {
   const pid = readHolder(path);
   const holder = pid === undefined ? "another process" : `process ${pid}`;
   const hint =
-    "Stop it with `kron runtime shutdown`, share it with start({ attach: \"auto\" }), or use another directory";
+    "Stop it with `kron runtime shutdown`, join it with start({ attach: \"auto\" }), or use another directory";
   const reloadHint = "If this process has reloaded your code, use the shared kron instead of new Kron()";
   return new KronError("KRON_DIR_LOCKED", `${directory} is already in use by ${holder}`, {
     hint: pid === process.pid ? `${hint}. ${reloadHint}` : hint,

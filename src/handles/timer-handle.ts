@@ -108,7 +108,10 @@ export interface Timers<Query = TimerListQuery> {
   readonly pause: Change;
   /** Pauses the timers that match. */
   readonly pauseMany: BulkChange<TimerBulkFilter>;
-  /** The occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. */
+  /**
+   * The occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. That's the
+   * default if Kron paused the timer because [the data is a copy](docs/operations/backup.md#webhooks-and-heartbeats-in-a-copy).
+   */
   readonly resume: Change<{ readonly catchUp?: boolean | undefined }>;
   /** Resumes the paused timers that match. */
   readonly resumeMany: BulkChange<TimerBulkFilter, { readonly catchUp?: boolean | undefined }>;
