@@ -28,6 +28,7 @@ import { callApi } from "../connection.ts";
 import { issueIcon, useHealth } from "../health.tsx";
 import { PageContext, usePageState } from "../live.ts";
 import { JobActionDialog, type JobSelection, ResultMessage } from "../queues/job-actions.tsx";
+import { GroupPauseButton } from "../queues/paused-groups.tsx";
 import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
 import { TaskPauseButton } from "../queues/queue-tasks.tsx";
 import { href, jobHref, queueHref, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
@@ -196,8 +197,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     </DialogButton>
   );
 
-  const target = pauseTargetOf(issue);
-  const pause = queue !== undefined && target !== undefined ? [pauseButtonOf(queue, issue, target.task)] : [];
+  const pause = queue !== undefined && pauseTargetOf(issue) !== undefined ? [pauseButtonOf(queue, issue)] : [];
   if (filter?.state === "dead" || filter?.state === "missed") {
     const selection = { queue: filter.queue, state: filter.state, query: queryOfIssue(issue) };
     return [jobButton("dismiss", selection, "Dismiss…"), jobButton("retry", selection, "Retry…"), ...pause];
@@ -208,8 +208,16 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
   }
   if (pause.length > 0) return pause;
 
+  const start = (): void => triggered.start((requestId) => callApi("timer.trigger", { id: id ?? "", requestId }));
+  const run = (
+    <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
+      Run now
+    </ActionButton>
+  );
+
   if (id !== undefined && isLeftoverTimer(issue)) {
     const cancel = <CancelTimerButton key="cancel" id={id} onResult={onResult} />;
+    if (issue.kind === "undeclared" && issue.isOverdue) return [cancel, run];
     return kind === "missed" ? [<DismissButton key="dismiss" id={id} onResult={onResult} />, cancel] : [cancel];
   }
 
@@ -217,13 +225,6 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
     if (kind === "dead-timer")
       return [dismiss, jobButton("retry", { queue: undefined, state: "dead", query: searchTerm("id", id) }, "Retry…")];
-
-    const start = (): void => triggered.start((requestId) => callApi("timer.trigger", { id, requestId }));
-    const run = (
-      <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
-        Run now
-      </ActionButton>
-    );
     return [dismiss, run];
   }
 
@@ -241,11 +242,13 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
 }
 
 /** Pauses the queue, or only `task`. If there's a pause already, it ends that one. */
-function pauseButtonOf(queue: QueueView, issue: HealthIssue, task: string | undefined): VNode {
+function pauseButtonOf(queue: QueueView, issue: HealthIssue): VNode {
+  const { task, group } = pauseTargetOf(issue) ?? {};
   const pausedTask = queue.pausedTasks?.find((pause) => pause.task === issue.task)?.task;
   const part = queue.isPaused ? undefined : (pausedTask ?? task);
-  if (part === undefined) return <PauseButton key="pause" queue={queue} />;
-  return <TaskPauseButton key="pause" queue={queue} task={part} />;
+  if (part !== undefined) return <TaskPauseButton key="pause" queue={queue} task={part} />;
+  if (group !== undefined && !queue.isPaused) return <GroupPauseButton key="pause" queue={queue} group={group} />;
+  return <PauseButton key="pause" queue={queue} />;
 }
 
 function CancelTimerButton({ id, onResult }: { readonly id: string } & Pick<IssueProps, "onResult">): VNode {

@@ -64,8 +64,19 @@ interface GroupProps {
   readonly group?: string;
 }
 
-function PauseDialog({ queue, close }: GroupProps & DialogProps): VNode {
-  const [group, setGroup] = useState("");
+/** Pauses one group, or resumes it if it has a pause of its own. */
+export function GroupPauseButton({ queue, group }: { readonly queue: QueueView; readonly group: string }): VNode {
+  const isPaused = queue.pausedGroups?.some((pause) => pause.group === group && pause.tenant === queue.tenant);
+  const Dialog = isPaused ? ResumeDialog : PauseDialog;
+  return (
+    <DialogButton key={isPaused} renderDialog={(close) => <Dialog queue={queue.name} group={group} close={close} />}>
+      {isPaused ? "Resume group…" : "Pause group…"}
+    </DialogButton>
+  );
+}
+
+function PauseDialog({ queue, group: suggestedGroup = "", close }: GroupProps & DialogProps): VNode {
+  const [group, setGroup] = useState(suggestedGroup);
   const { times } = usePageState();
   const { reason, untilMs, fields } = usePauseFields();
 

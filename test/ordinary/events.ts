@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { equal } from "uvu/assert";
 import { backUpDirectory, openBackup } from "../../src/admin/backup.ts";
 import { restoreDirectory } from "../../src/admin/restore.ts";
+import type { Kron } from "../../src/index.ts";
 import type { Progress } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import type { Production } from "./production.ts";
@@ -15,8 +16,8 @@ export interface Event {
   /** Set if nobody meant it to happen, so that an alert is fair. */
   readonly isAccident?: boolean;
   happen(production: Production): Promise<void>;
-  /** The effects that no longer belong. */
-  drops?(program: Program): readonly string[];
+  /** What should happen, if that's no longer the program's `effects`. */
+  effectsOf?(program: Program): readonly string[];
 }
 
 export const events: readonly Event[] = [
@@ -56,12 +57,33 @@ export const events: readonly Event[] = [
     happen: (production) => production.deploy([]),
   },
   {
+    name: "a maintenance script",
+    async happen(production) {
+      const { dataDir, clock } = production;
+      const timersOf = async (kron: Kron) =>
+        (await kron.timers.list()).items.flatMap(({ id, options, nextRunAtMs }) =>
+          options.task && nextRunAtMs ? [id] : [],
+        );
+
+      const upcoming = await timersOf(production.kron);
+      await production.stop();
+      {
+        await using script = production.createKron({ dataDir, clock });
+        await script.start();
+        const seen = await timersOf(script);
+        equal(new Set(upcoming).difference(new Set(seen)), new Set(), "The script saw no next runs");
+      }
+      await production.boot();
+    },
+  },
+  {
     name: "a rename",
+    effectsOf: ({ effects, renamedEffects }) => effects.map((effect) => new Map(renamedEffects).get(effect) ?? effect),
     happen: (production) => production.deploy(production.program.rename),
   },
   {
     name: "a deletion",
-    drops: ({ deletion }) => deletion.effects,
+    effectsOf: ({ effects, deletion }) => effects.filter((effect) => !deletion.effects.includes(effect)),
     happen: (production) => production.deploy([[production.lineWith(production.program.deletion.line), ""]]),
   },
   {

@@ -18,7 +18,7 @@ export async function judge(production: Production, event: Event): Promise<strin
 
 /** Every effect happens, no other does, and one only repeats under the same idempotency key. */
 function checkEffects({ program, services }: Production, event: Event, looksDone: boolean): string[] {
-  const expected = new Set(program.effects).difference(new Set(event.drops?.(program)));
+  const expected = new Set(event.effectsOf?.(program) ?? program.effects);
   const problems = [...expected.difference(services.keysByEffect)].map(
     (effect) => `"${effect}" never happened${looksDone ? ", but Kron reports that everything is done" : ""}`,
   );
@@ -60,7 +60,8 @@ async function findStuckWork(kron: Kron): Promise<string[]> {
 function checkAlerts({ program, services, alerts }: Production, event: Event): string[] {
   if (program.mustAlert) return alerts.length === 0 ? ["Nobody was alerted"] : [];
 
-  const needsAuthor = program.correction !== undefined || program.heldBy?.includes(event.name);
+  const { heldBy = [], droppedBy = [] } = program;
+  const needsAuthor = program.correction !== undefined || [...heldBy, ...droppedBy].includes(event.name);
   const isFair = event.isAccident || services.hasRefused || needsAuthor;
   return isFair ? [] : alerts.map((text) => `Someone was alerted: ${text}`);
 }

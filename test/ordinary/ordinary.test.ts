@@ -4,6 +4,7 @@ import childProcess from "node:child_process";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { suite } from "../support/suite.ts";
+import { guessPrograms } from "./programs/guesses.ts";
 import { jobPrograms } from "./programs/jobs.ts";
 import { stepPrograms } from "./programs/steps.ts";
 import { timerPrograms } from "./programs/timers.ts";
@@ -31,7 +32,7 @@ const [{ events }, { tellStory }] = await session.run("the first visitor", () =>
 
 const test = suite("ordinary programs");
 
-for (const program of [...jobPrograms, ...timerPrograms, ...stepPrograms])
+for (const program of [...jobPrograms, ...timerPrograms, ...stepPrograms, ...guessPrograms])
   for (const event of events) test(`${program.name}, through ${event.name}`, () => tellStory(program, event));
 
 test.run();

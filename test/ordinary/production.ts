@@ -56,6 +56,8 @@ export class Production {
   readonly directory: string;
   readonly dataDir: string;
   readonly alerts: string[] = [];
+  /** The warnings that the current process has logged. */
+  warnings: string[] = [];
   /** What has happened so far, for a failure's message. */
   readonly story: string[] = [];
   /** Added to the options of every later boot. */
@@ -200,7 +202,9 @@ export class Production {
 
   async #run(script: "app" | "seed"): Promise<void> {
     const { dataDir, clock } = this;
-    const kron = this.createKron({ dataDir, clock, disk, notify: [{ task: "page" }], ...this.options });
+    const warnings: string[] = [];
+    const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
+    const kron = this.createKron({ dataDir, clock, disk, logger, notify: [{ task: "page" }], ...this.options });
     kron.task("page", ({ payload }: RunContext<Notification>) => void this.alerts.push(payload.text));
     kron.task("filler", () => randomBytes(8_000));
 
@@ -212,7 +216,9 @@ export class Production {
     };
 
     this.#process = process;
+    this.warnings = warnings;
+    const now = (): Date => new Date(clock.nowMs());
     const { code } = (await import(this.#releaseUrl)) as { code: Required<Program> };
-    process.routes = await code[script]({ kron, db: this.#db, call, webhookUrl: webhooks.url, session });
+    process.routes = await code[script]({ kron, db: this.#db, call, now, webhookUrl: webhooks.url, session });
   }
 }

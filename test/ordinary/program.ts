@@ -11,6 +11,8 @@ export interface Imports<Db> {
   call(effect: string, idempotencyKey: string): Promise<string>;
   /** A request to this URL has an effect such as `"webhook on March 1"`. */
   readonly webhookUrl: string;
+  /** Stands in for `new Date()`. */
+  now(): Date;
   /** The user whose request is being served. */
   readonly session: AsyncLocalStorage<string>;
 }
@@ -36,6 +38,8 @@ export interface Program<Db = unknown, Routes = unknown> {
   /** The event strikes while the program is waiting for this effect's response. */
   readonly during: string;
   readonly rename: readonly Edit[];
+  /** The effects that the rename changes too. */
+  readonly renamedEffects?: readonly Edit[];
   /** The line to delete, by a part of it, and the effects that go with it. */
   readonly deletion: { readonly line: string; readonly effects: readonly string[] };
   /** Effects whose first response is lost, and those that are refused until the operator fixes the cause. */
@@ -47,6 +51,8 @@ export interface Program<Db = unknown, Routes = unknown> {
   readonly mustAlert?: boolean;
   /** The events whose edit leaves a job that Kron can't match with its steps. It's held, so an alert is fair. */
   readonly heldBy?: readonly string[];
+  /** The events whose edit drops a one-time timer before its time. It may be a user's, so an alert is fair. */
+  readonly droppedBy?: readonly string[];
   /** Set if Kron sends requests for it, which take real time. Its handlers can't use `call`. */
   readonly hasHttpTimers?: boolean;
 }

@@ -52,6 +52,15 @@ test("p pauses only the failing task of a shared queue", () => {
   ]);
 });
 
+test("p pauses only the group whose jobs are failing", () => {
+  const streak = { count: 52, group: "acme", isPaused: false, isQueueShared: true };
+  const issue = { ...unhealthy.issues[0], kind: "failing", cause: "retrying", streak } as HealthIssue;
+  const model = after(overview, withHealth({ ...unhealthy, issues: [issue] }));
+  equal(actionsOf(model, "p", "enter", "y"), [
+    { kind: "queue.pause", input: { queue: "billing", group: "acme", for: "1h" } },
+  ]);
+});
+
 test("an issue opens exactly its jobs, or its timer", () => {
   const filter = { queue: "billing", state: "dead", query: "task:invoice", tenant: "", cursor: undefined };
   equal(subscriptionsFor(after(overview, ...keys("enter"))).jobs, filter);

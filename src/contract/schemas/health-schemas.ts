@@ -42,6 +42,7 @@ const issue = object({
   streak: optional(
     object({
       count: integer("How many jobs have failed since the task's last good attempt"),
+      group: optional(string("The group that they're all in, if there is one")),
       isPaused: boolean(),
       isQueueShared: boolean("Whether its queue has other tasks"),
     }),
@@ -61,6 +62,7 @@ const issue = object({
   usedBytes: optional(integer()),
   limitBytes: optional(integer()),
   limit: optional(integer("The most that `count` can be")),
+  isOverdue: optional(boolean("Whether the undeclared timer is a one-time timer whose time has passed")),
   isOrphaned: optional(boolean("Whether the missed jobs still have no handler")),
   isAbandoned: optional(boolean("Whether the supervisor has given up on restarting the app")),
   oldestWaitingMs: optional(integer("How long the oldest row has been waiting in the outbox")),

@@ -20,6 +20,10 @@ export function isUnresolved(state: State, itemIndex: number): boolean {
   const lostAtMs = items.lastFinishedAtMs.get(itemIndex);
   if (state.isJob(itemIndex) && state.runs.ofItem(itemIndex).some((run) => run.progressAtMs > lostAtMs)) return false;
 
+  // A timer that was cancelled and created again keeps its history, but the cancellation settled that.
+  const lastMs = Math.max(lostAtMs, items.lastScheduledAtMs.get(itemIndex));
+  if (!state.isJob(itemIndex) && lastMs < items.createdAtMs.get(itemIndex)) return false;
+
   const status = items.status.get(itemIndex);
   return status !== Status.CANCELLED && status !== Status.DISMISSED && items.dismissedAtMs.get(itemIndex) === 0;
 }

@@ -252,22 +252,33 @@ export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult)
 
 /** Asks to resume a paused queue. Otherwise, opens the palette to edit the pause's duration and reason. */
 export function togglePause(model: Model, queue: QueueView): UpdateResult {
-  const { isPaused, task } = pauseToggleOf(model, queue);
+  const { isPaused, part } = pauseToggleOf(model, queue);
   if (isPaused) {
-    const confirmation = confirmResume(queue, (key) => (key === "task" ? task : undefined));
+    const confirmation = confirmResume(queue, (key) => (key === part?.key ? part.name : undefined));
     return askToConfirm(model, confirmation);
   }
 
-  const part = task === undefined ? "" : `task:${/\s/.test(task) ? `"${task}"` : task} `;
-  return openPalette(pinSelection(model, queue), `pause queue ${part}for:1h reason:`);
+  const arg = part === undefined ? "" : `${part.key}:${/\s/.test(part.name) ? `"${part.name}"` : part.name} `;
+  return openPalette(pinSelection(model, queue), `pause queue ${arg}for:1h reason:`);
 }
 
-/** Returns what `p` pauses or resumes: the queue, or only a task if the selected issue is about its outage. */
-export function pauseToggleOf(model: Model, queue: QueueView): { readonly isPaused: boolean; readonly task?: string } {
+/** Returns what `p` pauses or resumes: the queue, or only a task or a group if the selected issue is about its outage. */
+export function pauseToggleOf(
+  model: Model,
+  queue: QueueView,
+): { readonly isPaused: boolean; readonly part?: { readonly key: "task" | "group"; readonly name: string } } {
+  if (queue.pause !== undefined) return { isPaused: true };
+
   const item = selectedItem(model);
-  const task = item?.kind === "issue" ? pauseTargetOf(item.issue)?.task : undefined;
-  if (queue.pause !== undefined || task === undefined) return { isPaused: queue.pause !== undefined };
-  return { isPaused: queue.pausedTasks?.some((pause) => pause.task === task) === true, task };
+  const { task, group } = (item?.kind === "issue" ? pauseTargetOf(item.issue) : undefined) ?? {};
+  if (group !== undefined) {
+    const isPaused = queue.pausedGroups?.some((pause) => pause.group === group) === true;
+    return { isPaused, part: { key: "group", name: group } };
+  }
+
+  if (task === undefined) return { isPaused: false };
+  const isPaused = queue.pausedTasks?.some((pause) => pause.task === task) === true;
+  return { isPaused, part: { key: "task", name: task } };
 }
 
 /** The palette's names for a queue's limits. */

@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { describeIssue } from "../../../src/core/health/describe.ts";
-import { batch, type Notification } from "../../../src/index.ts";
+import { batch, type Notification, RetryAfterError } from "../../../src/index.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { openLab, withLab } from "./lab.ts";
@@ -129,5 +129,34 @@ test("a task that expects to take a while pages nobody before it's late", () =>
     await lab.clock.advance("1m");
     await lab.expect("warning failing charge");
   }));
+
+test("jobs that were told when to come back page nobody", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task("sync", { maxAttempts: 20 }, () => {
+      throw new RetryAfterError("429 Too Many Requests", "10s");
+    });
+    await kron.enqueueMany(jobs("sync", 20));
+    await clock.advance("1m");
+    await expect("warning failing sync");
+  }));
+
+for (const [groups, flags] of [
+  [["acme"], " --group acme"],
+  [["acme", "globex"], ""],
+] as const) {
+  test(`the advice for ${groups.join(" and ")}'s failures is to pause ${flags ? "that group" : "the queue"}`, () =>
+    withLab(async (lab) => {
+      const { kron, clock, expect } = lab;
+      await breakProvider(lab);
+      await kron.enqueueMany(jobs("charge", 20).map((job, at) => ({ ...job, group: groups[at % groups.length] })));
+      await clock.advance("1s");
+      const advice = describeIssue(await expect("warning failing charge"), 0).nextStep;
+      assert.match(advice, `\`kron queue pause charge${flags}\``);
+
+      await kron.queue("charge").pause(flags ? { group: "acme" } : {});
+      await clock.advance("1s");
+      assert.match(describeIssue(await expect("warning failing charge"), 0).nextStep, "It's paused");
+    }));
+}
 
 test.run();

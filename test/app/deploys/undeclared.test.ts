@@ -77,6 +77,28 @@ test.slow("cancelling it after an outage isn't blamed for the misses, and raises
   await app.verify();
 });
 
+test("one that was cancelled has nothing to answer for when it's declared again", async () => {
+  await using app = new Releases();
+  await app.deploy(declaring("old"));
+  await app.stop("3d");
+  await (await app.deploy()).timers.cancel("old");
+  await app.stop("60d");
+
+  equal((await (await app.deploy(declaring("old"), "30m")).health()).issues, []);
+});
+
+test("a script that declares no timers sees their next runs, unless it stays for a minute", async () => {
+  await using app = new Releases();
+  await app.deploy(declaring("old"));
+  const script = await app.deploy(undefined, "10s");
+  const nextRuns = async () => (await script.timers.list()).items.map(({ nextRunAtMs }) => nextRunAtMs);
+  equal(await nextRuns(), [Date.parse("2027-01-01T02:00Z")]);
+
+  await app.clock.advance("1m");
+  equal(await nextRuns(), [undefined]);
+  equal((await script.timers.list({ state: "orphaned" })).items.length, 1);
+});
+
 test.slow("cancelling any timer while the app is still down isn't blamed for the misses either", async () => {
   await using app = new Releases(new Date(Date.now() - 5 * dayMs).toISOString());
   await (await app.deploy(declaring("old"))).schedule("customer", nightly);

@@ -34,6 +34,7 @@ const launch = program({
   during: "coming soon",
   rename: [['"launch"', '"spring-launch"']],
   deletion: { line: '"launch"', effects: ["out now"] },
+  droppedBy: ["a rename", "a deletion"],
 });
 
 const reports = program({

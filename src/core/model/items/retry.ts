@@ -270,6 +270,11 @@ export function isNonRetriable(error: LoggedError): boolean {
   return name === nonRetriableName || details?.noRetry === true;
 }
 
+/** Whether a service asked for a later retry, with or without saying when. */
+export function isRetryAfterError(error: LoggedError): boolean {
+  return hasRetryDelay(error) || errorFields(error).name === "RetryAfterError";
+}
+
 /** Whether the error says when to retry, rather than leaving that to the policy. */
 export function hasRetryDelay(error: LoggedError): boolean {
   return retryDelayMs(error, -1, 0) >= 0;
