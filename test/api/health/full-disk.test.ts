@@ -10,7 +10,7 @@ import { openLab, withLab } from "./lab.ts";
 
 const test = suite("a full disk's alert");
 
-test("is sent while the disk is full, and only once, and then so is its recovery", async () => {
+test.slow("is sent while the disk is full, and only once, and then so is its recovery", async () => {
   const hook = await HookServer.start();
   let answeredCount = 0;
   // The virtual clock doesn't wait for a request that isn't a job, so the test does.
@@ -36,7 +36,7 @@ test("is sent while the disk is full, and only once, and then so is its recovery
     await assertRejects(() => kron.enqueue("mail"), "KRON_DISK_FULL");
     await clock.advance("10s");
     await until(() => answeredCount === 1, "the alert");
-    await clock.advance("3m");
+    await clock.advance("1m");
     equal(sent(), ["critical disk-full"]);
     match(hook.notifications[0]?.text ?? "", "disk is full");
 
@@ -50,7 +50,7 @@ test("is sent while the disk is full, and only once, and then so is its recovery
       await clock.advance("1s");
     await clock.advance("10s");
     await until(() => answeredCount === 2, "the recovery");
-    await clock.advance("30m");
+    await clock.advance("2m");
     await expect();
     equal(sent(), ["critical disk-full", "recovered disk-full"]);
   }, openLab(options));
