@@ -5,7 +5,7 @@
 import type { Socket } from "node:net";
 import type { Entry } from "../core/model/record.ts";
 import { type ClusterView, clusterHealthOf, type NodeView } from "../core/views/cluster-view.ts";
-import type { ClusterControl, RequestHandler } from "../engine/cluster-control.ts";
+import type { ClusterControl, ClusterOutages, RequestHandler } from "../engine/cluster-control.ts";
 import { errorBody, parseErrorFrame, toKronError } from "../ipc/protocol.ts";
 import type { FileReplicaJournal } from "../journal/replica/replica.ts";
 import type { Clock, Log, LogSink, Random } from "../ports.ts";
@@ -37,6 +37,7 @@ interface ClusterLogDeps {
   readonly unsetBeforeMs?: () => number;
   /** Whether the leader has recorded the named node as lost. */
   readonly isLost?: (name: string) => boolean;
+  readonly outages?: ClusterControl["outages"];
   readonly clock: Clock;
   readonly random: Random;
   readonly sink: LogSink;
@@ -241,6 +242,10 @@ export class ClusterLog implements Log, ClusterControl {
         clockOffsetOf: (id) => peers.clockOffsetOf(id),
       },
     );
+  }
+
+  outages(): ClusterOutages | undefined {
+    return this.#deps.outages?.();
   }
 
   async leaderView(): Promise<ClusterView> {

@@ -7,6 +7,8 @@ export interface ClusterControl {
   /** Whether this node accepts writes. */
   readonly isLeading: boolean;
   view(): ClusterView;
+  /** Undefined until the node has started. */
+  outages(): ClusterOutages | undefined;
   /**
    * Returns the leader's view, the only one with every node's progress. Falls back to this node's view if the leader
    * doesn't respond.
@@ -36,6 +38,16 @@ export interface ClusterControl {
   broadcast(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>>;
   /** Registers the handler for calls to `method` from other nodes. */
   handleRequests(method: string, handler: RequestHandler): void;
+}
+
+/** What a node knows about the cluster's outages. Times are in epoch milliseconds. */
+export interface ClusterOutages {
+  /** The nodes that it can't reach. A busy one can miss a few heartbeats, so it's only down once `isConfirmed`. */
+  readonly unreachable: readonly { readonly name: string; readonly sinceMs: number; readonly isConfirmed: boolean }[];
+  /** When it last had a leader, or else when it started. */
+  readonly leaderSeenAtMs: number;
+  /** The time without a leader that ended with this node's election, unless that was brief. */
+  readonly vacancy: { readonly sinceMs: number; readonly untilMs: number } | undefined;
 }
 
 /** Handles a call from another node. `signal` is aborted when the caller stops waiting. */

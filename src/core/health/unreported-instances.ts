@@ -4,7 +4,7 @@
  */
 
 import type { Finding, HealthFacts } from "./facts.ts";
-import type { IssueReport } from "./issue-report.ts";
+import { type IssueReport, nameInKey } from "./issue-report.ts";
 import { thresholds } from "./thresholds.ts";
 
 /** Continues the open issues about instances on machines that the leader has no report from. */
@@ -18,8 +18,7 @@ export function findUnreportedInstances({ runtime, nowMs }: HealthFacts, open: r
 
   return open.flatMap(({ key, kind, severity, sinceMs }): Finding | [] => {
     if (kind !== "app-abandoned" && kind !== "app-down") return [];
-    // The key ends with the instance's name. See `keyOf`.
-    const name = decodeURIComponent(key.slice(key.lastIndexOf(":") + 1));
+    const name = nameInKey(key);
     const host = hostOf(name);
     if (host === undefined || reportedHosts.has(host)) return [];
 

@@ -3,7 +3,7 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import type { HealthSeverity } from "../health/health.ts";
+import type { HealthSeverity, ResolvedIssue } from "../health/health.ts";
 import type { IssueReport } from "../health/issue-report.ts";
 import { decodeDefinition } from "../model/items/definition-codec.ts";
 import type { ItemDefinition } from "../model/items/item-definition.ts";
@@ -106,6 +106,11 @@ export class Alerts {
   readonly incidents = new Map<string, Incident>();
   /** The open health issues, by key. */
   readonly issues = new Map<string, IssueReport>();
+  /**
+   * The issues that cleared lately, newest first, so that they outlast their leader. `apply` bases no decision on them, so
+   * `lists` and the digest leave them out.
+   */
+  resolved: readonly ResolvedIssue[] = [];
   /** The duration of each task's longest successful job. For timers, this is a column in the item table. */
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */

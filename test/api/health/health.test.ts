@@ -385,6 +385,31 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 
+test("a recovery is still listed after a restart, until it's a day old", async () => {
+  const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
+  const listResolved = async ({ kron }: Lab) => (await kron.health()).resolved.map(({ task }) => task);
+
+  const first = openLab({ dataDir }, clock);
+  first.kron.task("backup", { maxAttempts: 1 }, brokenHandler("Access denied").handler);
+  await withLab(async ({ kron, expect }) => {
+    await kron.enqueueMany(jobs("backup", 5));
+    await clock.advance("2m");
+    await expect("critical failing backup");
+    await kron.jobs.dismissMany({ task: "backup" });
+    await clock.advance("2m");
+    await kron.checkpoint();
+  }, first);
+
+  await withLab(
+    async (lab) => {
+      assert.equal(await listResolved(lab), ["backup"]);
+      await clock.advance("1d");
+      assert.equal(await listResolved(lab), []);
+    },
+    openLab({ dataDir }, clock),
+  );
+});
+
 test("issues survive a restart, and no job is late while Kron is stopped", async () => {
   const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
   const open = (): Lab => {

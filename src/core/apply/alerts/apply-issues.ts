@@ -1,6 +1,7 @@
 /** The part of `apply` that tracks which health issues are open, and sends notifications about them. */
 
-import { type IssueReport, isNewlyAbandoned, issueChangeOf, issueOf } from "../../health/issue-report.ts";
+import type { IssueSubject } from "../../health/health.ts";
+import { addResolved, type IssueReport, isNewlyAbandoned, issueChangeOf, issueOf } from "../../health/issue-report.ts";
 import { lookupId } from "../../model/ids.ts";
 import { fieldsOf, type IssueChanged, Kind, type RulesDeclared } from "../../model/record.ts";
 import { hasOldRule } from "../../older-formats/rules.ts";
@@ -33,6 +34,7 @@ export function applyIssue(context: ApplyContext, record: IssueChanged): Accepte
 
   if (after === undefined) alerts.issues.delete(issue.key);
   else alerts.issues.set(issue.key, issue);
+  if (after === undefined) alerts.resolved = addResolved(alerts.resolved, [issue], context.atMs);
 
   if (isNewlyAbandoned(before, after) && !isNoNews) {
     // Other instances are serving, so any outage is over. If there wasn't one, the report cancels this recovery.
@@ -65,6 +67,7 @@ export function forgetRemovedSubjects(context: ApplyContext): void {
     closeIncidents(context, subjectOf(issue).timer);
   }
 
+  state.alerts.resolved = state.alerts.resolved.filter((issue) => !isAboutRemovedTimer(state, issue));
   for (const [key, { recovery }] of incidents) {
     const issue = recovery?.timer.issue;
     if (issue !== undefined && isAboutRemovedTimer(state, issue)) incidents.delete(key);
@@ -72,7 +75,7 @@ export function forgetRemovedSubjects(context: ApplyContext): void {
   forgetEndedGroups(context);
 }
 
-function isAboutRemovedTimer({ items }: State, { tenant, timerId }: IssueReport): boolean {
+function isAboutRemovedTimer({ items }: State, { tenant, timerId }: IssueSubject): boolean {
   return timerId !== undefined && items.indexOf(lookupId(tenant, timerId) ?? timerId) === undefined;
 }
 
