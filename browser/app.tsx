@@ -7,13 +7,23 @@
 
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { describeAbsence } from "../src/contract/text/absence-text.ts";
 import { localZoneName } from "../src/system/zone-source.ts";
-import { formatRoughDuration, shortId } from "../src/text/prose.ts";
+import { formatRoughDuration, sentences, shortId } from "../src/text/prose.ts";
 import { formatApiError, type ScreenView } from "./components.tsx";
 import { type ApiError, connection } from "./connection.ts";
 import { Header, tabs } from "./header.tsx";
 import { HealthContext, useHealthPoll } from "./health.tsx";
-import { isStoreDown, PageContext, useEvent, useForceUpdate, useLive, usePageState } from "./live.ts";
+import {
+  absenceOf,
+  isStoreDown,
+  PageContext,
+  predatesConnection,
+  useEvent,
+  useForceUpdate,
+  useLive,
+  usePageState,
+} from "./live.ts";
 import { overviewScreen } from "./overview/screen.tsx";
 import { PauseBanner } from "./pause-all.tsx";
 import { currentRoute, href, type Route } from "./route.ts";
@@ -85,15 +95,18 @@ export function App(): VNode | null {
   const zone = findZone(route.query.get("zone")) ?? findZone(localZoneName()) ?? zones.get("UTC");
   // Use the last pulse's time, so relative times freeze along with the data while offline.
   const times = new TimeFormatter(zone, pulse.nowMs);
+  const absence = absenceOf(pulse);
+  const isStale = isOffline || (absence !== undefined && absence.kind !== "stopped");
   return (
-    <PageContext.Provider value={{ session, pulse, times, isOffline, isStale: isOffline || pulse.lacksLeader }}>
+    <PageContext.Provider value={{ session, pulse, times, isOffline, isStale, isLive: !isStale && pulse.isLive }}>
       <Page route={route} />
     </PageContext.Provider>
   );
 }
 
 function Page({ route }: { readonly route: Route }): VNode {
-  const { pulse, times } = usePageState();
+  const page = usePageState();
+  const { pulse, times } = page;
   const main = useRef<HTMLElement>(null);
   // Not `location.hash`, which changes before `route` does. Mixing the two would load the old screen under the new URL.
   const { hash } = route;
@@ -128,28 +141,10 @@ function Page({ route }: { readonly route: Route }): VNode {
         </button>
         <Header route={route} canFetch={canFetch} />
         <div role="status">
-          {connection.disconnection !== undefined && <OfflineBanner />}
-          {!pulse.isLive && (
-            <div class="banner">
-              <p>
-                <strong>Kron isn't running.</strong>{" "}
-                {pulse.lastAtMs === 0
-                  ? "This page will connect as soon as it starts."
-                  : `Showing saved data from ${times.when(pulse.lastAtMs)}. Actions are disabled until Kron starts.`}
-              </p>
-            </div>
-          )}
-          {pulse.lacksLeader && (
-            <div class="banner">
-              <p>
-                <strong>This node can't reach a leader.</strong> The data may be stale. Until there's a leader, Kron
-                can't start runs or save changes.
-              </p>
-            </div>
-          )}
+          {page.isOffline ? <OfflineBanner /> : <AbsenceBanner />}
           {pulse.pause && <PauseBanner pause={pulse.pause} />}
           <UnknownZoneBanner name={route.query.get("zone")} />
-          {connection.disconnection === undefined && apiError !== undefined && !isMissing && (
+          {!page.isStale && apiError !== undefined && !isMissing && (
             <div class="banner">
               <p>
                 <strong>Couldn't refresh this page.</strong> {formatApiError(apiError)}
@@ -160,10 +155,29 @@ function Page({ route }: { readonly route: Route }): VNode {
       </header>
       {!isLoaded && apiError === undefined && <div class="loading" />}
       <main ref={main} tabIndex={-1} aria-busy={!isLoaded}>
-        <div key={shown?.screenKey}>{shown?.content}</div>
+        <PageContext.Provider value={predatesConnection(live) ? { ...page, isLive: false } : page}>
+          <div key={shown?.screenKey}>{shown?.content}</div>
+        </PageContext.Provider>
       </main>
       <HatchPatterns />
     </HealthContext.Provider>
+  );
+}
+
+function AbsenceBanner(): VNode | null {
+  const { pulse, times } = usePageState();
+  const absence = absenceOf(pulse);
+  if (absence === undefined) return null;
+
+  const { title, detail } = describeAbsence(absence);
+  const saved = !pulse.isLive && pulse.lastAtMs > 0 && `Showing saved data from ${times.when(pulse.lastAtMs)}.`;
+  const next = saved ? "Actions are disabled until Kron starts." : "This page will connect as soon as it starts.";
+  return (
+    <div class="banner">
+      <p>
+        <strong>{title}.</strong> {absence.kind === "stopped" ? sentences(saved, next) : sentences(detail, saved)}
+      </p>
+    </div>
   );
 }
 

@@ -2,12 +2,13 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { describeAbsence } from "../src/contract/text/absence-text.ts";
 import { currentZoneName, localZoneName } from "../src/system/zone-source.ts";
 import { DialogButton } from "./actions.tsx";
 import { bindText, Icon } from "./components.tsx";
 import { callApi, connection } from "./connection.ts";
 import { useHealth } from "./health.tsx";
-import { isStoreDown, type PageState, useLive, usePageState } from "./live.ts";
+import { absenceOf, isStoreDown, type PageState, useLive, usePageState } from "./live.ts";
 import { PauseAllDialog } from "./pause-all.tsx";
 import { href, type Route, replaceQuery, searchHref } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
@@ -90,8 +91,9 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
 
 function connectionStateOf({ pulse, isOffline }: PageState): string {
   if (isOffline) return isStoreDown() ? "No database" : "Offline";
-  if (pulse.lacksLeader) return "No leader";
-  return pulse.isLive ? "Live" : "Snapshot";
+  const absence = absenceOf(pulse);
+  if (absence === undefined) return "Live";
+  return absence.kind === "stopped" ? "Snapshot" : describeAbsence(absence).label;
 }
 
 /** Offers every zone, starting with those that the upcoming timers use. It fetches those once `tenant` is set. */

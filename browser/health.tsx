@@ -6,7 +6,7 @@ import { assumesLeader, type QueueStatus } from "../src/contract/text/queue-text
 import type { Health, HealthIssue } from "../src/core/health/health.ts";
 import type { IconName } from "./components.tsx";
 import { type ApiError, callApi } from "./connection.ts";
-import { useLive, usePageState } from "./live.ts";
+import { absenceOf, predatesConnection, useLive, usePageState } from "./live.ts";
 import { currentRoute } from "./route.ts";
 
 /** A health report older than this is stale. */
@@ -31,17 +31,20 @@ export function useHealthPoll(canFetch: boolean): HealthState {
   const key = currentRoute().query.get("tenant") ?? "";
   const live = useLive(canFetch ? key : undefined, async () => {
     const health = await callApi("health", {});
-    const { isLive } = pulse;
-    return { health, isLive, isComplete: !isLive || health.checks.every(({ status }) => status !== "pending") };
+    return {
+      health,
+      isComplete: absenceOf(pulse) !== undefined || health.checks.every(({ status }) => status !== "pending"),
+    };
   });
 
-  const health = live.key === key ? live.value?.health : undefined;
+  // A report from during an outage would go on announcing it.
+  const isOver = absenceOf(pulse) === undefined && predatesConnection(live);
+  const health = live.key === key && !isOver ? live.value?.health : undefined;
   const isOld = health !== undefined && times.nowMs - health.asOfMs > maxHealthAgeMs;
   const predatesLostLeader = pulse.lacksLeader && health !== undefined && assumesLeader(health);
-  const predatesStop = !pulse.isLive && live.value?.isLive === true;
   return {
     health,
-    isStale: isOffline || isOld || predatesLostLeader || predatesStop,
+    isStale: isOffline || isOld || predatesLostLeader || (health !== undefined && predatesConnection(live)),
     apiError: live.error?.key === key ? live.error.apiError : undefined,
   };
 }

@@ -2,6 +2,7 @@
 
 import { createContext, type RefObject } from "preact";
 import { useContext, useEffect, useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
+import type { Absence } from "../src/contract/results/dashboard-views.ts";
 import { assert } from "../src/primitives/assert.ts";
 import type { Pulse, Session } from "../src/ui/browser-protocol.ts";
 import { type ApiError, connection, toApiError } from "./connection.ts";
@@ -13,8 +14,10 @@ export interface PageState {
   readonly pulse: Pulse;
   readonly times: TimeFormatter;
   readonly isOffline: boolean;
-  /** Whether the data may be out of date, so nothing may be called healthy or changed: offline, or without a leader. */
+  /** Whether the data may be out of date, so nothing may be called healthy or changed: offline, or with no leader in reach. */
   readonly isStale: boolean;
+  /** Whether the screen's data is current, and from a leader. Otherwise, nothing may be said to be running. */
+  readonly isLive: boolean;
 }
 
 /** Provided by `App`. */
@@ -31,6 +34,8 @@ export interface Live<Value> {
   readonly value?: Value | undefined;
   /** The key that `value` was loaded for. It lags behind the requested key until the new key's first load succeeds. */
   readonly key?: string | undefined;
+  /** See `predatesConnection`. */
+  readonly connectionState?: string | undefined;
   readonly error?: { readonly key: string; readonly apiError: ApiError } | undefined;
 }
 
@@ -64,6 +69,7 @@ export function useLive<Value extends object>(
     let cooldownUntilMs = 0;
     let freshUntilMs = 0;
     let revision: string | undefined;
+    let connectionState = currentConnectionState();
 
     const refresh = async (): Promise<void> => {
       const startedAtMs = performance.now();
@@ -71,6 +77,7 @@ export function useLive<Value extends object>(
       let isComplete = true;
       isLoading = true;
       revision = currentRevision();
+      connectionState = currentConnectionState();
       freshUntilMs = startedAtMs + maxResultAgeMs;
       cooldownUntilMs = startedAtMs + minIntervalMs;
 
@@ -78,7 +85,7 @@ export function useLive<Value extends object>(
         const value = await latestLoad.current();
         isComplete = !("isComplete" in value && value.isComplete === false);
         if (!isComplete) revision = undefined;
-        if (isActive) setLive({ value, key });
+        if (isActive) setLive({ value, key, connectionState });
       } catch (error) {
         if (error !== toApiError(error)) reportError(error);
         if (isActive) setLive((previous) => ({ ...previous, error: { key, apiError: toApiError(error) } }));
@@ -93,6 +100,8 @@ export function useLive<Value extends object>(
     };
 
     const onPulse = (): void => {
+      // A load that waited out a failover says nothing about how much it costs.
+      if (connectionState !== currentConnectionState()) cooldownUntilMs = 0;
       const isStale = currentRevision() !== revision || performance.now() > freshUntilMs;
       if (isStale && !isLoading && connection.disconnection === undefined && performance.now() >= cooldownUntilMs)
         void refresh();
@@ -122,9 +131,24 @@ export function isStoreDown(): boolean {
   return connection.disconnection?.code === "KRON_STORE_FAILED";
 }
 
+/** Returns why no scheduler is answering, if none is. A pulse from an older server has no `absence`. */
+export function absenceOf({ isLive, lacksLeader, absence }: Pulse): Absence | undefined {
+  if (lacksLeader) return { kind: "no-leader" };
+  return isLive ? undefined : (absence ?? { kind: "stopped" });
+}
+
+/** Whether Kron has gone or come back since a result was requested, so that the result may no longer hold. */
+export function predatesConnection({ connectionState }: Live<unknown>): boolean {
+  return connectionState !== undefined && connectionState !== currentConnectionState();
+}
+
+function currentConnectionState(): string {
+  return (connection.pulse && absenceOf(connection.pulse)?.kind) ?? "live";
+}
+
 /** A crash changes what there is to show without writing anything. */
 function currentRevision(): string {
-  return `${connection.pulse?.revision} ${connection.pulse?.isLive}`;
+  return `${connection.pulse?.revision} ${currentConnectionState()}`;
 }
 
 /** Awaits a user action, then refreshes all live data immediately. */

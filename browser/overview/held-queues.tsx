@@ -12,7 +12,7 @@ import { usePageState } from "../live.ts";
 import { queueHref } from "../route.ts";
 
 export function HeldQueues({ queues }: { readonly queues: readonly QueueView[] }): VNode | null {
-  const { times, pulse } = usePageState();
+  const { times, isLive } = usePageState();
   const health = useFreshHealth();
   const holds = queues
     .toSorted((a, b) => Number(lacksProcess(b)) - Number(lacksProcess(a)))
@@ -22,7 +22,7 @@ export function HeldQueues({ queues }: { readonly queues: readonly QueueView[] }
       const url = queueHref(name, { state: "scheduled", q: heldTerm });
       return held === undefined ? lines : [{ name, text: describeHeldCount(held), url }, ...lines];
     });
-  if (holds.length === 0 || health === undefined || !pulse.isLive) return null;
+  if (holds.length === 0 || health === undefined || !isLive) return null;
 
   return (
     <Section name="Held up">

@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import type { ActivityEvent } from "../../src/contract/results/activity-view.ts";
 import type { Overview, ProcessList } from "../../src/contract/results/dashboard-views.ts";
 import type { QueueView } from "../../src/contract/schemas/queue-schemas.ts";
+import { describeAbsence } from "../../src/contract/text/absence-text.ts";
 import { formatLossWindow } from "../../src/contract/text/process-text.ts";
 import { describeHealth, describeResolved } from "../../src/core/health/describe.ts";
 import { dayMs } from "../../src/core/time/units.ts";
@@ -13,7 +14,7 @@ import { describeEvent } from "../activity/event-text.ts";
 import { Code, Link, type ScreenView, Section, Time } from "../components.tsx";
 import { ApiError, callApi, toApiError } from "../connection.ts";
 import { type HealthState, useHealth } from "../health.tsx";
-import { isStoreDown, type PageState, usePageState } from "../live.ts";
+import { absenceOf, isStoreDown, type PageState, usePageState } from "../live.ts";
 import { href } from "../route.ts";
 import { formatLocalClock } from "../text.ts";
 import { HeldQueues } from "./held-queues.tsx";
@@ -60,7 +61,7 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
   const page = usePageState();
   const healthState = useHealth();
   const hasIssues = healthState.health?.issues.some(({ kind }) => kind !== "stopped");
-  if (!(overview instanceof ApiError) && overview.isEmpty && !hasIssues) return <FirstRun />;
+  if (!(overview instanceof ApiError) && overview.isEmpty && !hasIssues && !page.isStale) return <FirstRun />;
 
   const knownQueues = queues instanceof ApiError ? [] : queues;
   const [verdict, detail] = describeStatus(page, healthState);
@@ -95,7 +96,8 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
 function describeStatus({ pulse, times, isOffline }: PageState, state: HealthState): readonly [string, string] {
   const { health, isStale, apiError } = state;
   if (isOffline) return ["Status unknown.", `The dashboard can't reach ${isStoreDown() ? "the database" : "Kron"}.`];
-  if (!pulse.isLive) return ["Kron isn't running.", "No timers or jobs will start until it does."];
+  const absence = absenceOf(pulse);
+  if (absence !== undefined) return [`${describeAbsence(absence).title}.`, describeAbsence(absence).detail];
   if (health === undefined) return apiError ? ["Status unknown.", "The health checks didn't run."] : ["Checking…", ""];
   if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
 

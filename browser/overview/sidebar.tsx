@@ -66,13 +66,13 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
 
 /** The timers that are due next. */
 export function UpNextSection({ overview }: { readonly overview: Overview | ApiError }): VNode | null {
-  const { times, pulse } = usePageState();
+  const { times, pulse, isLive } = usePageState();
   if (overview instanceof ApiError) return <FailedSection name="Up next" subject="timers" apiError={overview} />;
   const { upcoming, timerCount } = overview;
   if (timerCount === 0) return null;
 
   const describeStart = (atMs: number): string => {
-    if (!pulse.isLive) return "";
+    if (!isLive) return "";
     if (pulse.pause !== undefined && atMs < (pulse.pause.untilMs ?? Number.POSITIVE_INFINITY)) return "paused";
     return atMs <= times.nowMs ? "now" : times.relative(atMs);
   };
@@ -99,7 +99,7 @@ export function UpNextSection({ overview }: { readonly overview: Overview | ApiE
 
 /** The processes, with unresponsive ones first. */
 export function ProcessesSection({ list }: { readonly list: ProcessList | ApiError }): VNode | null {
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   if (list instanceof ApiError) return <FailedSection name="Processes" apiError={list} />;
   if (list.processCount === 0) return null;
   return (
@@ -108,7 +108,9 @@ export function ProcessesSection({ list }: { readonly list: ProcessList | ApiErr
         {list.processes.slice(0, maxRows).map((process) => (
           <li key={`${process.kind} ${process.name} ${process.pid}`}>
             <span class="wrap">{process.name}</span>
-            <span class={isDown(process) ? "end warn" : "end soft"}>{describeProcess(process, times)}</span>
+            <span class={isDown(process) ? "end warn" : "end soft"}>
+              {isLive || isDown(process) ? describeProcess(process, times) : "Unknown"}
+            </span>
           </li>
         ))}
       </ul>

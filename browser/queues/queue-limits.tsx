@@ -10,7 +10,7 @@ import { Section } from "../components.tsx";
 import { usePageState } from "../live.ts";
 
 export function QueueLimits({ details: { queue, usage } }: { readonly details: QueueDetails & QueueLoad }): VNode {
-  const { times, pulse } = usePageState();
+  const { times, isLive } = usePageState();
   const { running, slots, sharedSlots, limits, override } = queue;
   // Other queues may be using the slots that they share.
   const hasOwnSlots = slots !== undefined && sharedSlots === undefined;
@@ -19,7 +19,7 @@ export function QueueLimits({ details: { queue, usage } }: { readonly details: Q
   return (
     <Section
       name="Limits"
-      note={pulse.isLive && hasOwnSlots && `${formatCount(running)} of ${pluralize(slots, "slot")} in use`}
+      note={isLive && hasOwnSlots && `${formatCount(running)} of ${pluralize(slots, "slot")} in use`}
     >
       <ul class="lines">
         {sharedSlots !== undefined && (

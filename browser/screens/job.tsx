@@ -92,7 +92,7 @@ interface JobProps {
 }
 
 function Job({ facts, details, record }: JobProps): VNode {
-  const { times, session, pulse } = usePageState();
+  const { times, session, isLive } = usePageState();
   const { job, run, history, idempotencyKey } = details;
   const { id, queue, state } = job;
   const [result, setResult] = useState<{
@@ -161,7 +161,7 @@ function Job({ facts, details, record }: JobProps): VNode {
         description={
           <>
             <ResultMessage update={isResultStale ? "It has run since." : undefined}>{result?.message}</ResultMessage>{" "}
-            {explainJob(details, times, { waitMs, isLive: pulse.isLive })}
+            {explainJob(details, times, { waitMs, isLive })}
           </>
         }
       >

@@ -9,7 +9,7 @@ import { bidiIsolate, capitalize, formatList, sentences } from "../../src/text/p
 import { formatProcessState, isDown } from "../causes.ts";
 import { Icon, type ScreenView, Section, Time, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
-import { usePageState } from "../live.ts";
+import { absenceOf, usePageState } from "../live.ts";
 import { currentRoute } from "../route.ts";
 import { describeStart } from "../text.ts";
 
@@ -20,23 +20,26 @@ export async function processesScreen(): Promise<ScreenView> {
 
 const maxNames = 5;
 const maxChanges = 20;
+const unknownText = "Status unknown.";
 const kindLabels = { runtime: "scheduler", application: "app", host: "module host", worker: "worker" } as const;
 
 function Processes({ list }: { readonly list: ProcessList }): VNode {
   const { processes, processCount, unservedQueues, cluster } = list;
-  const { times, session, isStale } = usePageState();
+  const { times, session, pulse, isLive, isOffline } = usePageState();
   // Without a leader, a node only knows about itself.
-  const isUnknown = isStale || cluster?.leaderId === null;
+  const isKnown = isLive && cluster?.leaderId !== null;
+  const isStopped = !isOffline && absenceOf(pulse)?.kind === "stopped";
   // App processes serve every tenant, so they're hidden from a tenant's view.
   const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
-  const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
+  const emptyText = isTenant ? "This tenant has no workers." : unknownText;
 
   const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const summary = processCount === 0 ? emptyText : `${summarizeProcesses(list)}.`;
   const description = sentences(
-    isUnknown ? "Status unknown." : summary,
-    !isUnknown && unservedQueues.length > 0 && describeUnserved(unservedQueues),
-    cluster !== undefined && describeCluster(cluster),
+    isStopped && "No processes are running.",
+    !isStopped && (isKnown ? summary : unknownText),
+    isKnown && unservedQueues.length > 0 && describeUnserved(unservedQueues),
+    cluster !== undefined && (isLive || cluster.leaderId === null) && describeCluster(cluster),
     unhealthyCount > 0 && `${pluralize(unhealthyCount, "node isn't", "nodes aren't")} ready.`,
     processCount > processes.length && `Showing the first ${processes.length}.`,
   );
@@ -73,19 +76,21 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
                   )}
                 </td>
                 <td class={isDown(process) ? "warn" : "soft"}>
-                  {isUnknown && !isDown(process) ? "unknown" : formatProcessState(process, times)}
+                  {!isKnown && !isDown(process) ? "unknown" : formatProcessState(process, times)}
                 </td>
                 <td class="medium soft truncate" title={process.tasks.join(", ")}>
                   {process.tasks.join(", ")}
                 </td>
                 <td class="wide soft">{process.startedAtMs !== undefined && <Time atMs={process.startedAtMs} />}</td>
-                <td class="right">{formatCount(process.runningCount)}</td>
+                <td class="right">{isKnown && formatCount(process.runningCount)}</td>
               </tr>
             ))}
           </tbody>
         </table>
       )}
-      {cluster !== undefined && <Nodes cluster={cluster} />}
+      {cluster !== undefined && (
+        <Nodes cluster={cluster} isCurrent={isLive || (!isOffline && cluster.leaderId === null)} />
+      )}
       <RecentChanges list={list} />
     </>
   );
@@ -131,7 +136,7 @@ function describeCluster(cluster: ClusterView): string {
   return `${cluster.nodes.length}-node cluster ${leader}.`;
 }
 
-function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
+function Nodes({ cluster, isCurrent }: { readonly cluster: ClusterView; readonly isCurrent: boolean }): VNode {
   return (
     <Section name="Nodes" note={`as seen by node ${nodeLabel(cluster, cluster.nodeId)}`}>
       <table class="fixed" aria-label="Nodes">
@@ -148,7 +153,7 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
         <tbody>
           {cluster.nodes.map((node) => {
             const { id, role, address, lag, clockOffsetMs } = node;
-            const state = nodeState(node);
+            const state = isCurrent ? nodeState(node) : "unknown";
             return (
               <tr key={id}>
                 <td>

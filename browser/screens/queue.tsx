@@ -44,6 +44,7 @@ function Queue({ details }: DetailsProps): VNode {
   const { queue, groups, errors, tasks, tenants, processes } = details;
   const { name } = queue;
   const status = queueStatus(queue, useFreshHealth());
+  const { isLive } = usePageState();
 
   return (
     <>
@@ -72,10 +73,12 @@ function Queue({ details }: DetailsProps): VNode {
               {processes.map(({ name, runningCount }, index) => (
                 <li key={name + String(index)}>
                   <span class="wrap">{name}</span>
-                  <span class="end soft">{formatCount(runningCount)} running</span>
+                  <span class="end soft">{isLive ? `${formatCount(runningCount)} running` : "Unknown"}</span>
                 </li>
               ))}
-              {processes.length === 0 && <li class="soft">No running process handles this queue.</li>}
+              {processes.length === 0 && (
+                <li class="soft">{isLive ? "No running process handles this queue." : "Unknown."}</li>
+              )}
             </ul>
           </Section>
         </div>
@@ -85,7 +88,7 @@ function Queue({ details }: DetailsProps): VNode {
 }
 
 function Summary({ details, status }: DetailsProps & { readonly status: QueueStatus }): VNode {
-  const { times, pulse } = usePageState();
+  const { times, isLive } = usePageState();
   const { pause, pauseAll } = details.queue;
   const { issue, label } = status;
   const text = issue && describeIssue(issue, times.nowMs);
@@ -98,7 +101,7 @@ function Summary({ details, status }: DetailsProps & { readonly status: QueueSta
       )}
       {text?.cause ??
         sentences(
-          describeWork(details.queue, pulse.isLive),
+          describeWork(details.queue, isLive),
           (pause ?? pauseAll) === undefined && describeOldestDelay(details, times),
         )}{" "}
       {text?.error && <code>{bidiIsolate(text.error)}</code>}

@@ -58,7 +58,7 @@ function NoQueues(): VNode {
 }
 
 function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
-  const { pulse } = usePageState();
+  const { isLive } = usePageState();
   const health = useFreshHealth();
   const activity = useLive("", () => callApi("activity", { byQueue: true })).value;
   const series = new Map(activity?.queues.map((queue) => [queue.name, queue]));
@@ -68,7 +68,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
 
   const description = sentences(
     describeStatuses(queues.map((queue) => queueStatus(queue, health))),
-    describeWork(totals, pulse.isLive),
+    describeWork(totals, isLive),
     Boolean(tenants?.length) && "Counts include every tenant's jobs.",
   );
   const totalRate = activity?.queues.reduce((sum, { recent }) => sum + (recent.completedPerMinute ?? 0), 0);
@@ -141,7 +141,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
 }
 
 function Headings(): VNode {
-  const { pulse } = usePageState();
+  const { isLive } = usePageState();
   return (
     <thead>
       <tr>
@@ -149,7 +149,7 @@ function Headings(): VNode {
         <th class="medium status">Status</th>
         {columns.map(([state, classes]) => (
           <th key={state} class={classes}>
-            {state === "running" && !pulse.isLive ? "Was running" : capitalize(state)}
+            {state === "running" && !isLive ? "Was running" : capitalize(state)}
           </th>
         ))}
         <th class="gap throughput">
@@ -178,7 +178,7 @@ function QueueRow(props: {
 }): VNode {
   const { queue, status, series, hasActivity } = props;
   const { name, oldestWaitingMs } = queue;
-  const slots = usePageState().pulse.isLive ? queue.slots : undefined;
+  const slots = usePageState().isLive ? queue.slots : undefined;
   const { issue } = status;
   const { completedPerMinute, errorRate } = series?.recent ?? {};
   const drain = drainsIn(queue, series?.recent);

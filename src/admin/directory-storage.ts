@@ -6,11 +6,14 @@
 import { existsSync, realpathSync } from "node:fs";
 import type { State } from "../core/state/state.ts";
 import { isHolderWaitingForPeers } from "../disk/lock.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
+import { readPeersOfNode } from "../disk/peers-file.ts";
 import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import type { RuntimeClient } from "../ipc/caller.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
+import { formatList } from "../text/prose.ts";
 import type { BackupOptions, WrittenBackup } from "./backup.ts";
 import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
@@ -101,6 +104,12 @@ function realPath(directory: string): string | undefined {
 
 function unreachableError(dataDir: string, cause: KronError): KronError {
   const pid = findLockHolder(dataDir);
+  const peers = pid === undefined ? readPeersOfNode(dataDir, nodeDisk) : [];
+  if (peers.length > 0) {
+    const hint = `Start it, or run the command on another node: ${formatList(peers)}`;
+    return new KronError("KRON_UNREACHABLE", `The node in ${dataDir} is down`, { hint });
+  }
+
   if (pid === undefined) {
     return new KronError("KRON_UNREACHABLE", `Kron isn't running in ${dataDir}`, {
       hint: "Start your app or run `kron runtime start`. To use a different directory, set --data-dir or KRON_HOME",

@@ -20,7 +20,7 @@ import type { EngineHost } from "./engine-host.ts";
 const importHealth = lazily(() => import("../api/health/health-monitor.ts"));
 
 /** A live runtime, which apps can attach to. */
-export interface LocalService extends Required<ServedRuntime> {
+export interface LocalService extends Required<Omit<ServedRuntime, "absence">> {
   readonly attaching: AttachOptions;
 }
 
@@ -88,7 +88,6 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
     cluster: () => host.cluster,
     retention: () => host.retention,
     hasStore: options.store !== undefined,
-    isRunningElsewhere: false,
     attaching: {
       output,
       raiseRetention: (limits) => host.raiseRetention(limits),

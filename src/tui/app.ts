@@ -10,7 +10,7 @@ import { layout } from "./layout/layout.ts";
 import type { Row } from "./layout/row.ts";
 import { type Effect, initialModel, type Model, type TuiEvent, type ViewName } from "./model/model.ts";
 import { subscriptionsFor, update } from "./model/update.ts";
-import { Poller } from "./poller.ts";
+import { Poller, type PollerOptions } from "./poller.ts";
 import type { Source } from "./source.ts";
 
 export interface TuiOptions {
@@ -22,6 +22,7 @@ export interface TuiOptions {
   readonly holder?: (() => number | undefined) | undefined;
   /** See `PollerOptions.isOffline`. */
   readonly isOffline?: boolean | undefined;
+  readonly absence?: PollerOptions["absence"];
   /** The initial view. Defaults to the overview. */
   readonly view?: ViewName | undefined;
   /** Suspends the process as Ctrl-Z would, and resolves when it resumes. Omit it on platforms without job control. */
@@ -47,10 +48,17 @@ export class Tui {
   #onStopped: () => void = () => undefined;
 
   constructor(options: TuiOptions) {
-    const { clock, zone, screen, connect, holder, isOffline, view = "overview" } = options;
+    const { clock, zone, screen, connect, holder, absence, isOffline, view = "overview" } = options;
     this.#options = options;
     this.#model = { ...initialModel(zone, clock.nowMs(), screen.columns, screen.rows), view };
-    this.#poller = new Poller({ clock, connect, holder, isOffline, dispatch: (event) => this.dispatch(event) });
+    this.#poller = new Poller({
+      clock,
+      connect,
+      holder,
+      absence,
+      isOffline,
+      dispatch: (event) => this.dispatch(event),
+    });
   }
 
   /**

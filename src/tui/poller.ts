@@ -1,5 +1,6 @@
 /** Fetches data for the model. Handles reconnection, and polls only what the current view needs. */
 
+import type { Absence } from "../contract/results/dashboard-views.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import { codeOf, messageOf } from "../primitives/errors.ts";
 import type { ResponseEvent, TuiEvent } from "./model/model.ts";
@@ -13,6 +14,8 @@ export interface PollerOptions {
   readonly holder?: (() => number | undefined) | undefined;
   /** Set by `--offline`: never connect, or check whether Kron is running. */
   readonly isOffline?: boolean | undefined;
+  /** Says why no scheduler is serving the saved data. */
+  readonly absence?: (() => Absence) | undefined;
   readonly dispatch: (event: TuiEvent) => void;
 }
 
@@ -126,8 +129,8 @@ export class Poller {
   }
 
   #reportOffline(): void {
-    const { dispatch, holder, isOffline } = this.#options;
-    dispatch({ kind: "files", holder: isOffline ? "unchecked" : holder?.() });
+    const { dispatch, holder, absence, isOffline } = this.#options;
+    dispatch({ kind: "files", holder: isOffline ? "unchecked" : holder?.(), absence: absence?.() });
   }
 
   #onDisconnected(source: Source, reason: string): void {

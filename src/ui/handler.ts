@@ -22,9 +22,9 @@ import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
 import { stableHash } from "../primitives/hash.ts";
 import { toHttpError } from "../server/http/call.ts";
 import { isAllowedHostName, isOwnOrigin } from "../server/http/gate.ts";
-import { sleep } from "../system/waiting.ts";
+import { resolvesWithin, sleep } from "../system/waiting.ts";
 import { allowedOperations, type CallableName } from "./allowed-operations.ts";
-import type { ErrorBody, Login, Session } from "./browser-protocol.ts";
+import type { ErrorBody, Login, Pulse, Session } from "./browser-protocol.ts";
 import { securityHeaders, serveAsset } from "./page.ts";
 import { createStoreCheck } from "./store-check.ts";
 
@@ -94,6 +94,8 @@ const maxLoginBytes = 1024;
 const maxConcurrentCalls = 64;
 const maxPulseStreams = 500;
 const pulseMs = 1_000;
+/** Longer than a handover in a deploy, and well within the time that the browser waits for a pulse. */
+const leaderTimeoutMs = 4_000;
 const deadlineMs = 60_000;
 /**
  * With app-provided login, open streams are reauthenticated after this many pulses. Tokens are checked before every
@@ -205,9 +207,19 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     callerTenant: Tenant,
     signal: AbortSignal,
   ): Promise<unknown> {
-    // The leader would go on answering from memory until its lease expires.
-    if (name === "pulse") await this.#requireStore();
+    if (name !== "pulse") return this.#execute(name, input, callerTenant, signal);
 
+    // The leader would go on answering from memory until its lease expires.
+    await this.#requireStore();
+
+    // During a failover, a call waits for the next leader. Meanwhile, the page mustn't go on saying that all is well.
+    const { clock } = this.#backend;
+    const pulse = this.#execute(name, input, callerTenant, signal);
+    if (await resolvesWithin(clock, Promise.allSettled([pulse]), leaderTimeoutMs)) return pulse;
+    return { nowMs: clock.nowMs(), revision: 0, isLive: true, lastAtMs: 0, lacksLeader: true } satisfies Pulse;
+  }
+
+  #execute(name: CallableName, input: object, callerTenant: Tenant, signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const onTimeout = (): void =>
         reject(new KronError("KRON_REQUEST_TIMEOUT", `${name} timed out after ${deadlineMs} ms`));

@@ -47,6 +47,23 @@ export class PageRig {
     return this.page.getByText(text).filter({ visible: true }).first().waitFor();
   }
 
+  /** Returns the lines on the page that match. */
+  async findLines(pattern: RegExp): Promise<string[]> {
+    return (await this.page.locator("body").innerText()).split("\n").filter((line) => pattern.test(line));
+  }
+
+  /** Resolves to a function that returns every match that the page has shown since, however briefly. */
+  async watchFor({ source }: RegExp): Promise<() => Promise<string[]>> {
+    const matches = await this.page.evaluateHandle(`{
+      const matches = new Set();
+      const look = () => document.body.innerText.match(new RegExp(${JSON.stringify(source)}, "g"))?.forEach((text) => matches.add(text));
+      new MutationObserver(look).observe(document.body, { subtree: true, childList: true, characterData: true });
+      look();
+      matches;
+    }`);
+    return () => matches.evaluate((found) => [...(found as Set<string>)]);
+  }
+
   button(name: string): Locator {
     return this.page.getByRole("button", { name, exact: true });
   }

@@ -43,7 +43,7 @@ test("commands read and modify the store when no app is running", async () => {
   match(doctor.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
   is(kron(["timer", "pause", "later", "--store", store]).exitCode, 0);
   const triggered = kron(["timer", "trigger", "later", "--store", store]);
-  equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: Kron isn't running on this store"]);
+  equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: This store has no leader"]);
   const second = createKron({ dataDir: undefined, store });
   await second.start();
   equal([(await second.status("nightly"))?.state, (await second.status("later"))?.state], ["scheduled", "paused"]);

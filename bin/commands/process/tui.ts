@@ -46,7 +46,7 @@ export async function tui(context: CommandContext): Promise<ExitCodeValue> {
   const hasData = store !== undefined || existsSync(dataDir);
   if (!hasData && context.isOffline)
     throw new CommandError(ExitCode.UNREACHABLE, `Data directory not found: ${dataDir}`);
-  const { client, via } = await connect(context, hasData ? "read" : "runtime");
+  const connection = await connect(context, hasData ? "read" : "runtime");
 
   // A progress bar would draw over the dashboard.
   context.output.progress.end();
@@ -57,10 +57,12 @@ export async function tui(context: CommandContext): Promise<ExitCodeValue> {
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
   const holder = (): number | undefined => (store !== undefined ? undefined : findLockHolder(dataDir));
   const suspend = process.platform === "win32" ? undefined : suspendProcess;
-  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, isOffline: context.isOffline, suspend });
+  const absence = connection.via === "files" ? connection.absence : undefined;
+  const { isOffline } = context;
+  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, absence, isOffline, suspend });
 
   const signalHandlers = restoreOnSignal(app);
-  await app.run(new LiveSource(client, context, zone), via === "socket");
+  await app.run(new LiveSource(connection.client, context, zone), connection.via === "socket");
   signalHandlers.close();
   return ExitCode.OK;
 }

@@ -4,6 +4,8 @@
  * Looking for a runtime is cheap and reading the stored data can be slow, so the two are independent. We keep looking
  * even while a read is in progress, which is how the dashboard follows a restart or a failover within a second or two,
  * whatever the size of the data.
+ *
+ * A leader that shuts down in a deploy has a successor within moments, so calls wait for that instead of reporting an outage.
  */
 
 import { existsSync, readdirSync, statSync } from "node:fs";
@@ -15,7 +17,7 @@ import { callOperation } from "../../../src/ipc/call-operation.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { resolvesWithin } from "../../../src/system/waiting.ts";
+import { resolvesWithin, sleep } from "../../../src/system/waiting.ts";
 import type { CallableName } from "../../../src/ui/allowed-operations.ts";
 import { connect, withStorage } from "../../connect/connect.ts";
 import { formatLocation } from "../../connect/notes.ts";
@@ -28,12 +30,16 @@ const dialIntervalMs = 500;
  */
 const minRereadIntervalMs = 2_000;
 const rereadFactor = 20;
+/** How long calls wait for a successor. */
+const handoverMs = 5_000;
 
 /** A point-in-time view of the stored data. */
 export interface StoredData {
   readonly client: OperationClient;
   readonly isEmpty: boolean;
   isStale(): boolean;
+  /** Whether another process may be about to serve the data. */
+  mayHaveSuccessor(): boolean;
   readonly calls: Set<Promise<unknown>>;
 }
 
@@ -63,6 +69,8 @@ export class DashboardSource {
   #dialing: Promise<void> = Promise.resolve();
   /** On the monotonic clock. Infinity while a dial is in progress. */
   #nextDialMs = 0;
+  /** Also monotonic. */
+  #handoverUntilMs = 0;
   #stored: Promise<StoredData> | undefined;
   #closingStored: Promise<unknown> = Promise.resolve();
 
@@ -86,7 +94,8 @@ export class DashboardSource {
     try {
       return await call;
     } catch (error) {
-      const canRetry = !isRetry && operations[name].kind !== "change" && isKronError(error, "KRON_DISCONNECTED");
+      const hasGone = isKronError(error, "KRON_DISCONNECTED") || isKronError(error, "KRON_STOPPED");
+      const canRetry = !isRetry && operations[name].kind !== "change" && hasGone;
       if (!canRetry) throw error;
     } finally {
       calls?.delete(call);
@@ -112,8 +121,9 @@ export class DashboardSource {
       const stored = await pendingRead;
       if (pendingRead !== this.#stored) continue;
 
-      if (!stored.isStale()) return stored;
-      this.#discardStored();
+      if (stored.isStale()) this.#discardStored();
+      else if (clock.monotonicMs() >= this.#handoverUntilMs || !stored.mayHaveSuccessor()) return stored;
+      else await sleep(clock, dialIntervalMs, signal);
     }
   }
 
@@ -134,8 +144,9 @@ export class DashboardSource {
         if (runtime === undefined) return;
         this.#runtime = runtime;
         this.#discardStored();
-        runtime.onClose(() => {
+        runtime.onClose((cause) => {
           this.#runtime = undefined;
+          if (cause?.code === "KRON_STOPPED") this.#handoverUntilMs = clock.monotonicMs() + handoverMs;
         });
       });
     return this.#dialing;
@@ -179,6 +190,7 @@ async function readStoredData(context: CommandContext, clock: Clock): Promise<St
     client: connection?.client ?? createOfflineClient(emptyDirectory(dataDir), formatLocation(context)),
     isEmpty: connection === undefined,
     isStale: () => clock.monotonicMs() >= rereadAtMs && (store !== undefined || fingerprintOf(dataDir) !== fingerprint),
+    mayHaveSuccessor: () => connection?.via === "files" && ["no-leader", "unknown"].includes(connection.absence().kind),
     calls: new Set(),
   };
 }

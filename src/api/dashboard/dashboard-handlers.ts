@@ -5,12 +5,13 @@ import type { InputOf } from "../../contract/operations.ts";
 import { decodeTenant, tenantOf } from "../../core/model/ids.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
+import { clusterHealthOf } from "../../core/views/cluster-view.ts";
 import { isPlainObject } from "../../primitives/guards.ts";
 import { getJobDetails } from "../jobs/explain-job.ts";
 import { getJobTable } from "../jobs/list-jobs.ts";
 import { cachedScan, Deadline } from "../shared/aggregates.ts";
 import type { Handlers } from "../shared/handler-table.ts";
-import { type DashboardContext, isLive } from "../shared/processes.ts";
+import { absenceOf, type DashboardContext } from "../shared/processes.ts";
 import { activity } from "./activity.ts";
 import { explainRun } from "./explain-run.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
@@ -44,12 +45,16 @@ export const dashboardHandlers = withoutUndefinedProperties({
   "tenant.list": listTenants,
   async pulse(context, input) {
     const { state, clock } = context.engine;
+    const absence = absenceOf(context);
+    const cluster = context.cluster?.()?.view();
     return {
       nowMs: clock.nowMs(),
       revision: state.appliedIndex,
-      isLive: isLive(context),
+      isLive: absence === undefined,
       lastAtMs: state.atMs,
-      lacksLeader: context.cluster?.()?.view().leaderId === null,
+      lacksLeader:
+        absence?.kind === "no-leader" || (cluster !== undefined && clusterHealthOf(cluster).leaderId === null),
+      absence,
       pause: state.pauses.of(decodeTenant(input.tenant)),
     };
   },

@@ -10,7 +10,11 @@ import { findUnservedQueues } from "../shared/unserved-queues.ts";
 
 export async function getProcessList(context: DashboardContext, input: InputOf<"process.list">): Promise<ProcessList> {
   const tenant = decodeTenant(input.tenant);
-  const queues = isLive(context) ? await listQueues(context, { tenant: encodeTenant(tenant) }) : [];
+  // Only the leader knows which processes are attached.
+  const queues =
+    isLive(context) && context.engine.phase !== "following"
+      ? await listQueues(context, { tenant: encodeTenant(tenant) })
+      : [];
   const leftOut = findUnservedQueues(context.engine);
 
   const unservedQueues = queues.flatMap(({ name, processCount, waiting, scheduled, retrying }) => {

@@ -1,7 +1,13 @@
 /** Which processes execute runs, which are unresponsive or lost, and when they started. */
 
 import { basename } from "node:path";
-import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "../../contract/results/dashboard-views.ts";
+import type {
+  Absence,
+  Downtime,
+  ProcessList,
+  ProcessRow,
+  ProcessStart,
+} from "../../contract/results/dashboard-views.ts";
 import type { LostProcess, ProcessView } from "../../contract/results/results.ts";
 import { formatProcessOnHost, nameOfInstance, stateOfProcess } from "../../contract/text/process-text.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -19,7 +25,7 @@ export type DashboardContext = QueryContext &
   Partial<
     Pick<
       ServedRuntime,
-      "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskProcesses" | "cluster" | "hasStore"
+      "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskProcesses" | "cluster" | "hasStore" | "absence"
     >
   >;
 
@@ -64,8 +70,14 @@ export function isLive({ phase }: DashboardContext): boolean {
   return phase !== undefined && !["new", "stopped"].includes(phase());
 }
 
+/** Says why the query isn't being served by a live runtime, if it isn't. One that has just stopped may have a successor. */
+export function absenceOf(context: DashboardContext): Absence | undefined {
+  if (isLive(context)) return undefined;
+  return context.absence?.() ?? { kind: context.hasStore || context.cluster?.() ? "no-leader" : "stopped" };
+}
+
 /**
- * Returns all processes, lost and unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers.
+ * Returns all processes, lost and unresponsive ones first, or none from offline data. A tenant sees only its own workers.
  */
 export function processesOf(context: DashboardContext, tenant: Tenant): ProcessRow[] {
   if (!isLive(context)) return [];
@@ -209,6 +221,6 @@ export function downtimes(context: DashboardContext): Downtime[] {
   const { state, clock } = context.engine;
   const { all, stoppedAtMs } = state.restarts;
   const times = all.map(({ kind, atMs: toMs, lastMs: fromMs }) => ({ fromMs, toMs, isExact: kind === "after-stop" }));
-  if (!isLive(context)) times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
+  if (absenceOf(context)?.kind === "stopped") times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
   return times.filter(({ fromMs, toMs }) => fromMs > 0 && toMs - fromMs >= minDowntimeMs);
 }

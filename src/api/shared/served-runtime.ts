@@ -1,6 +1,7 @@
 /** The interface between the API and the runtime it serves, which may be embedded, supervised or a server. */
 
 import { join } from "node:path";
+import type { Absence } from "../../contract/results/dashboard-views.ts";
 import type { Erasure, ErasureProgress } from "../../contract/results/erasure-results.ts";
 import type {
   DirectorySizes,
@@ -70,8 +71,8 @@ export interface ServedRuntime {
   readonly retention?: () => RetentionView;
   /** True if the log is in PostgreSQL, where another process can take over at any time. */
   readonly hasStore?: boolean;
-  /** True if this is stored data, read while Kron is running in another process. */
-  readonly isRunningElsewhere?: boolean;
+  /** Set if this is stored data. Says why no scheduler is serving it. */
+  readonly absence?: () => Absence;
 }
 
 /** Returns the parts of `RuntimeView` that come from the engine. */

@@ -143,7 +143,7 @@ export const dashboardOperations = {
     audit: "rejections",
     summary: "Get the current time and a revision number that changes with every write",
     input: object({ tenant: singleTenant }),
-    output: typed<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, pause }`"),
+    output: typed<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, absence, pause }`"),
   },
   "job.table": {
     ...read,

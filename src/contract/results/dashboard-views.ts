@@ -367,16 +367,30 @@ export interface JobSummary {
   readonly finishedAtMs?: number | undefined;
 }
 
+/**
+ * Why no scheduler is answering.
+ *
+ * - `stopped`: Kron isn't running.
+ * - `no-leader`: other processes may be running, and one of them may take over.
+ * - `node-down`: this cluster node isn't running, but those at the Raft addresses in `peers` may be.
+ * - `unknown`: a process has the lock or the lease, but it isn't answering, or wasn't asked.
+ */
+export type Absence =
+  | { readonly kind: "stopped" | "no-leader" | "unknown" }
+  | { readonly kind: "node-down"; readonly peers: readonly string[] };
+
 export interface Pulse {
   /** The runtime's current time. */
   readonly nowMs: number;
   /** Changes whenever the state does. */
   readonly revision: number;
-  /** False if Kron isn't running and responses come from offline data, whose last entry was written at `lastAtMs`. */
+  /** False if responses come from offline data, whose last entry was written at `lastAtMs`. */
   readonly isLive: boolean;
   readonly lastAtMs: number;
-  /** True if the responding cluster node doesn't know of a leader. */
+  /** True if the responder can't reach a leader, though Kron may be running. */
   readonly lacksLeader: boolean;
+  /** Why responses come from offline data. */
+  readonly absence?: Absence | undefined;
   /** The pause that covers the tenant's timers, if any. */
   readonly pause?: Pause | undefined;
 }

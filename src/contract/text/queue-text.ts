@@ -248,7 +248,7 @@ export function describeUnknownGroup(group: string, { isKnown, similar }: GroupM
 /** Summarizes the work in one queue or several. */
 export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "running">, isLive: boolean): string {
   if (!isLive && running > 0) {
-    const stopped = `${pluralize(running, "job was", "jobs were")} running when Kron stopped.`;
+    const stopped = `${pluralize(running, "job was", "jobs were")} running at the last update.`;
     return sentences(waiting > 0 && `${pluralize(waiting, "job is", "jobs are")} waiting.`, stopped);
   }
 

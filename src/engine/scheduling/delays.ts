@@ -167,7 +167,7 @@ export class Delays {
     const { router } = this.#scheduler;
     const { route, tenant, group } = address;
     const { name, pause, taskPause } = router.queueOf(route, tenant);
-    const isUnhandled = isTaskRoute(route) && !router.hasProcessFor(route, tenant);
+    const isUnhandled = this.#deps.isLeading() && isTaskRoute(route) && !router.hasProcessFor(route, tenant);
     const pauseDelays = (scope: PauseDelay["scope"], subject: string | undefined, found: QueuePause | undefined) =>
       found === undefined ? [] : [delayOfPause(scope, subject, asSeenBy(tenant, null, found))];
 

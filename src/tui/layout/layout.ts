@@ -1,5 +1,6 @@
 /** Renders the model as rows of styled text. Pure: the output depends only on the model and the terminal size. */
 
+import { type AbsenceText, describeAbsence } from "../../contract/text/absence-text.ts";
 import { formatTotal, jobStateText } from "../../contract/text/job-text.ts";
 import { formatLimits } from "../../contract/text/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
@@ -8,11 +9,13 @@ import { formatCount } from "../../text/format.ts";
 import { displayWidth, truncateToWidth } from "../../text/width.ts";
 import {
   type ClickTarget,
+  type ConnectionState,
   currentTab,
   frameRows,
   listFilter,
   type Model,
   type QueuePane,
+  unresponsiveAfterMs,
   visibleTabs,
 } from "../model/model.ts";
 import { selectedItem } from "../model/queues.ts";
@@ -84,14 +87,16 @@ function truncateStart(text: string, width: number): string {
   return chars.join("");
 }
 
-/** Stats arrive every second. After this long without any, the scheduler is suspended or hung. */
-const unresponsiveAfterMs = 5_000;
+/** A connection to the files that gives no reason is to a Kron that's stopped. */
+function absenceText({ absence = { kind: "stopped" } }: Extract<ConnectionState, { kind: "files" }>): AbsenceText {
+  return describeAbsence(absence);
+}
 
 function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   if (connection.kind === "connecting") return ["◌ connecting", "info"];
   if (connection.kind === "files" && connection.holder === "unchecked") return ["◌ offline", "warn"];
   if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
-  if (connection.kind === "files") return ["✗ not running", "bad"];
+  if (connection.kind === "files") return [`✗ ${absenceText(connection).label.toLowerCase()}`, "bad"];
   if (connection.kind === "lost") return ["✗ disconnected", "bad"];
 
   const sinceStatsMs = nowMs - statsAtMs;
@@ -145,9 +150,12 @@ function messageRow(model: Model): Row {
 
   if (connection.kind === "files" && notice === undefined) {
     if (connection.holder === "unchecked") return row([" Started with --offline. Showing saved data.", "warn"]);
-    const reason =
-      connection.holder === undefined ? "Kron isn't running" : `Process ${connection.holder} isn't responding`;
-    return row([` ${reason}. Showing saved data.`, "warn"]);
+    const { title, detail } = absenceText(connection);
+    const reason = connection.holder === undefined ? title : `Process ${connection.holder} isn't responding`;
+    return row([
+      ` ${reason}. Showing saved data.${connection.absence?.kind === "node-down" ? ` ${detail}` : ""}`,
+      "warn",
+    ]);
   }
 
   if (notice !== undefined) return row([` ${notice.text}`, notice.isError ? "bad" : "good"]);

@@ -1,6 +1,7 @@
 /** The terminal UI's state: a single immutable value that `update` replaces on each event and `layout` renders. */
 
 import type { Activity, ActivityRange } from "../../contract/results/activity-view.ts";
+import type { Absence } from "../../contract/results/dashboard-views.ts";
 import type { JobPage, JobState, QueueDetails } from "../../contract/results/job-views.ts";
 import type { RuntimeStats, TaskView } from "../../contract/results/results.ts";
 import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
@@ -48,16 +49,26 @@ export type ConnectionState =
    * Reading from disk. `holder` is the PID that holds the data directory's lock, if any, or `unchecked` with
    * `--offline`.
    */
-  | { readonly kind: "files"; readonly holder: number | "unchecked" | undefined }
+  | FilesConnection
   | { readonly kind: "lost"; readonly sinceMs: number; readonly reason: string };
 
-/** Whether the data on screen comes from a Kron that's still answering. */
-export function isLive({ connection }: Pick<Model, "connection">): boolean {
-  return connection.kind !== "files" && connection.kind !== "lost";
+interface FilesConnection {
+  readonly kind: "files";
+  readonly holder: number | "unchecked" | undefined;
+  readonly absence?: Absence | undefined;
+}
+
+/** Stats arrive every second. After this long without any, the scheduler is suspended or hung. */
+export const unresponsiveAfterMs = 5_000;
+
+/** Whether the data on screen comes from a leader that's still answering. */
+export function isLive({ connection, stats, statsAtMs, nowMs }: Model): boolean {
+  if (connection.kind !== "live") return connection.kind === "connecting";
+  return nowMs - statsAtMs < unresponsiveAfterMs && stats?.status.cluster?.leaderId !== null;
 }
 
 /** Returns a state's name. Saved data only shows what was running. */
-export function stateLabel(model: Pick<Model, "connection">, state: string): string {
+export function stateLabel(model: Model, state: string): string {
   return state === "running" && !isLive(model) ? "was running" : state;
 }
 
@@ -289,7 +300,7 @@ export type TuiEvent =
   | { readonly kind: "resize"; readonly columns: number; readonly rows: number }
   | { readonly kind: "tick"; readonly nowMs: number }
   | { readonly kind: "connected" }
-  | { readonly kind: "files"; readonly holder: number | "unchecked" | undefined }
+  | FilesConnection
   | { readonly kind: "lost"; readonly reason: string }
   | { readonly kind: "stats"; readonly stats: RuntimeStats }
   | ResponseEvent

@@ -3,6 +3,7 @@
 import * as assert from "uvu/assert";
 import { DashboardSource, type StoredData } from "../../../bin/commands/process/ui-source.ts";
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -13,7 +14,8 @@ class Rig {
   readonly clock = new VirtualClock(0);
   readonly closed: string[] = [];
   runtimeName: string | undefined;
-  disconnect = (): void => undefined;
+  readMs = 60_000;
+  disconnect = (_cause?: KronError): void => undefined;
   readonly #source = new DashboardSource({
     clock: this.clock,
     dial: async () => (this.runtimeName === undefined ? undefined : this.#createClient(this.runtimeName)),
@@ -23,9 +25,10 @@ class Rig {
           client: this.#createClient("files"),
           isEmpty: false,
           isStale: () => false,
+          mayHaveSuccessor: () => true,
           calls: new Set<never>(),
         };
-        this.clock.wakeAfter(60_000, () => resolve(data));
+        this.clock.wakeAfter(this.readMs, () => resolve(data));
       }),
   });
 
@@ -72,6 +75,27 @@ test("follows a failover without waiting for a read that's in progress", async (
   assert.equal([first, second, rig.closed], [["old leader"], ["new leader"], []]);
   await rig.clock.advance("1m");
   assert.equal(rig.closed, ["files"]);
+});
+
+test("waits a few seconds for the successor of a leader that has shut down, but not of one that has died", async () => {
+  const responsesAfter = async (cause: KronError, successorAfter: string): Promise<unknown[]> => {
+    const rig = new Rig();
+    rig.readMs = 1;
+    rig.runtimeName = "old leader";
+    rig.call();
+    await rig.clock.advance("1s");
+    rig.runtimeName = undefined;
+    rig.disconnect(cause);
+    const responses = rig.call();
+    await rig.clock.advance(successorAfter);
+    rig.runtimeName = "new leader";
+    await rig.clock.advance("2s");
+    return responses;
+  };
+
+  assert.equal(await responsesAfter(new KronError("KRON_STOPPED", "Goodbye"), "2s"), ["new leader"]);
+  assert.equal(await responsesAfter(new KronError("KRON_STOPPED", "Goodbye"), "10s"), ["files"]);
+  assert.equal(await responsesAfter(new KronError("KRON_DISCONNECTED", "Gone"), "2s"), ["files"]);
 });
 
 test.run();
