@@ -47,6 +47,7 @@ export class Ledger implements Handlers {
   readonly handler = (context: RunContext): Promise<void> =>
     new Promise((resolve, reject) => {
       const workflow = new Workflow(context, this.#entriesOf(context.timerId).length, tickMs);
+      workflow.skipPast(this.#entriesOf(context.timerId).map((each) => each.workflow));
       const entry: Entry = { context, workflow, end: undefined };
       this.#checkInvariants(context);
       entry.end = (ending) => {

@@ -46,9 +46,18 @@ export class Workflow {
   }
 
   sleep(): Promise<void> {
-    const name = `nap ${this.#context.fencingToken}`;
-    this.#context.allowChange(name);
-    return this.#context.sleep(name, this.#waitMs);
+    this.#context.allowChange(this.#napName);
+    return this.#context.sleep(this.#napName, this.#waitMs);
+  }
+
+  /** An attempt does whatever it's told to, so it counts as having got back to wherever the earlier ones stopped. */
+  skipPast(earlier: readonly Workflow[]): void {
+    const naps = earlier.map((each) => each.#napName);
+    for (const name of ["reserve", "air", "sea", "pay", "undo", signalName, ...naps]) this.#context.allowChange(name);
+  }
+
+  get #napName(): string {
+    return `nap ${this.#context.fencingToken}`;
   }
 
   /** Acts on a declined step before it throws, which stores that failure. */
