@@ -2,22 +2,13 @@
 
 import { equal, is, match } from "uvu/assert";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { findProblems } from "../../src/postgres/store-status.ts";
-import { commitToOutbox } from "../../src/postgres/tables/outbox-table.ts";
-import { assertRejects, createKron } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("a hosted database");
 let server: PostgresServer;
-
-test("a call that never got a connection doesn't claim to have been sent", async () => {
-  const timeOut = () => Promise.reject(new Error("Connection terminated due to connection timeout"));
-  const pool: PgPool = { query: timeOut, connect: timeOut };
-  const call = commitToOutbox(Database.open(pool), "kron", ["{}"], new AbortController().signal);
-  await assertRejects(call, "KRON_STORE_FAILED", /unreachable/);
-});
 
 test.skipRest(postgresMissing);
 test.before(async () => {

@@ -173,12 +173,14 @@ test("an enqueue is one statement, and takes effect once if it has to be repeate
 });
 
 test("a failed insert says whether the job may have been stored", async () => {
-  for (const [code, expected] of [
-    ["ECONNREFUSED", "KRON_STORE_FAILED"],
-    ["ECONNRESET", "KRON_OUTCOME_UNKNOWN"],
+  for (const [code, stage, expected] of [
+    ["ECONNREFUSED", "connect", "KRON_STORE_FAILED"],
+    ["ECONNRESET", "connect", "KRON_STORE_FAILED"],
+    ["ECONNRESET", "query", "KRON_OUTCOME_UNKNOWN"],
   ]) {
     const fail = () => Promise.reject(Object.assign(new Error("Connection lost"), { code }));
-    const producer = createProducer({ store: { pool: { query: fail, connect: fail } } });
+    const connect = stage === "connect" ? fail : async () => ({ query: fail, release: () => undefined });
+    const producer = createProducer({ store: { pool: { query: fail, connect } } });
     is(await codeOf(() => producer.enqueue("note")), expected);
     await producer.shutdown();
   }
