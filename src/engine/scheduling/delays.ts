@@ -4,6 +4,7 @@ import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import type { Run } from "../../core/model/runs/run.ts";
 import { asSeenBy, forGroup, type QueuePause, queueKey, type ResolvedQueue } from "../../core/policy/queue.ts";
+import { isPausedByCopy } from "../../core/state/items/pause-history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { RegisteredWorker } from "../../core/state/worker-table.ts";
 import {
@@ -64,7 +65,9 @@ export class Delays {
     const prefetched = runs.find((run) => this.#deps.prefetch.has(run));
     if (prefetched !== undefined) return this.#ofPrefetched(prefetched);
 
-    const isHeld = (run: Run): boolean => this.#state.isWaitingOccurrence(run) && this.#state.isJobHeld(itemIndex, run);
+    const isInherited = !this.#state.isJob(itemIndex) && isPausedByCopy(this.#state, itemIndex);
+    const isHeld = (run: Run): boolean =>
+      isInherited || (this.#state.isWaitingOccurrence(run) && this.#state.isJobHeld(itemIndex, run));
     if (runs.some(isHeld)) return [{ kind: "pause", scope: "timer" }];
 
     const isOrphanedTimer = !this.#state.isJob(itemIndex) && this.#scheduler.blockedReasonOf(itemIndex) === "orphaned";
@@ -89,7 +92,8 @@ export class Delays {
   standingOf(itemIndex: number, run: Run | undefined): Delay[] {
     const state = this.#state;
     const isJob = state.isJob(itemIndex);
-    const isPaused = isJob ? state.isJobPaused(itemIndex) : state.isJobHeld(itemIndex, run);
+    const isInherited = run !== undefined && isPausedByCopy(state, itemIndex);
+    const isPaused = isJob ? state.isJobPaused(itemIndex) : isInherited || state.isJobHeld(itemIndex, run);
     return [
       ...(isPaused ? [{ kind: "pause", scope: isJob ? "job" : "timer" } as const] : []),
       ...this.#standingAt(this.#scheduler.router.addressOf(itemIndex)),

@@ -244,6 +244,8 @@ test("a copy holds a timer's overdue retry, across restarts, until the timer is 
     await kron.start();
     await clock.advance("1h");
     equal(await attemptsOf(kron, "payroll"), [[false, 1]]);
+    const [job] = (await kron.jobs.list({ timer: "payroll", state: "waiting" })).items;
+    equal(job?.delays, [{ kind: "pause", scope: "timer" }]);
     equal(
       (await kron.health()).issues.map(({ kind }) => kind),
       ["inherited", "failing"],
