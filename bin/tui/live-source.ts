@@ -8,7 +8,7 @@ import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../.
 import { fillPage } from "../../src/contract/search-query.ts";
 import { requireErased } from "../../src/contract/text/erasure-text.ts";
 import { happenedAtMs, listedAtMs } from "../../src/contract/text/history-text.ts";
-import { hasJobPage, isEarlierRun } from "../../src/contract/text/job-text.ts";
+import { hasJobPage, isEarlierRun, jobIdOfResult } from "../../src/contract/text/job-text.ts";
 import { formatLimits } from "../../src/contract/text/queue-text.ts";
 import { formatSelectionResult, formatTimerCount } from "../../src/contract/text/selection-text.ts";
 import { inStartOrder } from "../../src/contract/text/step-record.ts";
@@ -71,6 +71,7 @@ import {
 } from "../format/timer-text.ts";
 import { type DisplayZone, formatLocalTime } from "../format/times.ts";
 import { changeJob, changeJobs, fetchJobs, jobDetailRows, previewChange } from "./queue-source.ts";
+import { removeJobs } from "./remove-jobs.ts";
 import { retryJob } from "./retry-job.ts";
 
 const nextRunCount = 10;
@@ -142,6 +143,8 @@ export class LiveSource implements Source {
         return retryJob(client, action);
       case "jobs.change":
         return changeJobs(client, action, this.#zone);
+      case "jobs.remove":
+        return removeJobs(client, action, this.#zone);
       case "job.signal": {
         const { id, name, json, version } = action;
         const value = parsePayloadOption(json, "the value");
@@ -333,9 +336,11 @@ async function fetchJobStates(
 function toSearchResult(item: SearchItem, job: JobSummary | undefined, zone: DisplayZone): SearchResult {
   const time = (ms: number): string => formatLocalTime(ms, zone);
   const detail = itemDetail(item, time);
+  const jobId = jobIdOfResult(item, job !== undefined);
   return {
     timerId: scopedIdOf(item),
     isJob: job !== undefined,
+    jobId: jobId && (lookupId(item.tenant, jobId) ?? jobId),
     state: job?.state ?? item.outcome ?? item.state,
     atMs: listedAtMs(item),
     detail: job !== undefined && isEarlierRun(item, job) ? `(earlier run) ${detail}` : detail,

@@ -22,7 +22,7 @@ import { type DisplayZone, formatLocalTime } from "../format/times.ts";
 const jobsPerPage = 100;
 const maxValueLength = 2_000;
 /** A bulk change may have to get through a million jobs. */
-const deadlineMs = 3_600_000;
+export const bulkDeadlineMs = 3_600_000;
 
 /**
  * Fetches a page of a queue's jobs. An invalid filter is part of the result, so that it's shown in place of the list.
@@ -102,7 +102,7 @@ export async function changeJobs(
   };
 
   const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
-  const result = await client.call("job.change", input, { deadlineMs });
+  const result = await client.call("job.change", input, { deadlineMs: bulkDeadlineMs });
   if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, result);
 
   const { changedCount, skippedCount, items } = result;

@@ -21,7 +21,8 @@ import { formatApiError } from "../components.tsx";
 import { callApi, newRequestId, toApiError } from "../connection.ts";
 import { refreshAfter, usePageState } from "../live.ts";
 import { changeJobs, JobActionDialog } from "../queues/job-actions.tsx";
-import { jobHref } from "../route.ts";
+import { RemoveDialog } from "../queues/remove-dialog.tsx";
+import { href, jobHref, queueHref } from "../route.ts";
 import { EditDialog } from "./edit-dialog.tsx";
 import { RetryDialog } from "./retry-dialog.tsx";
 import { SignalDialog } from "./signal-dialog.tsx";
@@ -70,8 +71,17 @@ export function Actions({ details, onResult }: ActionProps): VNode {
     <EditDialog details={details} close={props.close} onRun={() => props.onResult("Queued with the new payload.")} />
   );
 
+  // The job's page goes with it.
+  const leave = (): void => {
+    location.hash = queue === undefined ? href("jobs", { state }) : queueHref(queue, { state });
+  };
+  const remove: RenderDialog = (props) => <RemoveDialog filter={{ ids: [id] }} close={props.close} onResult={leave} />;
+
   return (
     <div class="actions">
+      <ActionButton variant="bare" onClick={() => open(remove)}>
+        Remove…
+      </ActionButton>
       {canEditAndRun(job) && <ActionButton onClick={() => open(edit)}>Edit payload and run…</ActionButton>}
       {actionsFor(state, [job])
         .filter((action) => appliesTo(job, action))

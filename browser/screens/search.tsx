@@ -1,14 +1,18 @@
 /** The Search screen: finds runs and jobs across all timers, using the same syntax as `kron search`. */
 
 import { Fragment, type VNode } from "preact";
+import { useState } from "preact/hooks";
 import type { JobSummary } from "../../src/contract/results/dashboard-views.ts";
+import { excerptOf, patternOfTexts } from "../../src/contract/text/excerpt.ts";
 import { isPassedOver, listedAtMs } from "../../src/contract/text/history-text.ts";
-import { describeHeldItem, isEarlierRun, whyDelayed } from "../../src/contract/text/job-text.ts";
+import { describeHeldItem, isEarlierRun, jobIdOfResult, whyDelayed } from "../../src/contract/text/job-text.ts";
+import { type RemovalFilter, searchCaveat } from "../../src/contract/text/removal-text.ts";
 import { summarizeError } from "../../src/contract/text/step-text.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, formatDurationLabel, formatList, sentence, sentences } from "../../src/text/prose.ts";
+import { ActionButton } from "../actions.tsx";
 import {
   ButtonLink,
   ErrorMessage,
@@ -25,6 +29,8 @@ import {
 import { ApiError, callApi } from "../connection.ts";
 import { stateIcons } from "../job/state-icons.ts";
 import { usePageState } from "../live.ts";
+import { ResultMessage } from "../queues/job-actions.tsx";
+import { RemoveDialog } from "../queues/remove-dialog.tsx";
 import { hrefWithQuery, type Route, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 import { outcomeLabels, type TimeFormatter } from "../text.ts";
 import { describePassedOver } from "../timer-history.tsx";
@@ -104,6 +110,8 @@ function Search({
   const { times } = usePageState();
   const filter = parseSearchQuery(searchText, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
+  const [removal, setRemoval] = useState<RemovalFilter>();
+  const [result, setResult] = useState("");
 
   // A retried job has several runs, and so does a batch of missed ones.
   const count = items.reduce((sum, { entry }) => sum + (entry?.count ?? 1), 0);
@@ -144,6 +152,9 @@ function Search({
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );
 
+  // Only a run can be late.
+  const canRemoveAll = Object.keys(filter).length > 0 && filter.late === undefined && (items.length > 0 || isPartial);
+
   const { task, tags: [tag] = [] } = items[0] ?? {};
   const hints = [
     !filter.outcome && !filter.state && "is:dead",
@@ -156,13 +167,40 @@ function Search({
 
   return (
     <>
-      <Title name={name} description={description} />
+      <Title
+        name={name}
+        description={
+          <>
+            <ResultMessage>{result}</ResultMessage> {description}
+          </>
+        }
+      >
+        {canRemoveAll && (
+          <div class="actions">
+            <ActionButton onClick={() => setRemoval({ query: searchText })}>Remove all matches…</ActionButton>
+          </div>
+        )}
+      </Title>
+      {removal !== undefined && (
+        <RemoveDialog
+          filter={removal}
+          caveat={removal.ids === undefined ? searchCaveat : undefined}
+          close={() => setRemoval(undefined)}
+          onResult={setResult}
+        />
+      )}
       <StableList rows={items} keyOf={keyOf}>
         {(shown) =>
           shown.length > 0 && (
             <ul class="items results">
               {shown.map((item) => (
-                <SearchResult key={keyOf(item)} item={item} job={jobs.get(item.timerId)} texts={texts} />
+                <SearchResult
+                  key={keyOf(item)}
+                  item={item}
+                  job={jobs.get(item.timerId)}
+                  texts={texts}
+                  remove={setRemoval}
+                />
               ))}
             </ul>
           )
@@ -193,10 +231,12 @@ function SearchResult({
   item,
   job,
   texts,
+  remove,
 }: {
   readonly item: SearchItem;
   readonly job: JobSummary | undefined;
   readonly texts: readonly string[];
+  readonly remove: (filter: RemovalFilter) => void;
 }): VNode {
   const { times } = usePageState();
   const { timerId, runId, payload, tags, entry } = item;
@@ -207,12 +247,8 @@ function SearchResult({
     tags.join(", "),
     ...(entry?.log ?? []).map(({ message }) => message),
   ];
-  const pattern = new RegExp(
-    `(${texts.map((text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|") || "$^"})`,
-    "i",
-  );
-  const source = excerptSources.find((text) => text !== "" && pattern.test(text)) ?? excerptSources[0] ?? "";
-  const from = Math.max(0, source.search(pattern) - excerptChars / 2);
+  const pattern = patternOfTexts(texts);
+  const jobId = jobIdOfResult(item, job !== undefined);
 
   return (
     <li>
@@ -224,18 +260,19 @@ function SearchResult({
           </b>
         </a>
         {item.task !== undefined && <span class="soft anywhere"> {item.task}</span>}
-        <p class="mono soft">
-          {from > 0 && "…"}
-          {highlight(source.slice(from, from + excerptChars), pattern)}
-          {from + excerptChars < source.length && "…"}
-        </p>
+        <p class="mono soft">{highlight(excerptOf(excerptSources, pattern, excerptChars), pattern)}</p>
       </div>
       <div>
         <p class={`truncate ${iconTone(icon)}`} title={status}>
           {highlight(status, pattern)}
         </p>
         <p class="faint">
-          <Time atMs={listedAtMs(item)} />
+          <Time atMs={listedAtMs(item)} />{" "}
+          {jobId !== undefined && (
+            <ActionButton variant="text" onClick={() => remove({ ids: [jobId] })}>
+              Remove…<span class="sr-only"> {jobId}</span>
+            </ActionButton>
+          )}
         </p>
       </div>
     </li>

@@ -97,7 +97,7 @@ export class Poller {
       dispatch({ kind: "failed", text: messageOf(error) });
     }
 
-    for (const name of ["timers", "detail", "health", "queues", "jobs", "job"] as const)
+    for (const name of ["timers", "detail", "health", "queues", "jobs", "job", "search"] as const)
       this.#polls.get(name)?.refresh();
   }
 

@@ -5,6 +5,7 @@ import type { Activity, ActivityRange } from "../contract/results/activity-view.
 import type { Peak, TimerTable } from "../contract/results/dashboard-views.ts";
 import type { JobSteps } from "../contract/results/job-steps.ts";
 import type { JobDetails, JobPage, JobState, QueueDetails } from "../contract/results/job-views.ts";
+import type { RemovalPreview } from "../contract/results/removal-preview.ts";
 import type { RuntimeStats, TaskView } from "../contract/results/results.ts";
 import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import type { JobAction } from "../contract/text/job-text.ts";
@@ -16,7 +17,7 @@ import type { RestartOptions } from "../core/model/runs/restart.ts";
 import type { QueuePart } from "../core/policy/queue.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerCondition, TimerView } from "../core/views/views.ts";
 
-/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.preview`, `job.retry`, and `jobs.change`. */
+/** A user action. `kind` is the name of the API operation, except for `job.change`, `job.preview`, `job.retry`, and `jobs.*`. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string; readonly version?: string }
   | { readonly kind: "timer.change"; readonly input: InputOf<"timer.change"> }
@@ -61,6 +62,15 @@ export type Action =
       readonly state: JobState;
       readonly jobs: Omit<JobsQuery, "state" | "cursor"> & { readonly asOfMs: number; readonly held?: false };
       readonly confirmedCount?: number;
+    }
+  /** Without `confirmed`, this only finds out what would be removed, and lists as many of those jobs as there's `room` for. */
+  | {
+      readonly kind: "jobs.remove";
+      readonly filter: InputOf<"job.removal">;
+      readonly room: { readonly rows: number; readonly columns: number };
+      /** What else to say about the filter. */
+      readonly caveat?: string | undefined;
+      readonly confirmed?: RemovalPreview;
     }
   | { readonly kind: "journal.compact" | "supervisor.reload" };
 
@@ -259,6 +269,8 @@ export interface SearchResults {
 export interface SearchResult {
   readonly timerId: string;
   readonly isJob?: boolean;
+  /** The ID of its job, if it has one, qualified by its tenant. */
+  readonly jobId?: string | undefined;
   /** A job's current state. For a timer's run, its outcome if it has finished, otherwise its state. */
   readonly state: string;
   readonly atMs: number;

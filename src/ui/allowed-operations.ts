@@ -9,7 +9,7 @@ export const allowedOperations = [
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.remove", "timer.trigger"] as const),
   ...(["job.change", "timer.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
-  ...(["job.table", "job.get", "job.explain", "job.steps"] as const),
+  ...(["job.table", "job.get", "job.explain", "job.steps", "job.removal"] as const),
   ...(["job.copy", "job.update", "job.signal", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
   ...(["search", "job.states", "group.match", "tenant.list", "pulse", "health"] as const),

@@ -21,6 +21,7 @@ const reads: readonly (readonly [name: string, input: object])[] = [
     .concat("queue.list", "search", "health", "runtime.metrics")
     .map((name) => [name, { tenant: "acme" }] as const),
   ["job.table", { tenant: "acme", state: "waiting" }],
+  ["job.removal", { tenant: "acme", query: "task:mail" }],
   ["queue.details", { tenant: "acme", queue: "mail" }],
   ["group.match", { tenant: "acme", queue: "mail", match: "" }],
   ["job.states", { tenant: "acme", ids: ["waiting", idOf("rival", "secret")] }],

@@ -6,7 +6,10 @@ import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
+import type { BulkResult } from "../../src/contract/results/change-results.ts";
 import type { Overview, TimerTable } from "../../src/contract/results/dashboard-views.ts";
+import type { RemovalPreview } from "../../src/contract/results/removal-preview.ts";
+import { removalChange } from "../../src/contract/text/removal-text.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
@@ -75,6 +78,22 @@ test("enforces a token's role and tenant, and audits its calls", async () => {
     .filter(({ action }) => action === "timer.pause")
     .map(({ actor, outcome, target }) => `${actor} ${outcome} ${target}`);
   assert.equal(pauses.sort(), ["acme error timer=report", "operator ok timer=report", "reader forbidden timer=report"]);
+});
+
+test("only an operator can remove jobs, which is audited without the text that found them", async () => {
+  const body = { task: "t", id: "welcome", payload: "joe@example.org" };
+  await send(port(), "POST", "/v1/jobs", { token: tokens.get("operator"), body: { jobs: [body] } });
+  const filter = { query: body.payload };
+  assert.is(await as("reader").rejection("call=job.removal", {}), "403 KRON_FORBIDDEN");
+  assert.is((await as("acme").call<RemovalPreview>("job.removal", filter)).count, 0);
+
+  const change = removalChange(filter, await as("operator").call<RemovalPreview>("job.removal", filter));
+  assert.is((await as("acme").call<BulkResult>("job.change", change)).changedCount, 0);
+  assert.is((await as("operator").call<BulkResult>("job.change", change)).changedCount, 1);
+
+  const log = readFileSync(join(dataDir, "kron.audit.jsonl"), "utf8");
+  assert.match(log, /"actor":"operator".*action=remove timer=welcome/);
+  assert.not.match(log, body.payload);
 });
 
 test("a tenant's calls use its own sessions, which it shares with its calls to the API", async () => {

@@ -1,4 +1,4 @@
-/** Counts the jobs that a cancellation would leave to die, for a dry run. */
+/** Counts the jobs that a cancellation or a removal would leave to die, for a dry run. */
 
 import { canFail } from "../../core/apply/items/apply-dependencies.ts";
 import { Status } from "../../core/model/runs/outcome.ts";

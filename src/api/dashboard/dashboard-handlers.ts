@@ -19,6 +19,7 @@ import { allTenants, ItemGrouping, type Scope, scanAllItems } from "./groups.ts"
 import { getJobStates } from "./job-states.ts";
 import { matchGroups } from "./match-groups.ts";
 import { overview } from "./overview.ts";
+import { previewRemoval } from "./preview-removal.ts";
 import { getProcessList } from "./process-list.ts";
 import { getQueueDetails } from "./queue-details.ts";
 import { timeline } from "./timeline.ts";
@@ -38,6 +39,7 @@ export const dashboardHandlers = withoutUndefinedProperties({
   "run.explain": withGrouping(explainRun),
   "job.table": (context, input, signal) => getJobTable(context, input, deadlineOf(input), signal),
   "job.explain": getJobDetails,
+  "job.removal": previewRemoval,
   "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
   "group.match": matchGroups,
   "process.list": getProcessList,

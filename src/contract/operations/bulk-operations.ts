@@ -1,6 +1,5 @@
 /** The changes to every job or timer that matches a filter. */
 
-import { maxJobsPerEnqueue } from "../../core/options/batch-size.ts";
 import { timerStates } from "../../core/views/views.ts";
 import type { BulkResult } from "../results/change-results.ts";
 import { clearableStates, type QueueClearResult } from "../schemas/queue-schemas.ts";
@@ -9,6 +8,7 @@ import {
   bulkChange,
   changeInput,
   condition,
+  exceptIds,
   id,
   jobActionNames,
   jobFilter,
@@ -42,7 +42,7 @@ const bulkResult = schemaOf<BulkResult>()(
     changedCount: integer("Items that were changed, or would be in a dry run"),
     skippedCount: integer("Items that the action didn't apply to"),
     dependentCount: optional(
-      integer("In a dry run of `cancel`, how many other jobs would die because they depend on these"),
+      integer("In a dry run of `cancel` or `remove`, how many other jobs would die because they depend on these"),
     ),
     items: array(bulkItem, "One for each of `ids`, or else up to 100 of the matches"),
   }),
@@ -70,7 +70,7 @@ export const bulkOperations = {
     input: changeInput({
       action: oneOf(jobActionNames),
       ...bulkChange,
-      exceptIds: optional(array(string(), "Leave out these IDs", maxJobsPerEnqueue)),
+      exceptIds,
       version,
     }),
     output: bulkResult,

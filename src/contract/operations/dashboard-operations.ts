@@ -16,8 +16,9 @@ import type {
 } from "../results/dashboard-views.ts";
 import { type JobDetails, type JobPage, jobStates, type QueueDetails } from "../results/job-views.ts";
 import type { GroupMatches, QueueLoad } from "../results/queue-load.ts";
+import type { RemovalPreview } from "../results/removal-preview.ts";
 import { array, boolean, duration, integer, object, oneOf, optional, string, typed } from "../schemas/schema.ts";
-import { cursor, filterFields, id, queueInput, tenant, timeParam, wait } from "./fields.ts";
+import { bulkChange, cursor, exceptIds, filterFields, id, queueInput, tenant, timeParam, wait } from "./fields.ts";
 import { type Operations, read } from "./operation.ts";
 
 const singleTenant = optional(string("The tenant to query. Defaults to timers without a tenant"));
@@ -158,13 +159,30 @@ export const dashboardOperations = {
       cursor,
       wait,
     }),
-    output: typed<JobPage>("`{ asOfMs, rows, next, totals, partialStates }`"),
+    output: typed<JobPage>("`{ asOfMs, rows, next, totals, partialStates, heldCount }`"),
   },
   "job.explain": {
     ...read,
     summary: "Get a job with its attempts, and why it hasn't started",
     input: object({ id }),
     output: typed<JobDetails>("`{ job, payload, tags, idempotencyKey, run, history, delays, aheadCount, … }`"),
+  },
+  "job.removal": {
+    ...read,
+    role: "operator",
+    audit: "rejections",
+    summary: "List what removing the matching jobs would remove and skip",
+    input: object({
+      ids: filterFields.ids,
+      exceptIds,
+      queue: filterFields.queue,
+      state: filterFields.state,
+      query: filterFields.query,
+      timezone: filterFields.timezone,
+      asOf: bulkChange.asOf,
+      tenant,
+    }),
+    output: typed<RemovalPreview>("`{ asOfMs, count, descendantCount, dependentCount, skippedCount, jobs, skipped }`"),
   },
   "queue.details": {
     ...read,

@@ -58,7 +58,7 @@ export interface BulkResult {
   readonly changedCount: number;
   /** How many the action didn't apply to, including any of `ids` that don't exist. */
   readonly skippedCount: number;
-  /** In a dry run of `cancel`, how many other jobs would die because they depend on these. Absent if none would. */
+  /** In a dry run of `cancel` or `remove`, how many other jobs would die because they depend on these. Absent if none would. */
   readonly dependentCount?: number | undefined;
   /** One for each of `ids`, in the same order. Without `ids`, up to 100 of the matches, sorted by ID. */
   readonly items: readonly BulkItem[];

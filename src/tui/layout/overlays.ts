@@ -2,6 +2,7 @@
 
 import { type JobAction, jobActions } from "../../contract/text/job-text.ts";
 import { displayWidth, wrapText } from "../../text/width.ts";
+import { dialogColumns } from "../model/actions.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import { selectedInstance } from "../model/instances.ts";
 import type { Model, Overlay } from "../model/model.ts";
@@ -91,6 +92,7 @@ function viewKeys(model: Model): KeyHints {
         ...(model.queue?.name !== undefined && { i: "details" }),
         "↵": "open",
         Esc: "back",
+        ...(selectedJob(model) && { d: "remove", D: "remove all" }),
       };
     }
     case "job":
@@ -101,6 +103,7 @@ function viewKeys(model: Model): KeyHints {
         ...(awaitedSignal(model) !== undefined && { s: "send signal" }),
         ...jobHints(model),
         ...(canEditPayload(model) && { e: "edit payload" }),
+        ...(selectedJob(model) && { d: "remove" }),
       };
     case "timers":
       return { "↵": "open", "/": "filter", s: "sort", f: "state", a: "jobs", ...timerHints(2) };
@@ -109,7 +112,7 @@ function viewKeys(model: Model): KeyHints {
     case "timeline":
       return { "+": "zoom in", "-": "zoom out" };
     case "search":
-      return { "↵": "details", "/": "edit", Esc: "back" };
+      return { "↵": "details", "/": "edit", Esc: "back", d: "remove", D: "remove all" };
     case "processes":
       return { ...(selectedInstance(model) && { "↑↓": "instance", "↵": "output" }), L: "reload app" };
     case "events":
@@ -148,6 +151,7 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
       ["← →  /", "state, filter"],
       ["r  R", "run or retry one, all"],
       ["x  X", "cancel or dismiss one, all"],
+      ["d  D", "remove one, all"],
       ["c s i", "copy, signal, queue details"],
     ],
   ],
@@ -173,9 +177,9 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
     case "palette":
       return drawBox(body, paletteRows(model, body.length), columns, "Commands");
     case "confirm":
-      return drawBox(body, confirmRows(model.overlay, Math.min(72, columns - 4)), columns, "Confirm");
+      return drawBox(body, confirmRows(model.overlay, dialogColumns(columns)), columns, "Confirm");
     case "choose":
-      return drawBox(body, questionRows(model.overlay, body.length - 2, Math.min(72, columns - 4)), columns, "Confirm");
+      return drawBox(body, questionRows(model.overlay, body.length - 2, dialogColumns(columns)), columns, "Confirm");
     default:
       return [...body];
   }

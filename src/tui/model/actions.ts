@@ -7,6 +7,11 @@ import type { Model, UpdateResult } from "./model.ts";
 export const maxInputLength = 1_000;
 const noticeMs = 6_000;
 
+/** Returns how wide the text of a confirmation can be, on a screen this wide. */
+export function dialogColumns(columns: number): number {
+  return Math.min(72, columns - 4);
+}
+
 /** Returns a result that only changes the model. */
 export function withoutEffects(model: Model): UpdateResult {
   return { model, effects: [] };

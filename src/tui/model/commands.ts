@@ -49,6 +49,7 @@ import {
   withQueue,
 } from "./queue-commands.ts";
 import { filterJobs, openQueue, openSearchResult, openTab, selectedLeftoverTimerId } from "./queues.ts";
+import { removeJobs } from "./remove-jobs.ts";
 import { filterConditions, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
 /** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
@@ -237,6 +238,9 @@ function openSearch(model: Model): UpdateResult {
 
 function handleViewKey(model: Model, key: string): UpdateResult {
   const delta = scrollDelta(model, key);
+  const removal = key === "d" || key === "D" ? removeJobs(model, key) : undefined;
+  if (removal !== undefined) return removal;
+
   const leftoverId = key === "X" ? selectedLeftoverTimerId(model) : undefined;
   if (leftoverId !== undefined) return confirmAction(model, { kind: "timer.cancel", timerId: leftoverId });
 
