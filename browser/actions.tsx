@@ -1,7 +1,7 @@
 /** Action buttons and confirmation dialogs. Read-only users see none of them. */
 
-import type { ComponentChildren, VNode } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type ComponentChildren, createContext, type VNode } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplanation } from "../src/contract/results/dashboard-views.ts";
 import { describeWaiting } from "../src/contract/text/job-text.ts";
 import { summarizeError } from "../src/contract/text/step-text.ts";
@@ -86,6 +86,12 @@ function PinnedDialog(props: DialogProps & Confirmation): VNode {
   return <ConfirmDialog {...props} onConfirm={onConfirm} />;
 }
 
+/**
+ * Says what has happened to the subject of the dialogs inside since they opened. It's undefined if nothing has. Once Kron
+ * has refused such a dialog, it would only do so again.
+ */
+export const ChangedSince = createContext<string | undefined>(undefined);
+
 /** A confirmation dialog. If the action is rejected, the dialog stays open and shows the error. */
 export function ConfirmDialog(props: WithChildren & DialogProps & Confirmation): VNode {
   const { isStale } = usePageState();
@@ -93,7 +99,10 @@ export function ConfirmDialog(props: WithChildren & DialogProps & Confirmation):
   const dialog = useRef<HTMLDialogElement>(null);
   const [isBusy, setBusy] = useState(false);
   const [errorMessage, setErrorMessage] = useState("");
-  const isDisabled = isBusy || isStale || props.isDisabled === true;
+  const [isRefused, setRefused] = useState(false);
+  const changedSince = useContext(ChangedSince);
+  const isOutdated = isRefused && changedSince !== undefined;
+  const isDisabled = isBusy || isStale || isOutdated || props.isDisabled === true;
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
   const submit = (event: Event): void => {
@@ -105,6 +114,7 @@ export function ConfirmDialog(props: WithChildren & DialogProps & Confirmation):
       () => dialog.current?.close(),
       (error: unknown) => {
         setErrorMessage(error instanceof SyntaxError ? sentence(error.message) : formatApiError(toApiError(error)));
+        setRefused(!(error instanceof SyntaxError || isUnanswered(error)));
         setBusy(false);
       },
     );
@@ -120,7 +130,7 @@ export function ConfirmDialog(props: WithChildren & DialogProps & Confirmation):
           <p class="description">{props.description}</p>
         </div>
         {props.children}
-        {errorMessage && <ErrorMessage>{errorMessage}</ErrorMessage>}
+        {errorMessage && <ErrorMessage>{sentences(errorMessage, isOutdated && changedSince)}</ErrorMessage>}
         <div class="actions">
           <button type="button" onClick={() => dialog.current?.close()}>
             {props.closeLabel ?? "Close"}

@@ -93,7 +93,7 @@ export async function changeJobs(
   const selection = {
     queue,
     tenant,
-    held,
+    ...(held !== undefined && { held }),
     asOf,
     query: query || undefined,
     timezone: zone.name,

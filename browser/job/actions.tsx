@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { JobDetails } from "../../src/contract/results/job-views.ts";
+import type { JobDetails, JobView } from "../../src/contract/results/job-views.ts";
+import { describeChange } from "../../src/contract/text/history-text.ts";
 import {
   actionsFor,
   appliesTo,
@@ -16,7 +17,8 @@ import {
   primaryActionFor,
 } from "../../src/contract/text/job-text.ts";
 import { awaitedSignalOf, progressOf } from "../../src/contract/text/step-text.ts";
-import { ActionButton, ConfirmDialog, type DialogProps } from "../actions.tsx";
+import { sentence, sentences } from "../../src/text/prose.ts";
+import { ActionButton, ChangedSince, ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { formatApiError } from "../components.tsx";
 import { callApi, newRequestId, toApiError } from "../connection.ts";
 import { refreshAfter, usePageState } from "../live.ts";
@@ -34,14 +36,18 @@ interface ActionProps {
 
 type RenderDialog = (props: DialogProps & Pick<ActionProps, "onResult">) => VNode;
 
-export function Actions({ details, onResult }: ActionProps): VNode {
+export function Actions({
+  details,
+  changes = [],
+  onResult,
+}: ActionProps & { readonly changes: JobView["changes"] }): VNode {
   const { job, version } = details;
   const { id, queue, state } = job;
   const { times } = usePageState();
   const [isBusy, setBusy] = useState(false);
   // It lives here rather than in its button, which disappears if the job's state changes.
-  const [dialog, setDialog] = useState<{ readonly render: RenderDialog }>();
-  const open = (render: RenderDialog): void => setDialog({ render });
+  const [dialog, setDialog] = useState<{ readonly render: RenderDialog; readonly seen?: JobDetails }>();
+  const open = (render: RenderDialog): void => setDialog({ render, seen: details });
   const close = (): void => setDialog(undefined);
   const signal = awaitedSignalOf(job);
 
@@ -71,6 +77,13 @@ export function Actions({ details, onResult }: ActionProps): VNode {
     <EditDialog details={details} close={props.close} onRun={() => props.onResult("Queued with the new payload.")} />
   );
 
+  const { seen = details } = dialog ?? {};
+  const laterChanges = changes.filter(({ atMs }) => atMs > seen.asOfMs);
+  const changedSince =
+    seen.version === version
+      ? undefined
+      : sentences(...laterChanges.map((change) => sentence(`${describeChange(change)} (${times.when(change.atMs)})`)));
+
   // The job's page goes with it.
   const leave = (): void => {
     location.hash = queue === undefined ? href("jobs", { state }) : queueHref(queue, { state });
@@ -79,7 +92,7 @@ export function Actions({ details, onResult }: ActionProps): VNode {
 
   return (
     <div class="actions">
-      <ActionButton variant="bare" onClick={() => open(remove)}>
+      <ActionButton variant="bare" onClick={() => setDialog({ render: remove })}>
         Remove…
       </ActionButton>
       {canEditAndRun(job) && <ActionButton onClick={() => open(edit)}>Edit payload and run…</ActionButton>}
@@ -111,7 +124,7 @@ export function Actions({ details, onResult }: ActionProps): VNode {
           Enqueue a copy…
         </ActionButton>
       )}
-      {dialog?.render({ close, onResult: finish })}
+      <ChangedSince.Provider value={changedSince}>{dialog?.render({ close, onResult: finish })}</ChangedSince.Provider>
     </div>
   );
 }

@@ -74,7 +74,7 @@ export function EarlierRuns({
   return (
     <Section name="Earlier runs">
       <ul class="lines">
-        {entries.map(({ runId, outcome, finishedAtMs, attempts, failures, reason }) => (
+        {entries.map(({ runId, outcome, finishedAtMs, attempts, failures, reason, log = [] }) => (
           <li key={`${runId} ${finishedAtMs}`}>
             <Icon name={outcomeLabels[outcome]} />
             <span class="label">
@@ -89,7 +89,7 @@ export function EarlierRuns({
             </span>
             {runId !== undefined && (
               <a class="link nowrap" href={jobHref(id, runId)}>
-                View run
+                {log.length > 0 ? "View run and log" : "View run"}
               </a>
             )}
           </li>

@@ -23,11 +23,16 @@ export function EditDialog(props: DialogProps & { readonly details: JobDetails; 
   // Either may have come from the old payload, so the engine wants them along with the new one.
   const hasGroup = job.group !== undefined;
   const hasCost = job.cost !== undefined;
+  const needsPayload = details.payload !== undefined || timerId !== undefined;
   // Resubmitting the same payload after a lost response must not start a second run.
   const requestId = useMemo(newRequestId, [text, group, cost, JSON.stringify(restart)]);
 
   const submit = async (): Promise<void> => {
-    const payload: unknown = text.trim() === "" ? undefined : parseExactJson(text);
+    const isBlank = text.trim() === "";
+    // Kron would take a missing payload to mean the old one.
+    if (isBlank && needsPayload) throw new SyntaxError("Enter a payload, or null for none");
+
+    const payload: unknown = isBlank ? undefined : parseExactJson(text);
     const options = { payload, ...(hasGroup && { group }), ...(hasCost && { cost: Number(cost) }) };
     await callApi("job.update", { id, options, ...restart, andRetry: true, version, requestId });
     onRun();
@@ -49,7 +54,7 @@ export function EditDialog(props: DialogProps & { readonly details: JobDetails; 
         <span>Payload (JSON)</span>
         <textarea
           rows={fields === undefined ? 8 : 5}
-          required={details.payload !== undefined || timerId !== undefined}
+          required={needsPayload}
           spellcheck={false}
           {...bindText(text, setText)}
         />

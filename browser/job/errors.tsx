@@ -102,5 +102,5 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
 export function SameErrorLink({ job: { queue, state, error } }: { readonly job: JobRow }): VNode | null {
   if (queue === undefined || error === undefined) return null;
   const q = fingerprintTerm(fingerprintOf([error.name, error.message, null, error.code ?? null]));
-  return <a href={queueHref(queue, { state, q })}>View {state} jobs with this error</a>;
+  return <a href={queueHref(queue, { state, q })}>View {state} jobs with similar errors</a>;
 }

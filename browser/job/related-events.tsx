@@ -73,7 +73,7 @@ function findRelatedEvents(
       const runs = other.kind === "timer" ? "" : `${pluralize(other.count, "run")} of `;
       all.push({
         icon: "failed",
-        text: `${runs}${timerGroupName(other)} failed with the same error ${between(other)}`,
+        text: `${runs}${timerGroupName(other)} failed with a similar error ${between(other)}`,
         link,
       });
       if (other.recoveredAtMs !== undefined)

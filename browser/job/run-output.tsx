@@ -9,9 +9,11 @@ import { usePageState } from "../live.ts";
 export function RunOutput({
   view,
   output,
+  hasOtherLogs,
 }: {
   readonly view: HistoryEntry | RunView;
   readonly output: readonly string[];
+  readonly hasOtherLogs: boolean;
 }): VNode {
   const { times } = usePageState();
   const { log = [], droppedLineCount = 0 } = view;
@@ -32,6 +34,9 @@ export function RunOutput({
               </span>
             ))}
           </Code>
+          {hasOtherLogs && (
+            <p class="faint below">This is one run's log. Each of the earlier runs, below, has its own.</p>
+          )}
         </Section>
       )}
       {output.length > 0 && (

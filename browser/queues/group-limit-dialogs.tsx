@@ -9,7 +9,7 @@ import { ConfirmButton, ConfirmDialog, DialogButton, type DialogProps } from "..
 import { callApi } from "../connection.ts";
 import { useLive } from "../live.ts";
 import { GroupField } from "./group-field.tsx";
-import { type LimitEdits, LimitFields, parseLimitEdits } from "./limit-fields.tsx";
+import { type LimitEdits, LimitFields, saveLimits } from "./limit-fields.tsx";
 
 interface GroupProps {
   readonly queue: QueueView;
@@ -53,7 +53,7 @@ function GroupLimitsDialog({ queue, group: fixedGroup, close }: GroupProps & Dia
       description="Changes apply right away, including to its waiting jobs. Leave a field blank to use the queue's limit."
       confirmLabel="Save limits"
       close={close}
-      onConfirm={() => callApi("queue.update", { queue: name, group, limits: parseLimitEdits(edits) })}
+      onConfirm={() => saveLimits({ queue: name, group }, edits)}
     >
       {fixedGroup === undefined && <GroupField queue={name} group={group} onChange={setGroup} />}
       <LimitFields

@@ -2,8 +2,9 @@
 
 import { Fragment, type VNode } from "preact";
 import { useId } from "preact/hooks";
-import { limitText } from "../../src/contract/text/queue-text.ts";
+import { limitNames, limitText } from "../../src/contract/text/queue-text.ts";
 import type { QueueChanges, QueueLimitOptions } from "../../src/core/options/queue-options.ts";
+import { ApiError, callApi, toApiError } from "../connection.ts";
 
 /** The text of each edited field. Only these are sent, so someone else's change to another limit isn't undone. */
 export type LimitEdits = Readonly<Record<string, string>>;
@@ -44,8 +45,28 @@ export function LimitFields({ names, defaults, defaultsLabel, overrides, edits, 
   );
 }
 
+/** Saves the edits. If Kron refuses one, the error names its field by its label. */
+export async function saveLimits(
+  target: { readonly queue: string; readonly group?: string },
+  edits: LimitEdits,
+): Promise<void> {
+  if (Object.keys(edits).length === 0) return;
+
+  await callApi("queue.update", { ...target, limits: parseLimitEdits(edits) }).catch((error: unknown) => {
+    const { code, message, hint } = toApiError(error);
+    if (code?.endsWith("_INVALID") !== true) throw error;
+    throw new ApiError({ error: { code, message: withLabel(message), hint } });
+  });
+}
+
+/** Only the first name is replaced, since "rate" is also a word, and the rest may be what someone typed. */
+function withLabel(message: string): string {
+  const pattern = new RegExp(`(?:limits\\.)?\\b(${limitNames.join("|")})\\b`);
+  return message.replace(pattern, (_, name: keyof typeof limitText) => `"${limitText[name].name}"`);
+}
+
 /** A blank field removes its override. */
-export function parseLimitEdits(edits: LimitEdits): QueueChanges {
+function parseLimitEdits(edits: LimitEdits): QueueChanges {
   return Object.fromEntries(Object.entries(edits).map(([limit, text]) => [limit, parseLimit(limit, text.trim())]));
 }
 

@@ -15,7 +15,7 @@ import { ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import { ApiError, callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";
-import { type LimitEdits, LimitFields, parseLimitEdits } from "./limit-fields.tsx";
+import { type LimitEdits, LimitFields, saveLimits } from "./limit-fields.tsx";
 import { pauseQueue } from "./pause-queue.ts";
 
 interface QueueProps {
@@ -104,7 +104,7 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
       description="Changes apply right away and override your code, even after a deploy. Running jobs aren't stopped. Leave a field blank to use the value in code."
       confirmLabel="Save limits"
       close={close}
-      onConfirm={() => callApi("queue.update", { queue: name, limits: parseLimitEdits(edits) })}
+      onConfirm={() => saveLimits({ queue: name }, edits)}
     >
       <LimitFields
         names={limitNames}

@@ -60,7 +60,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
               </p>
               <ul class="items failures">
                 {shown.map((group) => (
-                  <FailureRow key={group.key} group={group} />
+                  <FailureRow key={group.key} group={group} isComplete={isComplete} />
                 ))}
               </ul>
             </>
@@ -76,7 +76,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
   );
 }
 
-function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
+function FailureRow({ group, isComplete }: { readonly group: FailureGroup; readonly isComplete: boolean }): VNode {
   const { times } = usePageState();
   const [result, setResult] = useState("");
   const { parts, errorName, count, counts, timerGroups, timerGroupCount, openIds, openCount } = group;
@@ -85,6 +85,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((a, b) => b.atMs - a.atMs);
 
+  const first = openCount > openIds.length ? `the first ${formatCount(openIds.length)} of ` : "";
   // The dialog keeps the jobs that the button counted, however many more die while it's open.
   const [selection, setSelection] = useState<JobSelection>();
 
@@ -112,9 +113,11 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
       <FailureCounts counts={counts} isQuiet={isQuiet} />
       <div class="actions">
         {openIds.length > 0 && (
-          <ActionButton onClick={() => setSelection({ queue: undefined, state: "dead", ids: openIds })}>
-            Retry {openCount > openIds.length && `the first ${formatCount(openIds.length)} of `}
-            {pluralize(openCount, "job")}…
+          <ActionButton
+            isBusy={!isComplete}
+            onClick={() => setSelection({ queue: undefined, state: "dead", ids: openIds })}
+          >
+            {isComplete ? `Retry ${first}${pluralize(openCount, "job")}…` : "Counting…"}
           </ActionButton>
         )}
         {selection !== undefined && (

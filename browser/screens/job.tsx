@@ -97,6 +97,7 @@ function Job({ facts, details, record }: JobProps): VNode {
   const { id, queue, state } = job;
   const [result, setResult] = useState<{
     readonly message: VNode | string;
+    readonly atMs: number;
     readonly lastFinishedAtMs?: number | undefined;
   }>();
   const activity = useLive(state === "waiting" ? queue : undefined, () => callApi("activity", { queue })).value;
@@ -114,7 +115,7 @@ function Job({ facts, details, record }: JobProps): VNode {
 
   const showResult = (message: VNode | string): void => {
     replaceQuery({ shown: "" });
-    setResult({ message, lastFinishedAtMs: history[0]?.finishedAtMs });
+    setResult({ message, atMs: times.nowMs, lastFinishedAtMs: history[0]?.finishedAtMs });
   };
   // A message such as "Queued" only holds until the job has run. A cancellation ends a run too, but stays true.
   const isResultStale = result && state !== "cancelled" && result.lastFinishedAtMs !== history[0]?.finishedAtMs;
@@ -160,12 +161,16 @@ function Job({ facts, details, record }: JobProps): VNode {
         badge={badge}
         description={
           <>
-            <ResultMessage update={isResultStale ? "It has run since." : undefined}>{result?.message}</ResultMessage>{" "}
+            <ResultMessage
+              update={isResultStale ? `It has run since your change ${times.at(result.atMs)}.` : undefined}
+            >
+              {result?.message}
+            </ResultMessage>{" "}
             {explainJob(details, times, { waitMs, isLive })}
           </>
         }
       >
-        <Actions details={details} onResult={showResult} />
+        <Actions details={details} changes={facts?.changes} onResult={showResult} />
       </Title>
       <div class="columns">
         <div>
@@ -198,7 +203,13 @@ function Job({ facts, details, record }: JobProps): VNode {
           {hasSteps && <Steps record={record} details={details} />}
           {details.pipeline !== undefined && <Pipeline details={details} />}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
-          {view !== undefined && <RunOutput view={view} output={explanation?.output ?? []} />}
+          {view !== undefined && (
+            <RunOutput
+              view={view}
+              output={explanation?.output ?? []}
+              hasOtherLogs={earlierRuns.some(({ log, runId }) => log?.length && runId !== view.runId)}
+            />
+          )}
           {view !== undefined && attempts.length > 0 && (
             <AttemptList job={job} view={view} attempts={attempts} hasSteps={record.steps.length > 0} />
           )}

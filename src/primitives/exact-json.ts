@@ -26,7 +26,7 @@ export function checkIntegers(text: string): void {
   let isInString = false;
   for (const [token] of text.matchAll(tokens)) {
     if (token === '"') isInString = !isInString;
-    if (!isInString && /^-?\d{16,}$/.test(token) && !isExact(token)) throw roundingError(truncateText(token, 40));
+    if (!isInString && isRounded(token)) throw roundingError(truncateText(token.replace(/\.0+$/, ""), 40));
   }
 }
 
@@ -45,7 +45,11 @@ function roundingError(digits: string): KronError {
   });
 }
 
-/** Whether the integer is printed with the same digits after it's parsed. */
-function isExact(digits: string): boolean {
-  return String(Number(digits)) === digits;
+/** Whether the token is an integer that's printed with other digits after it's parsed. */
+function isRounded(token: string): boolean {
+  if (/^-?\d{16,}$/.test(token)) return String(Number(token)) !== token;
+
+  // It may be a 64-bit ID with a decimal point, or a float that was printed in full.
+  const [, digits] = /^(-?\d{16,20})\.0+$/.exec(token) ?? [];
+  return digits !== undefined && isRounded(digits) && BigInt(Number(digits)) !== BigInt(digits);
 }

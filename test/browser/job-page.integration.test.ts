@@ -48,8 +48,11 @@ browserTest("it lists the children that failed, and claims nothing that has stop
   await rig.waitForText("Earlier runs");
   await rig.waitForText("It won't run again");
   equal(
-    [(await kron.jobs.get("doomed"))?.state, await page.locator(".result:focus").innerText()],
-    ["dead", "It has run since."],
+    [
+      (await kron.jobs.get("doomed"))?.state,
+      (await page.locator(".result:focus").innerText()).replace(/\d\d:\d\d/, "TIME"),
+    ],
+    ["dead", "It has run since your change at TIME."],
   );
 });
 

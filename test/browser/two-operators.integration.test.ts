@@ -74,12 +74,13 @@ for (const mode of ["server", "postgres follower"] as const) {
     }
     await ada.confirm("Run");
     await bob.button("Run").click();
-    await bob.waitForText("This job is no longer dead");
+    await bob.waitForText(/This job is no longer dead.*Retried by .?ada/);
+    assert.strictEqual(await bob.button("Run").getAttribute("aria-disabled"), "true");
     await bob.page.keyboard.press("Escape");
 
     await untilWaiting(kron.jobs, id);
     await bob.button("Send signal…").click();
-    await bob.page.getByLabel("Value (JSON)").fill("1234567890123456789");
+    await bob.page.getByLabel("Value (JSON)").fill("1234567890123456789.0");
     await bob.button("Send signal").click();
     await bob.page.getByRole("alert").getByText("$int64").waitFor();
     await bob.page.getByLabel("Value (JSON)").fill('{"$int64":"1234567890123456789"}');

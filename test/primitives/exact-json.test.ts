@@ -15,6 +15,15 @@ test("parseExactJson() accepts exact integers, floats, and long digit runs insid
   assert.is(parseExactJson(JSON.stringify(2 ** 60)), 2 ** 60);
 });
 
+test("a decimal point doesn't let an integer be rounded, but a float may be printed in full", () => {
+  assert.throws(
+    () => parseExactJson("1234567890123456789.0"),
+    (error: unknown) => isKronError(error, "KRON_PAYLOAD_INVALID"),
+  );
+  for (const text of ["1234567890123456768.000000", "1234567890123456800.0", "1.234567890123456789e18"])
+    assert.is(parseExactJson(text), Number(text));
+});
+
 test("parseExactJson() rejects invalid JSON and integers that would be rounded", () => {
   // A double holds this one exactly, but prints it as 1541815603606036500.
   const snowflake = "1541815603606036480";

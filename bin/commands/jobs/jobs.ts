@@ -134,7 +134,7 @@ function jobsTable(jobs: readonly JobView[], nowMs: number): Table {
       lookupId(job.tenant, job.id) ?? job.id,
       job.task ?? "-",
       [job.state, toneOf(job.state)],
-      `${job.attempts}/${job.maxAttempts}`,
+      attemptsCell(job),
       atMs === undefined ? "-" : formatRelativeTime(atMs, nowMs),
       printable(waitCell(job)),
       payloadPreview(job.payload) || "-",
@@ -142,6 +142,11 @@ function jobsTable(jobs: readonly JobView[], nowMs: number): Table {
     ];
   });
   return withoutEmptyColumns({ columns: [...columns, ...optionalColumns], rows }, columns.length);
+}
+
+/** Each step gets a fresh set of attempts, so a job with steps has no total to count toward. */
+function attemptsCell({ attempts, maxAttempts, timeline = [] }: JobView): string {
+  return timeline.length > 0 ? String(attempts) : `${attempts}/${maxAttempts}`;
 }
 
 function waitCell({ hold, waitingFor }: JobView): string {

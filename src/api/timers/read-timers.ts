@@ -3,6 +3,7 @@
 import type { InputOf } from "../../contract/operations.ts";
 import type { TimerDetails } from "../../contract/results/timer-details.ts";
 import { roughBytes } from "../../contract/rough-bytes.ts";
+import { viewChange } from "../../core/model/recorded-change.ts";
 import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { pauseHistoryOf } from "../../core/state/items/pause-history.ts";
 import { viewDelays } from "../../core/views/delay-text.ts";
@@ -54,7 +55,7 @@ async function readTimer(
   const running = runs.find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
   const pauses = pauseHistoryOf(engine.state.items, itemIndex);
-  const changes = engine.state.items.recordedChangesOf(itemIndex);
+  const changes = engine.state.items.recordedChangesOf(itemIndex)?.map(viewChange);
 
   return {
     ...row,

@@ -45,7 +45,8 @@ export function describeChange(change: PauseChange | RecordedChange): string {
   const { action, by, fields = [], signal } = { fields: undefined, signal: undefined, ...change };
   const who = by === undefined ? "" : ` by ${bidiIsolate(by)}`;
   const what = signal === undefined ? fields.join(", ") : `"${bidiIsolate(signal)}"`;
-  return `${capitalize(action)}${who}${what && `: ${what}`}`;
+  const verb = action === "promoted" && signal !== undefined ? "Timed out" : capitalize(action);
+  return `${verb}${who}${what && `: ${what}`}`;
 }
 
 /** Returns text like ` (UTC+2)` if the clock shows this time twice, as it goes back. Otherwise, an empty string. */

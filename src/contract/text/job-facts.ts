@@ -7,11 +7,11 @@
 import { waitReasons } from "../../core/model/runs/run-details.ts";
 import type { Delayed } from "../../core/views/delay-text.ts";
 import type { HistoryEntry, RunView } from "../../core/views/views.ts";
-import { pluralize } from "../../text/format.ts";
+import { formatCount, pluralize } from "../../text/format.ts";
 import { bidiIsolate } from "../../text/prose.ts";
 import type { JobSteps } from "../results/job-steps.ts";
 import type { JobDetails, JobProgress, JobView } from "../results/job-views.ts";
-import { describeOmittedAttempts, formatAttempts } from "./attempt-text.ts";
+import { deadRunsOf, describeOmittedAttempts, formatAttempts } from "./attempt-text.ts";
 import { describeChange } from "./history-text.ts";
 import { describeHold, isHeld } from "./job-text.ts";
 import { currentRunOf, describeWait, followUpNote } from "./step-text.ts";
@@ -42,7 +42,10 @@ export interface FactSource {
 
 /** Returns the facts that apply to a job, in display order, except for those that the caller shows in its own way. */
 export function listJobFacts(source: FactSource, except: readonly FactName[] = []): JobFact[] {
-  const withRun = { ...source, run: source.run ?? currentRunOf(source.details) };
+  const current = currentRunOf(source.details);
+  const { run = current } = source;
+  const withRun =
+    run !== undefined && "outcome" in run && run.runId !== current?.runId ? asOfRun(source, run) : { ...source, run };
   return (Object.keys(facts) as FactName[]).flatMap((name) => {
     const fact = facts[name];
     if (fact === undefined || except.includes(name)) return [];
@@ -50,6 +53,19 @@ export function listJobFacts(source: FactSource, except: readonly FactName[] = [
     const [label, read] = fact;
     return [read(withRun)].flat().flatMap((value) => (value === undefined ? [] : [{ name, label, value }]));
   });
+}
+
+/** Gives a job an earlier run's times and attempts. */
+function asOfRun({ job, details, record }: FactSource, run: HistoryEntry): FactSource {
+  const { scheduledAtMs: dueAtMs, startedAtMs, finishedAtMs, attempts: attempt } = run;
+  const { progress, startedAtMs: _, ...rest } = job;
+  const maxAttempts = Math.max(attempt, details.job.policyAttempts ?? 0);
+  return {
+    job: { ...rest, dueAtMs, finishedAtMs, ...(startedAtMs !== undefined && { startedAtMs }) },
+    details: { ...details, job: { ...details.job, attempt, maxAttempts }, history: [], snoozeCount: 0 },
+    record,
+    run,
+  };
 }
 
 type Fact = readonly [label: string, read: (source: FactSource) => FactValue | FactValue[] | undefined];
@@ -79,7 +95,11 @@ const facts: Readonly<Record<FactName, Fact | undefined>> = {
     ({ job }) => job.changes?.map((change) => ({ kind: "time", atMs: change.atMs, event: describeChange(change) })),
   ],
   waitedFor: ["Waited", ({ run }) => text(run?.waitedFor && `for ${waitReasons[run.waitedFor]}`)],
-  attempts: ["Attempts", ({ details, record }) => text(formatAttempts(details.job, record.steps.length > 0))],
+  attempts: [
+    "Attempts",
+    ({ details, record }) =>
+      text(formatAttempts(details.job, record.steps.length > 0) + describeEarlierAttempts(details)),
+  ],
   // A job with steps also snoozes for each of its waits, which are among its steps.
   snoozeCount: [
     "Snoozed",
@@ -128,6 +148,12 @@ function time(atMs: number | undefined): FactValue | undefined {
 
 function json(value: unknown): FactValue | undefined {
   return value === undefined ? undefined : { kind: "json", value };
+}
+
+function describeEarlierAttempts(details: JobDetails): string {
+  const runs = deadRunsOf(details);
+  const count = runs.reduce((sum, { attempts }) => sum + attempts, 0);
+  return count === 0 ? "" : `, after ${formatCount(count)} in ${runs.length === 1 ? "an earlier run" : "earlier runs"}`;
 }
 
 function describeTrigger({ isManual, startedBy, missedCount }: HistoryEntry | RunView): string {

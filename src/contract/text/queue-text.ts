@@ -31,8 +31,11 @@ export interface QueueStatus extends StatusLabel {
 /** Returns a queue's status. It's only "Healthy" if every check has run, so pass undefined if `health` is stale. */
 export function queueStatus(queue: QueueView, health: Health | undefined): QueueStatus {
   const issue = health?.issues.find((issue) => issue.queue === queue.name);
-  if (health !== undefined && issue !== undefined)
-    return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
+  if (health !== undefined && issue !== undefined) {
+    const { label } = describeIssue(issue, health.asOfMs);
+    const isAlsoPaused = isPausedWhole(queue) && issue.check !== "pauses";
+    return { label: isAlsoPaused ? `${label}, paused` : label, severity: issue.severity, issue };
+  }
   if (isPausedWhole(queue)) return { label: "Paused", severity: "warning", isPaused: true };
   if (lacksProcess(queue)) return { label: "No process", severity: "warning" };
   if (queue.held !== undefined) return { label: `${formatCount(queue.held)} held`, severity: "warning" };

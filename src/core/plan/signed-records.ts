@@ -2,7 +2,7 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { fieldsOf, itemOf, JobIntent, Kind, type RecordOf, toRecord } from "../model/record.ts";
-import { changesSinceFormat, type RecordedChange } from "../model/recorded-change.ts";
+import { changesSinceFormat, type RecordedChange, toStoredChange } from "../model/recorded-change.ts";
 import type { PlanContext } from "./item-request.ts";
 
 type Context = Pick<PlanContext, "state" | "nowMs">;
@@ -29,7 +29,7 @@ export function sign<Each extends Signable>(context: Context, record: Each, sign
 /** Returns nothing for a change without a name, or while an older version may still read the log. */
 export function changesOf({ state, nowMs }: Context, { action, by, ...details }: Signature): RecordedChange[] {
   if (!by || state.format < changesSinceFormat) return [];
-  return [{ action, atMs: nowMs, by: by.toWellFormed(), ...details }];
+  return [toStoredChange({ action, atMs: nowMs, by: by.toWellFormed(), ...details })];
 }
 
 export function withChanges<Each extends Signable>(

@@ -2,6 +2,7 @@
 
 import type { JobRow, QueueDetails } from "../../contract/results/job-views.ts";
 import type { QueueView } from "../../contract/schemas/queue-schemas.ts";
+import { formatAttemptsBriefly } from "../../contract/text/attempt-text.ts";
 import { describeJobRow, describePause, formatTotal, jobStateText, whyDelayed } from "../../contract/text/job-text.ts";
 import {
   drainsIn,
@@ -356,7 +357,7 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
       isExpendable: true,
       minColumns: state === "retrying" ? 70 : 100,
       isOptional: true,
-      value: ({ attempt, maxAttempts }) => [attempt === 0 ? "" : `${attempt} of ${maxAttempts}`, "dim"],
+      value: (job) => [job.attempt === 0 ? "" : formatAttemptsBriefly(job), "dim"],
     },
     {
       title: wasRunning ? "STARTED" : time.toUpperCase(),

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { Kind } from "../../../src/core/model/record.ts";
+import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { viewRun } from "../../../src/engine/views.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -32,6 +32,29 @@ test("a late run records whether it waited for a slot, an earlier run, or a limi
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   await rig.clock.advance("1m");
   assert.equal(waitsOf(rig, "queue", "c", "d"), ["7 s for run", "0 s for nothing", "10 s for limit"]);
+});
+
+test("a job that a worker takes late records that its queue or its task was paused", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.settle(work.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs: 3_600_000 }));
+  const pauses: readonly ((endMs: number) => LogRecord)[] = [
+    (endMs) => [Kind.QUEUE_PAUSED, "mail", endMs, "", ""],
+    (endMs) => [Kind.TASK_PAUSED, "mail", "mail", endMs, "", ""],
+  ];
+
+  for (const [id, pauseUntil] of pauses.entries()) {
+    await rig.settle(rig.engine.logWriter.submit(pauseUntil(rig.clock.nowMs() + 30_000)));
+    await rig.add(`job:${id}`, { task: "mail", after: 0 });
+    await rig.clock.advance("31s");
+    await work.claimOne("w", { tasks: ["mail"] });
+  }
+
+  const runs = [...rig.engine.state.runs.values()].map((run) => viewRun(rig.engine, run));
+  assert.equal(
+    runs.map(({ waitedFor }) => waitedFor),
+    ["pause", "pause"],
+  );
 });
 
 test("a late run records whether it waited for a process, a restart, or a pause", async () => {
