@@ -123,9 +123,11 @@ test("a retried parent's finished call is drawn once, and a list gives a job wit
 test("a queue with an issue says that it's paused too, and its limits' errors name their fields", async (rig) => {
   await using app = new DashboardApp({ dataDir: freshDirectory() });
   const { kron } = app;
-  kron.task("mail", ({ payload }) => Promise.reject(new NonRetriableError(`SMTP 550 for customer ${payload}`)));
+  kron.task("mail", ({ payload }) =>
+    payload ? Promise.reject(new NonRetriableError(`SMTP 550 for customer ${payload}`)) : null,
+  );
   await app.start();
-  for (const customer of [17, 18]) await (await kron.enqueue("mail", customer)).finished();
+  for (const customer of [17, 18, 0, 0, 0]) await (await kron.enqueue("mail", customer)).finished();
   await kron.queue("mail").pause();
 
   await rig.open(app.urlOf("queues"));
