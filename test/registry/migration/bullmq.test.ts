@@ -178,7 +178,7 @@ test.scenario("a dead job only keeps its jobId in BullMQ", {
 
 test.scenario("a job that repeats its steps runs out of attempts", {
   quotes: [
-    "| `job.updateData({ step })` in a processor | `saveCursor(step)`. With a timestamp in it, a job can retry forever |",
+    "| `job.updateData({ step })` in a processor | `saveCursor(step)`. Each new cursor resets the attempts, so leave timestamps out of it |",
   ],
   async peer(context) {
     const { queue, take } = open(context);
