@@ -230,8 +230,19 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
 
   // A job in a crash loop keeps changing state.
   const jobId = culpritOf(issue);
-  if (jobId !== undefined)
-    return [jobButton("cancel", { queue: undefined, state: "running", ids: [jobId], isAnyState: true }, "Cancel job…")];
+  if (jobId !== undefined) {
+    const cancel = jobButton(
+      "cancel",
+      { queue: undefined, state: "running", ids: [jobId], isAnyState: true },
+      "Cancel job…",
+    );
+    const processes = (
+      <ButtonLink key="processes" href={href("processes")}>
+        View processes
+      </ButtonLink>
+    );
+    return kind === "crash-loop" ? [cancel, processes] : [cancel];
+  }
 
   if (queue === undefined) return [];
   if (kind === "task-paused" && issue.task !== undefined)

@@ -18,6 +18,7 @@ const loadAssess = lazily(() => import("../core/health/assess.ts"));
  * issue.
  */
 export async function callHealth(runtime: Runtime, tenant: string | undefined, clock: Clock): Promise<Health> {
+  const askedAtMs = clock.nowMs();
   const response = runtime.execute("health", { tenant }, null).catch((error: unknown) => {
     if (isKronError(error, "KRON_UNREACHABLE") || isKronError(error, "KRON_NOT_LEADER")) return undefined;
     throw error;
@@ -26,5 +27,5 @@ export async function callHealth(runtime: Runtime, tenant: string | undefined, c
   const settled = response.catch(() => undefined);
   const hasResponded = (await resolvesWithin(systemClock(), settled, leaderTimeoutMs)) || runtime.hasEngine;
   const health = hasResponded ? await response : undefined;
-  return health ?? (await loadAssess()).healthWithoutLeader(clock.nowMs());
+  return health ?? (await loadAssess()).healthWithoutLeader(clock.nowMs(), runtime.disconnectedAtMs ?? askedAtMs);
 }

@@ -55,6 +55,8 @@ const issue = object({
   reason: optional(string()),
   by: optional(string("Who paused the queue")),
   names: optional(array(string(), "The processes, nodes or groups involved")),
+  peers: optional(array(string(), "The other nodes' addresses, if it's only this node that's stopped")),
+  unreachable: optional(array(string(), "The nodes that a node without a leader can't reach")),
   freeBytes: optional(integer()),
   keptUntilMs: optional(integer("The time of the last change that a recovered directory has")),
   lacksHistory: optional(boolean("Whether it also lacks some jobs that had finished by then")),

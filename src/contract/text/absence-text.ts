@@ -1,6 +1,6 @@
 /** The wording for a missing scheduler that the CLI, the terminal UI, and the dashboard share. */
 
-import { formatList } from "../../text/prose.ts";
+import { describePeers } from "../../core/health/describe.ts";
 import type { Absence } from "../results/dashboard-views.ts";
 
 export interface AbsenceText {
@@ -15,10 +15,8 @@ export function describeAbsence(absence: Absence): AbsenceText {
   if (absence.kind === "stopped")
     return { label: "Not running", title: "Kron isn't running", detail: "No timers or jobs will start until it does." };
 
-  if (absence.kind === "node-down") {
-    const detail = `The cluster may still be running on its other nodes: ${formatList(absence.peers)}.`;
-    return { label: "Node down", title: "This node is down", detail };
-  }
+  if (absence.kind === "node-down")
+    return { label: "Node down", title: "This node is down", detail: describePeers(absence.peers) };
 
   const detail = "None can be reached from here, so the data may be stale, and changes can't be saved.";
   return { label: "No leader", title: "No leader", detail };

@@ -16,6 +16,7 @@ import {
   isLeftoverTimer,
 } from "../../../src/core/health/describe.ts";
 import type { HealthFacts, InstanceFacts, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
+import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { allowanceMsOf, findOutage } from "../../../src/core/health/judge.ts";
 import { Tally } from "../../../src/core/health/tally.ts";
 import { assertHas, summarize } from "../../api/health/scenarios.ts";
@@ -210,10 +211,26 @@ test("a process that has stopped responding is a warning that names it", () => {
   assert.match(health.issues.map((issue) => describeIssue(issue, nowMs).title).join(), "web.0");
 });
 
-test("a crash loop is blamed on its job", () => {
+test("the status isn't ok while a node is out of reach, but only a confirmed loss is an issue", () => {
+  const assess = (isConfirmed: boolean, role: RuntimeFacts["role"] = "leading") =>
+    assessHealth(factsOf({}, { role, downNodes: [{ name: "n3", sinceMs: 5, isConfirmed }] }), noTrackedIssues);
+
+  assert.equal([assess(false).status, assess(false).issues], ["unknown", []]);
+  assertHas(assess(true).issues[0] as HealthIssue, { kind: "node-down", names: ["n3"], sinceMs: 5 });
+  assertHas(assess(true, "no-leader").issues[0] as HealthIssue, { kind: "no-leader", unreachable: ["n3"], sinceMs: 1 });
+});
+
+test("a stopped node doesn't speak for its cluster", () => {
+  const { issues } = assessHealth(factsOf({}, { role: "stopped", peers: ["10.0.0.2:7380"] }), noTrackedIssues, "acme");
+  assert.match(String(issues[0]?.message), /^This node is down.*10\.0\.0\.2:7380/);
+});
+
+test("a crash loop names its job, and the processes that it lost", () => {
   const issue = { kind: "crash-loop", crashCount: 3, jobId: "resize:1", runId: "run_1" } as const;
   assert.is(culpritOf(issue), "resize:1");
-  assert.match(describeIssue({ ...issue, check: "progress", sinceMs: 1, tenant: null }, nowMs).cause, /3 .* resize:1/);
+  const described = { ...issue, check: "progress", sinceMs: 1, tenant: null } as const;
+  assert.match(describeIssue(described, nowMs).cause, /3 .* resize:1/);
+  assert.match(describeIssue({ ...described, names: ["shop on web-1"] }, nowMs).cause, "shop on web-1");
 });
 
 test("the progress check shows how many tasks and timers are behind", () => {
@@ -232,7 +249,7 @@ test("the default view sums up a tenant's issues in one", () => {
 });
 
 test("nothing is called healthy without a leader", () => {
-  const health = healthWithoutLeader(nowMs);
+  const health = healthWithoutLeader(nowMs, nowMs);
   assert.match(describeHealth(health).detail, "haven't run");
   assert.is(describeCheck({ name: "progress", status: "pending" }).value, "Not measured");
   assert.is(describeCheck({ name: "runtime", status: "failed", value: 0 }).value, "Down");
