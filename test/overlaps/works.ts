@@ -2,6 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomBytes } from "node:crypto";
+import { until } from "../../scripts/harness/deadline.ts";
 import { openBackup } from "../../src/admin/backup.ts";
 import { restoreDirectory } from "../../src/admin/restore.ts";
 import type { Storage } from "../../src/admin/storage.ts";
@@ -55,16 +56,18 @@ export const works: Readonly<Record<WorkName, Work>> = {
 
 export type WorkName = "checkpoint" | "erasure" | "prune" | "eviction" | "backup" | "export" | "shutdown";
 
-async function alongside({ overlap }: WorkContext, running: Promise<void>): Promise<undefined> {
+async function alongside({ overlap }: WorkContext, running: Promise<unknown>): Promise<undefined> {
   await Promise.all([running, overlap()]);
 }
 
 async function overfill(app: App): Promise<void> {
   app.hasPruned = true;
-  await runFillers(app, 40, () => randomBytes(historyBytes / 32));
+  const firstId = await runFillers(app, 48, () => randomBytes(historyBytes / 32));
+  await until(async () => (await app.call((kron) => kron.jobs.get(firstId))) === undefined, "the history is pruned");
 }
 
-async function runFillers(app: App, count: number, paddingOf: () => unknown): Promise<void> {
+/** Resolves to the first one's ID. */
+async function runFillers(app: App, count: number, paddingOf: () => unknown): Promise<string> {
   const prefix = randomBytes(4).toString("hex");
   const jobs = Array.from({ length: count }, (_, at) => ({
     task: "make",
@@ -74,6 +77,7 @@ async function runFillers(app: App, count: number, paddingOf: () => unknown): Pr
   await app.call((kron) => kron.enqueueMany(jobs));
   // The first may have been pruned by now.
   await app.call((kron) => kron.jobs.finished(`${prefix}-${count - 1}`));
+  return `${prefix}-0`;
 }
 
 // A copy is most exposed between reading the state and the history, so that's where the other work happens. The app
