@@ -12,11 +12,12 @@ import {
   readDirectory,
   readFromOlderSnapshot,
 } from "../host/storage/read-directory.ts";
-import type { Progress } from "../ports.ts";
+import type { Disk, Progress } from "../ports.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { closeSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
+import { asRecovered, findPendingRecovery } from "./doctor/pending-recovery.ts";
 import { checkDirectory, checkHasJournal, findRuntime, type RuntimePresence } from "./presence.ts";
 
 export interface DirectoryOptions {
@@ -46,7 +47,33 @@ const maxAttempts = 20;
 export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
-  return toOffline(options, await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }));
+  const view = await viewDirectory(dataDir);
+  return toOffline(options, view, await view.read({ progress, withHistory: true }));
+}
+
+/** Reads a directory as its next start would, which may mean without some files that a copy or a restore left in it. */
+export interface DirectoryView {
+  readonly disk: Disk;
+  /** See `readDirectory`. */
+  read(options: ReadDirectoryOptions): Promise<DirectoryReadResult>;
+  /** See `readFromOlderSnapshot`. */
+  readOlder(options: ReadDirectoryOptions, preferFullReplay?: boolean): Promise<DirectoryReadResult | undefined>;
+}
+
+export async function viewDirectory(directory: string): Promise<DirectoryView> {
+  const clock = systemClock();
+  const recovery = await findPendingRecovery({ directory, disk: nodeDisk, clock });
+  const disk = recovery?.disk ?? nodeDisk;
+  return {
+    disk,
+    read: async (options) => {
+      const result = await readDirectory(directory, disk, clock, options);
+      // Kron may have started since, and changed the files.
+      if (result.state.appliedIndex !== recovery?.lastIndex) return result;
+      return { ...result, journalResult: asRecovered(result.journalResult, recovery) };
+    },
+    readOlder: (options, preferFullReplay) => readFromOlderSnapshot(directory, disk, clock, options, preferFullReplay),
+  };
 }
 
 /** Reads only the state, which is empty if the directory is missing or empty. It stays open until the command exits. */
@@ -80,13 +107,13 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadDire
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
 
-  const clock = systemClock();
-  const older = await readFromOlderSnapshot(dataDir, nodeDisk, clock, { ...watch, progress }, true);
-  return toOffline(options, older ?? (await readDirectory(dataDir, nodeDisk, clock, { ...watch, progress })));
+  const view = await viewDirectory(dataDir);
+  const older = await view.readOlder({ ...watch, progress }, true);
+  return toOffline(options, view, older ?? (await view.read({ ...watch, progress })));
 }
 
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has neither a journal nor a snapshot. */
-function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): Offline {
+function toOffline(options: DirectoryOptions, { disk }: DirectoryView, directory: DirectoryReadResult): Offline {
   const { state, snapshot, journalResult } = directory;
   // A snapshot is enough, even if there are no journal segments.
   if (snapshot.file === undefined) checkHasJournal(options.dataDir, journalResult);
@@ -96,7 +123,7 @@ function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): O
     directory: options.dataDir,
     recurrences: new Recurrences(systemZones()),
     runtime: findRuntime(options.dataDir, state),
-    history: historyOfFiles(options.dataDir, nodeDisk, {
+    history: historyOfFiles(options.dataDir, disk, {
       state,
       retention: unlimitedRetention,
       clock: { nowMs: options.nowMs },

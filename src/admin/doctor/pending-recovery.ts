@@ -1,4 +1,4 @@
-/** Lets the read-only checks see a copied or restored directory as the next start will leave it. */
+/** Lets read-only commands see a copied or restored directory as the next start will leave it. */
 
 import { join } from "node:path";
 import { syncMarkerName } from "../../disk/files.ts";
@@ -15,6 +15,8 @@ export interface PendingRecovery {
   /** A view without the files that the start will set aside or replace. */
   readonly disk: Disk;
   readonly start: StartupPrediction;
+  /** The last entry that the start will keep. */
+  readonly lastIndex: number;
   readonly message: string;
 }
 
@@ -37,6 +39,7 @@ export async function findPendingRecovery(context: PlanContext): Promise<Pending
   return {
     disk: withoutFiles(disk, [...strays, ...marker]),
     start: { isPossible: true, from: base === undefined ? "journal" : "snapshot", baseIndex: base?.index ?? 0 },
+    lastIndex: journal.lastIndex,
     message: `These files are from different moments, as after a restore or a copy of a running app. The next start will keep everything up to entry ${journal.lastIndex}, so ${loss}`,
   };
 }
