@@ -22,12 +22,17 @@ export async function recoverAtStart(options: JournalOptions, acceptedLoss: stri
   const { directory, disk, report } = options;
   const plan = await planRecovery({ directory, disk, clock: systemClock() });
   const { damage, lastIndex } = plan.journal;
-  if (plan.needsConsent && damage !== undefined && acceptedLoss?.trim() !== String(damage.lastIndex))
+  if (plan.needsConsent && damage !== undefined && parseEntry(acceptedLoss) !== damage.lastIndex)
     throw corruptError(directory, damage);
 
   const savedAs = recoverDirectory(options, plan);
   if (plan.lacksChanges) report({ kind: "recovered", lastIndex, keptUntilMs: plan.keptUntilMs, savedAs });
   return savedAs.length > 0;
+}
+
+/** Docker passes on any quotes around a value in an env file. */
+function parseEntry(text = ""): number {
+  return Number(/^\s*["']?(\d+)["']?\s*$/.exec(text)?.[1]);
 }
 
 /** Returns the paths of what it set aside. The caller must hold the lock. Throws `KRON_DIR_CLUSTERED` or a disk error. */

@@ -10,10 +10,11 @@
 import { join } from "node:path";
 import { timestampOf } from "../../core/model/record.ts";
 import { unlimitedRetention } from "../../core/model/runs/history.ts";
+import type { State } from "../../core/state/state.ts";
 import { looksCopied } from "../../disk/copy-stamp.ts";
 import { voteName } from "../../disk/files.ts";
-import type { History } from "../../history/history.ts";
 import { historyPath, segmentName } from "../../history/history-files.ts";
+import type { Summary } from "../../history/summary.ts";
 import { type Base, emptyBase, type JournalInfo } from "../../journal/format/base.ts";
 import { findForeignSegments, oldestIndexOf, readJournalInfo } from "../../journal/inspect.ts";
 import { type OnSegmentEntry, scanJournalFiles } from "../../journal/journal-files.ts";
@@ -64,7 +65,7 @@ interface Start {
   readonly isLeftBehind: boolean;
   readonly lacksPayloads: boolean;
   readonly lacksHistory: boolean;
-  readonly redundantHistory: readonly string[];
+  readonly strayHistory: readonly string[];
 }
 
 /** Kron mustn't be running in the directory. Rejects like `readSnapshot`, or with a disk error. */
@@ -84,7 +85,7 @@ export async function planRecovery(context: PlanContext): Promise<RecoveryPlan> 
   const { start, passedOver } = await chooseStart({ ...context, disk: withoutFiles(disk, replaced) }, own, isCopy);
   const { base, journal, keptUntilMs, lacksHistory } = start;
   const ahead = own.filter(({ meta }) => meta.appliedIndex > journal.lastIndex).map(({ path }) => path);
-  const strays = [...new Set([...start.redundantHistory, ...passedOver, ...ahead, ...replaced])];
+  const strays = [...new Set([...start.strayHistory, ...passedOver, ...ahead, ...replaced])];
 
   const isDamaged = journal.damage !== undefined;
   const lacksChanges = isDamaged || ahead.length + replaced.length > 0;
@@ -127,7 +128,7 @@ function rankOf({ isLeftBehind, lacksPayloads, lacksHistory }: Start): number {
 }
 
 async function assessStart(context: PlanContext, isCopy: boolean): Promise<Start> {
-  const { directory, disk, clock } = context;
+  const { directory, disk } = context;
   const info = readJournalInfo(directory, disk);
   // A sync marker from later on may disown segments that are still here.
   const firstIndex = Math.min(info.firstIndex, oldestIndexOf(directory, disk));
@@ -143,18 +144,13 @@ async function assessStart(context: PlanContext, isCopy: boolean): Promise<Start
       info.durableIndex > 0 && state.appliedIndex > Math.max(journal.files.chain.index, info.durableIndex);
     const isDivergent = (changeTimeOf(context, state.appliedIndex) ?? state.atMs) !== state.atMs;
 
-    const history = isCopy
-      ? historyOfFiles(directory, disk, { state, retention: unlimitedRetention, clock })
-      : undefined;
-    await history?.verify();
     return {
       base,
       journal,
       keptUntilMs: journal.lastAtMs ?? state.atMs,
       isLeftBehind: isAhead || isDivergent,
       lacksPayloads: isCopy && state.payloadFiles?.isDamaged === true,
-      lacksHistory: history !== undefined && history.missingRows > 0,
-      redundantHistory: history === undefined ? [] : await findRedundantHistory(context, history),
+      ...(isCopy ? await assessHistory(context, state) : { lacksHistory: false, strayHistory: [] }),
     };
   } finally {
     await closeSnapshot(snapshot);
@@ -177,15 +173,41 @@ function changeTimeOf({ directory, disk }: PlanContext, wanted: number): number 
   return atMs;
 }
 
+async function assessHistory(
+  { directory, disk, clock }: PlanContext,
+  state: State,
+): Promise<Pick<Start, "lacksHistory" | "strayHistory">> {
+  const pathOf = ({ series, firstSeq }: Summary): string => historyPath(directory, segmentName(series, firstSeq));
+  const readWithout = async (hidden: readonly string[]) => {
+    const history = historyOfFiles(directory, withoutFiles(disk, hidden), {
+      state,
+      retention: unlimitedRetention,
+      clock,
+    });
+    await history.verify();
+    return { hidden, missingRows: history.missingRows, segments: (await history.archive?.segments()) ?? [] };
+  };
+
+  // Rows that finished after the snapshot are from the data that a restore replaced, unless the snapshot needs them, as
+  // it does if the clock was set back.
+  const all = await readWithout([]);
+  const later = all.segments.filter(({ minMs }) => minMs > state.atMs).map(pathOf);
+  const earlier = later.length === 0 ? all : await readWithout(later);
+  const { hidden, missingRows, segments } = earlier.missingRows > all.missingRows ? all : earlier;
+
+  const strayHistory = [...hidden, ...findRedundantSegments(segments).map(pathOf)].filter((path) => disk.exists(path));
+  return { lacksHistory: missingRows > 0, strayHistory };
+}
+
 /** Finds the files that another one contains, because a backup divides the same rows differently. */
-async function findRedundantHistory({ directory, disk }: PlanContext, { archive }: History): Promise<string[]> {
+function findRedundantSegments(segments: readonly Summary[]): Summary[] {
   const coveredSeqs = new Map<string, number>();
-  const paths: string[] = [];
-  for (const { series, firstSeq, lastSeq } of (await archive?.segments()) ?? []) {
-    if (lastSeq > (coveredSeqs.get(series) ?? 0)) coveredSeqs.set(series, lastSeq);
-    else paths.push(historyPath(directory, segmentName(series, firstSeq)));
+  const redundant: Summary[] = [];
+  for (const segment of segments) {
+    if (segment.lastSeq > (coveredSeqs.get(segment.series) ?? 0)) coveredSeqs.set(segment.series, segment.lastSeq);
+    else redundant.push(segment);
   }
-  return paths.filter((path) => disk.exists(path));
+  return redundant;
 }
 
 /** Finds what's left of another data directory that this one was copied over. */

@@ -120,6 +120,48 @@ test("doctor, verify, and repair predict a recovery without changing anything", 
   }
 });
 
+test("read-only commands and a backup see a copy as its next start will", async () => {
+  const { folder, absent } = await restoreOverLaterState();
+  const names = readdirSync(folder);
+
+  const { exitCode, stdout } = await kronAsync(["export", "--data-dir", folder]);
+  is(exitCode, 0);
+  equal(
+    ["tail-0", ...absent].filter((id) => stdout.includes(`"${id}"`)),
+    ["tail-0"],
+  );
+
+  const [file, restored] = [newPath(), newPath()];
+  is((await cli(folder, "backup", file)).code, 0);
+  is((await cli(restored, "restore", file)).code, 0);
+  is(await judge(restored, { absent }), "ok");
+  equal(readdirSync(folder), names);
+});
+
+test("a backup starts with nothing to report", async () => {
+  const backup = newPath();
+  await FolderApp.use(await createFolder(), ({ kron }) => kron.backup(backup));
+  not.ok(await hasRecovered(backup));
+});
+
+test("a backup's history isn't mixed with that of a new installation that it's copied over", async () => {
+  const [backup, folder] = [newPath(), newPath()];
+  await FolderApp.use(backup, async (app) => {
+    for (const id of ["a", "b", "c"]) await app.finish(id);
+    await app.kron.checkpoint();
+  });
+  await FolderApp.use(folder, async ({ kron }) => {
+    await (await kron.enqueue("fail", null, { id: "other", maxAttempts: 1 })).finished();
+    await kron.checkpoint();
+  });
+
+  sh('cp -a "$1/." "$2"', backup, folder);
+  const { stdout } = await kronAsync(["export", "--history", "--data-dir", folder]);
+  not.ok(stdout.includes('"other"'));
+  await FolderApp.use(folder, () => Promise.resolve());
+  equal(readdirSync(join(folder, "history")), readdirSync(join(backup, "history")));
+});
+
 test("a copy never reissues a run ID that the original or an earlier copy went on to use", async () => {
   const runIdIn = ({ kron }: FolderApp) => kron.enqueue("run-id").then((job) => job.result() as Promise<string>);
   const folder = newPath();
@@ -185,7 +227,8 @@ test("KRON_ACCEPT_LOSS accepts the loss that the error names, and no other", asy
       is(await judge(folder), "refused", wrong);
     }
 
-    process.env.KRON_ACCEPT_LOSS = entry;
+    // `docker run --env-file` and a list in a Compose file both keep the quotes.
+    process.env.KRON_ACCEPT_LOSS = `"${entry}"`;
     is(await judge(folder, { present: ids.slice(0, 1), absent: ids.slice(-1) }), "ok");
     ok(await hasRecovered(folder));
     is.not((await damageLastWrites()).entry, entry);
