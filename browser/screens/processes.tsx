@@ -106,7 +106,8 @@ function RecentChanges({ list: { starts, losses } }: { readonly list: ProcessLis
   const lines = [
     ...starts.map((start) => {
       const text = start.kind === "runtime" || start.name ? describeStart(start) : capitalize(describeStart(start));
-      return { atMs: start.atMs, icon: "started", text: `${text} ${times.at(start.atMs)}` } as const;
+      const where = start.kind === "runtime" && start.name ? `, in ${bidiIsolate(start.name)}` : "";
+      return { atMs: start.atMs, icon: "started", text: `${text} ${times.at(start.atMs)}${where}` } as const;
     }),
     ...losses.map((loss) => {
       const { atMs, name } = loss;
