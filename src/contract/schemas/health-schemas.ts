@@ -33,7 +33,7 @@ const identity = {
 const issue = object({
   ...identity,
   message: string("A human-readable description of the problem and its cause"),
-  filter: optional(object({ queue: string(), state: string(), task: optional(string()) })),
+  filter: optional(object({ queue: string(), state: string(), task: optional(string()), held: optional(boolean()) })),
   count: optional(integer("How many jobs or timers are involved")),
   error: optional(string("Their most common error")),
   errorCount: optional(integer("How many have that error")),

@@ -61,6 +61,13 @@ test("a job stops counting as held once it's paused, cancelled, or released", as
   assert.deepEqual(await idsOf({ state: "scheduled" }), sleepingIds);
 });
 
+test("their issue's filter selects only them", async () => {
+  const { kron, idsOf } = await startDrips();
+  await kron.clock.advance("10m");
+
+  assert.deepEqual(await idsOf((await kron.health()).issues[0]?.filter), heldIds);
+});
+
 test("a timer's held job is found too", async () => {
   const { kron, drip, idsOf } = await startDrips();
   await drip.schedule("daily", { every: "1d", payload: "changed" });
