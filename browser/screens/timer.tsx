@@ -14,6 +14,7 @@ import { otherLimitsApply } from "../../src/contract/text/queue-text.ts";
 import { describeEndingWait, describeWaitUntil } from "../../src/contract/text/step-text.ts";
 import { type CronSpec, isZoned, type TargetSpec } from "../../src/core/model/items/definition.ts";
 import { nextOccurrence } from "../../src/core/plan/recurrence.ts";
+import { pausedByCopy } from "../../src/core/state/items/pause-history.ts";
 import { isFinishedState } from "../../src/core/views/item-status.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
@@ -145,7 +146,9 @@ function Timer(data: TimerData): VNode {
           {!isFinished && <CancelButton timer={timer} />}
           {(state === "cancelled" || isUndeclared) && <RemoveTimerButton id={id} />}
           {isActive && (
-            <DialogButton renderDialog={(close) => <PauseDialog timer={timer} close={close} />}>
+            <DialogButton
+              renderDialog={(close) => <PauseDialog timer={timer} pausedBy={pauses.at(-1)?.by} close={close} />}
+            >
               {state === "paused" ? "Resume…" : "Pause…"}
             </DialogButton>
           )}
@@ -441,10 +444,12 @@ function formatTotals({ succeededCount, deadCount, missedCount, skippedCount }: 
 
 function PauseDialog({
   timer: { id, state, runningCount, options },
+  pausedBy,
   close,
-}: DialogProps & { readonly timer: TimerView }): VNode {
+}: DialogProps & { readonly timer: TimerView; readonly pausedBy: string | undefined }): VNode {
   const [isPaused] = useState(state === "paused");
-  const [catchUp, setCatchUp] = useState(false);
+  // Nobody chose to skip the runs that came due while a copy of the data had it paused.
+  const [catchUp, setCatchUp] = useState(pausedBy === pausedByCopy);
 
   if (!isPaused) {
     const description = `It won't run on its schedule until it's resumed.${runningCount > 0 ? ` ${pluralize(runningCount, "active run")} will finish.` : ""}`;

@@ -5,6 +5,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Kron, KronOptions, TimerCondition } from "../../src/index.ts";
 import { Stores } from "../postgres/stores.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { inBrowser } from "./browser-suite.ts";
@@ -104,6 +105,22 @@ async function checkConditions(rig: PageRig, storage: KronOptions): Promise<void
 }
 
 test("in a directory", (rig) => checkConditions(rig, { dataDir: freshDirectory() }));
+
+test("resuming a timer that a move paused runs what came due, unless the operator says otherwise", async (rig) => {
+  const [original, dataDir] = [freshDirectory(), freshDirectory()];
+  {
+    await using kron = createKron({ dataDir: original });
+    await kron.start();
+    await kron.schedule("backup", { ...yearly, command: ["true"] });
+  }
+  copyDirectory(original, dataDir);
+  await using app = new DashboardApp({ dataDir });
+  await app.start();
+
+  await rig.open(app.urlOf("timer/backup"));
+  await rig.button("Resume…").click();
+  ok(await rig.page.getByLabel("Apply the misfire policy").isChecked());
+});
 
 test("a timer's history says who triggered, paused, and resumed it, however often it has run since", async (rig) => {
   await using app = new DashboardApp({ dataDir: freshDirectory() });
