@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { defaultDrainMs } from "../../../src/core/options/option-parser.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import {
   type ChildPolicy,
@@ -40,11 +41,11 @@ test("starts a child, marks it ready, and stops it", async () => {
 test("kills a child that ignores a stop request, and repeats the kill if necessary", async () => {
   const rig = await ready();
   const stopped = rig.driver.stop();
-  await rig.clock.advance(9_999);
+  await rig.clock.advance(defaultDrainMs - 1);
   assert.equal(rig.last.signals, ["term"]);
   await rig.clock.advance(1);
   assert.equal(rig.last.signals, ["term", "kill"]);
-  await rig.clock.advance(10_000);
+  await rig.clock.advance(defaultDrainMs);
   assert.equal(rig.last.signals, ["term", "kill", "kill"]);
   rig.last.exit({ code: undefined, signal: "SIGKILL", isFailure: true });
   await stopped;
@@ -105,12 +106,12 @@ test("a replaced process gets one stop timeout to drain and another to exit", as
   const reloaded = rig.driver.reload();
   rig.last.listener.ready();
   await reloaded;
-  await rig.clock.advance(9_999);
+  await rig.clock.advance(defaultDrainMs - 1);
   assert.equal([old.signals, rig.interrupted], [[], []]);
   await rig.clock.advance(1);
   assert.equal([old.signals, rig.interrupted.length], [[], 1], "its runs are cleaning up");
   await rig.finishInterrupt();
-  await rig.clock.advance(9_999);
+  await rig.clock.advance(defaultDrainMs - 1);
   assert.equal(old.signals, ["term"]);
   await rig.clock.advance(1);
   assert.equal(old.signals, ["term", "kill"]);
@@ -138,7 +139,7 @@ test("a failed reload() rejects with the reason and keeps the old process", asyn
   rig.drained[0]?.();
   await rig.clock.advance(0);
   assert.equal([slow.signals, rig.interrupted], [["term"], []]);
-  await rig.clock.advance(10_000);
+  await rig.clock.advance(defaultDrainMs);
   assert.equal(slow.signals, ["term", "kill"]);
   assert.is(rig.driver.state, "ready");
 });
@@ -192,12 +193,12 @@ test("restart() drains and stops the process before starting another", async () 
 test("restart() gives the process one stop timeout to drain and another to exit", async () => {
   const rig = await ready();
   const restarted = rig.driver.restart();
-  await rig.clock.advance(9_999);
+  await rig.clock.advance(defaultDrainMs - 1);
   assert.equal([rig.last.signals, rig.interrupted], [[], []]);
   await rig.clock.advance(1);
   assert.equal([rig.last.signals, rig.interrupted.length], [[], 1], "its runs are cleaning up");
   await rig.finishInterrupt();
-  await rig.clock.advance(9_999);
+  await rig.clock.advance(defaultDrainMs - 1);
   assert.equal(rig.last.signals, ["term"]);
   await rig.clock.advance(1);
   assert.equal(rig.last.signals, ["term", "kill"]);
