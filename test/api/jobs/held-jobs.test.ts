@@ -68,6 +68,16 @@ test("their issue's filter selects only them", async () => {
   assert.deepEqual(await idsOf((await kron.health()).issues[0]?.filter), heldIds);
 });
 
+test("a bulk release finds every held job, whatever order they were held in", async () => {
+  const { kron, drip, idsOf } = await startDrips();
+  for (const after of ["3m", "2m", "1m"]) await drip.enqueue("changed", { after });
+  await kron.clock.advance("4m");
+
+  const { changedCount } = await kron.jobs.retryMany({ held: true }, { keepProgress: true });
+  await kron.clock.advance("1s");
+  assert.deepEqual([changedCount, await idsOf({ held: true })], [5, []]);
+});
+
 test("a timer's held job is found too", async () => {
   const { kron, drip, idsOf } = await startDrips();
   await drip.schedule("daily", { every: "1d", payload: "changed" });
