@@ -9,8 +9,15 @@ import { dirname, isAbsolute, join } from "node:path";
 import { ignoreErrors } from "../../primitives/errors.ts";
 import { describeFile } from "./file-owners.ts";
 
+/** Resolving takes most of a fingerprint's time, and the files in a directory share many of their imports. */
+const resolved = new Map<string, readonly string[] | undefined>();
+
 /** Returns the app's own files, so none for a dependency. Returns undefined if it finds nothing at all. */
-export function resolveImport(specifier: string, importer: string): string[] | undefined {
+export function resolveImport(specifier: string, importer: string): readonly string[] | undefined {
+  return resolved.getOrInsertComputed(`${dirname(importer)}\0${specifier}`, () => findFiles(specifier, importer));
+}
+
+function findFiles(specifier: string, importer: string): string[] | undefined {
   if (nodeModule.isBuiltin(specifier) || /^(bun|npm|jsr):/.test(specifier)) return [];
 
   const name = ignoreErrors(() => describeFile(specifier).path) ?? specifier;
