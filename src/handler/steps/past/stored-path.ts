@@ -91,6 +91,10 @@ export class StoredPath {
     return waitAt === -1 ? missed : missed.slice(0, waitAt + 1);
   }
 
+  lastUnreachedFrom(position: number): LedgerEntry | undefined {
+    return this.callsToStop.findLast((_, at) => at >= position && this.#unreachedAt(at) !== undefined);
+  }
+
   #unreachedAt(position: number): LedgerEntry | undefined {
     return position < this.#releasedLength || this.#isReached[position] === 1 ? undefined : this.calls[position];
   }
