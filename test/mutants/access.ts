@@ -397,7 +397,7 @@ export const access: readonly Mutant[] = [
   {
     bug: "a tenant sees the runtime's health",
     file: "src/core/health/facts.ts",
-    after: "tenant === null ? facts.runtime : { role",
+    after: "const runtime =",
     from: "tenant === null",
     to: "true",
     killedBy: ["core/health/rules", "no checks pass on a node without a leader, and a tenant sees only that Kron is"],
