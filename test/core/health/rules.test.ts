@@ -116,6 +116,14 @@ test("no checks pass on a node without a leader, and a tenant sees only that Kro
   assert.equal(summarize(assessHealth(facts, noTrackedIssues, "acme")), ["critical no-leader"]);
 });
 
+test("a tenant hears that only this node is down, but not where the others are", () => {
+  const facts = factsOf({}, { role: "stopped", peers: ["10.0.0.2:7380"] });
+  assert.match(JSON.stringify(assessHealth(facts, noTrackedIssues)), "10.0.0.2");
+  const seen = JSON.stringify(assessHealth(facts, noTrackedIssues, "acme"));
+  assert.match(seen, "its other nodes");
+  assert.not.match(seen, "10.0.0.2");
+});
+
 test("reserved IDs raise an issue before any has to be freed", () => {
   const healthAt = (count: number) =>
     assessHealth(factsOf({}, { reservedIds: { count, limit: 100 } }), noTrackedIssues);
