@@ -161,6 +161,17 @@ export class Membership {
   }
 
   /**
+   * Waits until each node has the entries through `index` or counts as down, which takes a while if it has only just
+   * stopped. Gives up after a few election timeouts.
+   */
+  async waitUntilReplicated(index: number): Promise<void> {
+    // Each quorum check clears `recentActive`, even for a node that's up.
+    const isReplicated = (): boolean =>
+      [...this.status.progress].every(([id, node]) => node.match >= index || !(node.recentActive || this.#isUp(id)));
+    await pollUntil(this.#clock, isReplicated, 3 * this.#timing.electionMs);
+  }
+
+  /**
    * Handles an RPC from another node. Resolves to `["done", …]`, or to `["redirect", leaderAddress]` if this node isn't
    * the leader.
    */

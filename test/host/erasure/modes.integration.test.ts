@@ -133,6 +133,32 @@ test("a cluster names a node that's down, which erases when it's back", async ()
   }
 });
 
+test("the leader erases its journal even if a node has only just stopped", async () => {
+  const peers = await allocatePeers("n1", "n2", "n3");
+  const directories = Object.keys(peers).map(() => freshDirectory());
+  const nodes = directories.map((dataDir, at) => createNode(`n${at + 1}`, peers, { dataDir }));
+
+  try {
+    await Promise.all(nodes.map((node) => node.start()));
+    const leader = (await Promise.all(nodes.map(isLeader))).indexOf(true);
+    const kron = nodes[leader] as Kron;
+    const { id } = await kron.enqueue("echo", marker, { after: "1d" });
+    const down = (leader + 1) % 3;
+    await until(() => directories.every((each) => findInFiles(each, marker).length > 0), "every node has the marker");
+    await nodes[down]?.shutdown();
+    await kron.jobs.remove(id);
+
+    const error = await kron.checkpoint().catch((cause) => cause);
+    equal(
+      (error.details as Erasure).left.map(({ kind }) => kind),
+      ["node"],
+    );
+    equal(findInFiles(directories[leader] as string, marker), []);
+  } finally {
+    await stopAll(nodes);
+  }
+});
+
 test("with Kron stopped, the command erases what was removed and what has expired, and output too", async () => {
   const dataDir = freshDirectory();
   const flags = ["--data-dir", dataDir];
