@@ -1,6 +1,7 @@
 /** Calls that aren't awaited. `call-pairs.nightly.test.ts` tries every pair in every mode. */
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
 import { ResendQueue } from "../../src/app/runtimes/resend-queue.ts";
@@ -34,6 +35,26 @@ test("calls keep their order through validation, the start, and the shutdown", a
 
   const [, cleared] = await Promise.all([mail.enqueue(1, { after: "1h" }), mail.queue.clear(), kron.shutdown()]);
   assert.strictEqual(cleared.changedCount, 2);
+});
+
+test("a call that waits for another caller's is made in its own caller's async context", async () => {
+  const caller = new AsyncLocalStorage<string>();
+  const clockReaders = new Set<string | undefined>();
+  class WatchedClock extends VirtualClock {
+    override nowMs(): number {
+      clockReaders.add(caller.getStore());
+      return super.nowMs();
+    }
+  }
+  await using kron = createKron({ clock: new WatchedClock() });
+  await kron.start();
+
+  const first = caller.run("first", () => kron.queue("mail").pause());
+  const second = caller.run("second", () => kron.enqueue("mail", 1, { id: "a" }));
+  // From here on, only the part of the call that had to wait can read the clock.
+  clockReaders.clear();
+  await Promise.all([first, second]);
+  assert.ok(clockReaders.has("second"));
 });
 
 test("enqueues to an ordered group keep their order through an async schema", async () => {

@@ -136,6 +136,39 @@ for (const [name, change] of Object.entries(recalls)) {
   });
 }
 
+const urgentJobs: Readonly<Record<string, (setup: Setup) => Promise<() => Promise<unknown>>>> = {
+  async "is enqueued"({ context }) {
+    const jobs = [{ id: "urgent", task: "mail", priority: -1 }];
+    return () => executeOperation(context, "job.enqueue", { jobs }, null);
+  },
+  async "is in a group that resumes"({ rig, context, enqueue }) {
+    const group = { queue: "mail", group: "acme" };
+    await rig.settle(executeOperation(context, "queue.pause", group, null));
+    await enqueue([{ id: "urgent", group: "acme", priority: -1 }]);
+    return () => executeOperation(context, "queue.resume", group, null);
+  },
+};
+for (const [name, prepare] of Object.entries(urgentJobs)) {
+  test(`an urgent job that ${name} goes first, and the call waits until the worker has given its jobs back`, async () => {
+    const setup = await setUp();
+    const { rig, work, session, prefetch, report } = setup;
+    const change = await prepare(setup);
+    const claims = await prefetch();
+    assert.ok(idsOf(claims).includes("job-0"));
+
+    let isAcknowledged = false;
+    void change().then(() => (isAcknowledged = true));
+    await rig.clock.settle();
+    assert.deepEqual([session.isOpen, isAcknowledged], [false, false]);
+
+    await report(claims, { outcome: "released" });
+    await rig.clock.settle();
+    assert.equal(isAcknowledged, true);
+    assert.deepEqual(idsOf(await work.claim("w", { max: 2 })), ["urgent", "job-0"]);
+    assertLogVerifies(rig.store.entries());
+  });
+}
+
 test("jobs that are recalled while their starts are being written never reach the worker", async () => {
   const { rig, work, context, counts } = await setUp();
   rig.log.isHeld = true;
