@@ -1,6 +1,6 @@
 /** What happens to every app, sooner or later. */
 
-import { rmSync } from "node:fs";
+import { chmodSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { equal } from "uvu/assert";
 import { backUpDirectory, openBackup } from "../../src/admin/backup.ts";
@@ -98,6 +98,16 @@ export const events: readonly Event[] = [
         await clock.advance("2s");
         await kron.checkpoint();
       }
+    },
+  },
+  {
+    // The directory then looks both shared and copied, and it's neither.
+    name: "a chmod",
+    async happen(production) {
+      const { dataDir } = production;
+      await production.stop();
+      for (const name of ["", ...readdirSync(dataDir)]) chmodSync(join(dataDir, name), 0o755);
+      await production.boot();
     },
   },
   {
