@@ -106,6 +106,15 @@ export function parseSearchQuery(words: string, context: TimeContext): SearchFil
   return terms.reduce<SearchFilter>((filter, word) => mergeFilters(filter, parseTerm(word, context)), {});
 }
 
+/** Replaces each term that searches jobs' data, rather than their names, states, or times. The query needn't be valid. */
+export function maskSearchedText(words: string, mask: string): string {
+  return words.replace(termPattern, (word) => {
+    const name = termNameOf(word);
+    const isText = termParsers.has(name) ? name === "error" : kindOf(word) === undefined;
+    return isText ? mask : word;
+  });
+}
+
 /** Merges two filters. Throws `KRON_OPTION_INVALID` if they disagree on a field that isn't a list. */
 export function mergeFilters(base: SearchFilter, extra: SearchFilter): SearchFilter {
   const merged: Record<string, unknown> = { ...base };
@@ -121,19 +130,27 @@ export function mergeFilters(base: SearchFilter, extra: SearchFilter): SearchFil
 
 function parseTerm(word: string, context: TimeContext): SearchFilter {
   const text = word.replace(/"((?:[^"]|"")*)"?/g, (_, quoted: string) => quoted.replaceAll('""', '"'));
-  const [, name = ""] = /^([a-z]+):/i.exec(word) ?? [];
-  const parse = termParsers.get(name.toLowerCase());
-  // Fall back to a text search if the value is unknown, since a payload may have such a field, as in `state:ohio`.
-  const [, kind = word] = /^(?:state|outcome):(.*)/i.exec(word) ?? [];
+  const name = termNameOf(word);
+  const parse = termParsers.get(name);
   if (parse === undefined) {
     if (parseRunId(word) !== undefined) return { runId: word };
-    return kinds.get(kind.toLowerCase()) ?? (text === "" ? {} : { text: [text] });
+    return kindOf(word) ?? (text === "" ? {} : { text: [text] });
   }
 
   const value = text.slice(name.length + 1);
   if (value !== "") return parse(value, context);
   const hint = `Remove the space after the colon, or use quotes to search for this text: "${word}"`;
   throw optionError("words", `Missing value after ${describe(text)}`, hint);
+}
+
+function termNameOf(word: string): string {
+  return /^([a-z]+):/i.exec(word)?.[1]?.toLowerCase() ?? "";
+}
+
+/** An unknown value is text, since a payload may have such a field, as in `state:ohio`. */
+function kindOf(word: string): SearchFilter | undefined {
+  const [, kind = word] = /^(?:state|outcome):(.*)/i.exec(word) ?? [];
+  return kinds.get(kind.toLowerCase());
 }
 
 function parseIdPattern(value: string): SearchFilter {

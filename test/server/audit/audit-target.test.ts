@@ -82,6 +82,14 @@ test("omits fields that may hold secrets", () => {
   is(auditTarget(Object.fromEntries(fields.map((field) => [field, "secret"])), null), undefined);
 });
 
+test("leaves out the text that a filter searches for, which may be the data that's being erased", () => {
+  const query = 'dead joe@example.org group:"a b" to:joe@example.org Error:"550 joe" state:ohio is:held';
+  is(
+    auditTarget({ action: "remove", query, text: ["joe", "ohio"], error: "joe" }, null),
+    'action=remove error="***" text="***" query="dead *** group:\\"a b\\" *** *** *** is:held"',
+  );
+});
+
 test("long values can't push the other fields out of a record", () => {
   const ids = Array.from({ length: 10 }, (_, index) => String(index).repeat(200));
   match(auditTarget({ action: "cancel", ids, abort: true }, null) ?? "", /^action=cancel abort=true timer=0/);
