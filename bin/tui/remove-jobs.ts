@@ -3,6 +3,8 @@
 import type { OperationClient } from "../../src/admin/offline-client.ts";
 import type { RemovalPreview } from "../../src/contract/results/removal-preview.ts";
 import {
+  confirmedFilter,
+  describeGrowth,
   describeRemoval,
   describeSkippedRemovals,
   erasureText,
@@ -10,6 +12,7 @@ import {
   removalTitle,
   removalWarnings,
 } from "../../src/contract/text/removal-text.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { userName } from "../../src/system/process/process-name.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { sentence, sentences, shortId } from "../../src/text/prose.ts";
@@ -28,7 +31,11 @@ export async function removeJobs(
   const filter = { ...action.filter, timezone: zone.name };
   const options = { deadlineMs: bulkDeadlineMs };
   if (action.confirmed !== undefined) {
-    const change = removalChange(filter, action.confirmed);
+    const confirmed = confirmedFilter(filter, action.confirmed);
+    const refusal = describeGrowth(action.confirmed, await client.call("job.removal", confirmed, options));
+    if (refusal !== undefined) throw new KronError("KRON_CONFLICT", refusal);
+
+    const change = removalChange(confirmed);
     const result = await client.call("job.change", { ...change, by: userName() }, options);
     return printable(describeRemoval(change, action.confirmed, result));
   }

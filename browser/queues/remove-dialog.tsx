@@ -4,6 +4,8 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { PreviewedJob, RemovalPreview } from "../../src/contract/results/removal-preview.ts";
 import {
+  confirmedFilter,
+  describeGrowth,
   describeRemoval,
   describeSkippedRemovals,
   erasureText,
@@ -51,16 +53,22 @@ export function RemoveDialog({ caveat, close, onResult, ...props }: RemoveProps)
     setFilter({ ...filter, exceptIds, asOf: preview?.asOfMs });
   };
 
+  const askAgain = (reason: string): never => {
+    setFilter({ ...filter, asOf: undefined });
+    throw new Error(reason);
+  };
+
   const confirm = async (): Promise<void> => {
     if (answer === undefined || preview === undefined) return;
 
-    const change = removalChange(filter, preview);
+    const confirmed = confirmedFilter(filter, preview);
+    const refusal = describeGrowth(preview, await callApi("job.removal", confirmed));
+    if (refusal !== undefined) return askAgain(refusal);
+
+    const change = removalChange(confirmed);
     const result = await callApi("job.change", { ...change, requestId: answer.requestId });
     const message = describeRemoval(change, preview, result);
-    if (result.changedCount > 0) return onResult(message);
-
-    setFilter({ ...filter, asOf: undefined });
-    throw new Error(message);
+    return result.changedCount > 0 ? onResult(message) : askAgain(message);
   };
 
   const needsTyping = jobs.length < count;

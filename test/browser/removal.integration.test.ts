@@ -98,6 +98,32 @@ test("more matches than it can list take typing their number, and a newer one st
   );
 });
 
+test("a removal stays within the page's tenant, and asks again if it has grown", async (rig) => {
+  await using app = await startApp();
+  const { kron } = app;
+  const acme = kron.tenant("acme");
+  const jobs = Array.from({ length: 202 }, (_, at) => ({ task: "bulk", id: `bulk:${at}`, after: "1d" }));
+  for (const owner of [kron, acme]) await owner.enqueueMany(jobs.map((job) => ({ ...job, payload: "zoe" })));
+  await acme.jobs.update("bulk:0", { payload: "max" });
+
+  await rig.open(app.urlOf("search?q=zoe&tenant=acme"));
+  await rig.button("Remove all matches…").click();
+  await rig.page.getByLabel("Type 201").fill("201");
+  await acme.jobs.update("bulk:0", { payload: "zoe" });
+  await rig.button("Remove 201 jobs").click();
+  await rig.waitForText("Nothing was removed.");
+  await rig.page.getByLabel("Type 202").fill("202");
+  await rig.confirm("Remove 202 jobs");
+  assert.deepEqual([await acme.jobs.count(), await kron.jobs.count({ task: "bulk" })], [0, 202]);
+
+  await acme.enqueue("bulk", "zoe", { id: "bulk:0", after: "1d" });
+  await rig.open(app.urlOf("search?q=zoe"));
+  await rig.button("Remove all matches…").click();
+  await rig.page.getByLabel("Type 202").fill("202");
+  await rig.confirm("Remove 202 jobs");
+  assert.deepEqual([await acme.jobs.count(), await kron.jobs.count({ task: "bulk" })], [1, 0]);
+});
+
 for (const mode of ["embedded", "postgres follower"] as const) {
   removalSuite.skipRest(skipReasonOf(mode));
 

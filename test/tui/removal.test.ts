@@ -41,6 +41,28 @@ test("d removes only the selected job, which may be a tenant's", async () => {
   assert.deepEqual([await acme.jobs.get("ada"), (await kron.jobs.get("ada"))?.state], [undefined, "completed"]);
 });
 
+test("a listed job stays if it's edited to be someone else's", async () => {
+  await using shop = await startShop();
+  const { kron, operator } = shop;
+
+  await operator.press("/", ...`to:${joe}`, "enter", "D");
+  await kron.jobs.update("scheduled", { payload: { to: "ada@example.org" } });
+  await operator.press("y");
+  assert.deepEqual(await remainingIds(kron), ["ada", "billy", "running", "scheduled"]);
+});
+
+test("nothing is removed if an edit makes more jobs match than were confirmed", async () => {
+  await using shop = await startShop();
+  const { kron, operator } = shop;
+  const payloads = Array.from({ length: 202 }, (_, at) => (at === 0 ? "max" : "zoe"));
+  await kron.enqueueMany(payloads.map((payload, at) => ({ task: "bulk", id: `bulk:${at}`, payload, after: "1d" })));
+
+  await operator.press("/", ..."zoe", "enter", "D");
+  await kron.jobs.update("bulk:0", { payload: "zoe" });
+  await assert.rejects(operator.press(..."201", "enter"), { code: "KRON_CONFLICT" });
+  assert.strictEqual(await kron.jobs.count({ task: "bulk" }), 202);
+});
+
 test("it warns of the jobs that depend on one, and takes typing to remove more than it lists", async () => {
   await using shop = await startShop();
   const { kron, operator } = shop;

@@ -9,7 +9,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import type { BulkResult } from "../../src/contract/results/change-results.ts";
 import type { Overview, TimerTable } from "../../src/contract/results/dashboard-views.ts";
 import type { RemovalPreview } from "../../src/contract/results/removal-preview.ts";
-import { removalChange } from "../../src/contract/text/removal-text.ts";
+import { confirmedFilter, removalChange } from "../../src/contract/text/removal-text.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
@@ -87,12 +87,17 @@ test("only an operator can remove jobs, which is audited without the text that f
   assert.is(await as("reader").rejection("call=job.removal", {}), "403 KRON_FORBIDDEN");
   assert.is((await as("acme").call<RemovalPreview>("job.removal", filter)).count, 0);
 
-  const change = removalChange(filter, await as("operator").call<RemovalPreview>("job.removal", filter));
+  const preview = await as("operator").call<RemovalPreview>("job.removal", filter);
+  const change = removalChange(confirmedFilter(filter, preview));
   assert.is((await as("acme").call<BulkResult>("job.change", change)).changedCount, 0);
   assert.is((await as("operator").call<BulkResult>("job.change", change)).changedCount, 1);
 
+  // The API's own call has no preview to take IDs from.
+  const byText = { action: "remove", text: [body.payload], ...filter };
+  assert.is((await as("operator").call<BulkResult>("job.change", byText)).changedCount, 0);
+
   const log = readFileSync(join(dataDir, "kron.audit.jsonl"), "utf8");
-  assert.match(log, /"actor":"operator".*action=remove timer=welcome/);
+  assert.match(log, /"actor":"operator".*action=remove .*timer=welcome/);
   assert.not.match(log, body.payload);
 });
 

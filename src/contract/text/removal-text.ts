@@ -39,13 +39,28 @@ export function describeSkippedRemovals({ skippedCount }: RemovalPreview): strin
 }
 
 /**
- * Returns the `job.change` input that carries out a preview. If that has listed every job, it names them, so it removes no
- * others, and keeps the text that was searched for out of the audit log.
+ * Returns the filter that carries out a preview. If that has listed every job, it also names them, so it selects no others.
+ * The text still has to match, in case one has been edited.
  */
-export function removalChange(filter: RemovalFilter, { count, jobs, asOfMs }: RemovalPreview): InputOf<"job.change"> {
+export function confirmedFilter(filter: RemovalFilter, { count, jobs, asOfMs }: RemovalPreview): RemovalFilter {
   const ids = jobs.filter(({ isDescendant }) => !isDescendant).map(({ id }) => id);
-  const { query, exceptIds, ...rest } = filter;
-  return { ...(jobs.length < count ? filter : { ...rest, ids }), action: "remove", asOf: asOfMs, allTenants: true };
+  const { exceptIds, ...rest } = filter;
+  return { ...(jobs.length < count ? filter : { ...rest, ids }), asOf: asOfMs };
+}
+
+/** Returns the `job.change` input for a `confirmedFilter`. */
+export function removalChange(filter: RemovalFilter): InputOf<"job.change"> {
+  return { ...filter, action: "remove", allTenants: true };
+}
+
+/**
+ * Returns a refusal if a `confirmedFilter` would now remove more than was confirmed. `asOf` can't rule that out: an edit has no
+ * time, and a descendant goes with its ancestor however new it is.
+ */
+export function describeGrowth(confirmed: RemovalPreview, { count }: RemovalPreview): string | undefined {
+  return count > confirmed.count
+    ? `Nothing was removed. There are now ${formatCount(count)} jobs to remove.`
+    : undefined;
 }
 
 /** Reports the result of `removalChange`. */
