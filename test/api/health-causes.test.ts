@@ -18,7 +18,7 @@ test("an outage doesn't give every dead job one error", async () => {
       [...Array(9).fill("550 no such mailbox"), ...Array(11).fill("refused")],
       /20 jobs are dead\. 11 have .*: refused$/,
     ],
-    [Array(6).fill("refused"), /6 jobs are dead: refused$/],
+    [Array(6).fill("refused"), /6 jobs are dead\. All have similar errors, such as: refused$/],
     [["ant", "bee", "cat", "dog", "eel"], /5 jobs are dead\. Their errors include: \w+$/],
   ] as const) {
     const clock = new VirtualClock();
