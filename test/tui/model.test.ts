@@ -241,6 +241,13 @@ test("distinguishes an unresponsive scheduler from a live or stopped one", () =>
   );
 });
 
+test("a lost connection is only an alarm once it has outlasted a reload", () => {
+  const text = (model: Model): string => layout(model, 80, 24).map(rowText).join("\n");
+  const lost = after(timerListModel(), { kind: "lost", reason: "gone" });
+  match(text(lost), /◌ reconnecting[\s\S]*Reconnecting…/);
+  match(text(after(lost, { kind: "tick", nowMs: nowMs + 5_000 })), /✗ disconnected[\s\S]*Disconnected since/);
+});
+
 test("doesn't report an unresponsive scheduler as stopped", () => {
   const reason = "Process 4711 isn't responding";
   for (const event of [

@@ -92,12 +92,18 @@ function absenceText({ absence = { kind: "stopped" } }: Extract<ConnectionState,
   return describeAbsence(absence);
 }
 
+/** A reload of the leader closes the connection too, so a short gap is no cause for alarm. */
+function isReconnecting({ sinceMs }: { readonly sinceMs: number }, nowMs: number): boolean {
+  return nowMs - sinceMs < unresponsiveAfterMs;
+}
+
 function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   if (connection.kind === "connecting") return ["◌ connecting", "info"];
   if (connection.kind === "files" && connection.holder === "unchecked") return ["◌ offline", "warn"];
   if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
   if (connection.kind === "files") return [`✗ ${absenceText(connection).label.toLowerCase()}`, "bad"];
-  if (connection.kind === "lost") return ["✗ disconnected", "bad"];
+  if (connection.kind === "lost")
+    return isReconnecting(connection, nowMs) ? ["◌ reconnecting", "info"] : ["✗ disconnected", "bad"];
 
   const sinceStatsMs = nowMs - statsAtMs;
   if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${shortDuration(sinceStatsMs)}`, "bad"];
@@ -143,6 +149,8 @@ function messageRow(model: Model): Row {
   }
 
   if (connection.kind === "lost") {
+    if (isReconnecting(connection, nowMs)) return row([" Reconnecting…", "info"]);
+
     const since = `since ${clockTime(connection.sinceMs, zone)} (${shortDuration(nowMs - connection.sinceMs)})`;
     const shown = model.stats === undefined ? "" : "Showing last known state. ";
     return row([` Disconnected ${since}. ${shown}Retrying. ${connection.reason}`, "bad"]);
