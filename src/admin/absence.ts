@@ -16,7 +16,11 @@ const takeoverMs = 10_000;
 /** Checks the lock and the other processes afresh, so `state` may have been read a while ago. */
 export function findDirectoryAbsence(directory: string, state: State, nowMs: number): Absence {
   if (findRuntime(directory, state).state === "running") return { kind: "unknown" };
+  return findAbsenceWithoutLeader(directory, state, nowMs);
+}
 
+/** For a directory that no scheduler has locked, such as one that the caller has. */
+export function findAbsenceWithoutLeader(directory: string, state: State, nowMs: number): Absence {
   const peers = readPeersOfNode(directory, nodeDisk);
   if (peers.length > 0) return { kind: "node-down", peers };
 

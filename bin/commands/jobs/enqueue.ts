@@ -6,8 +6,7 @@ import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { parsePacing } from "../../../src/core/options/pacing.ts";
 import { randomId, systemRandom } from "../../../src/system/system.ts";
-import { withConnection } from "../../connect/connect.ts";
-import { warnNotRunning } from "../../connect/notes.ts";
+import { absenceOf, warnIfOnlySaved, withConnection } from "../../connect/connect.ts";
 import { createRecurrences } from "../../connect/recurrences.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
@@ -43,12 +42,13 @@ export async function enqueue(
 
   const requestId = randomId(systemRandom());
   const access = timeoutMs === undefined ? "write" : "runtime";
-  const { isDuplicate, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
+  const outcome = await withConnection(context, access, async (connection) => {
     const jobs = [{ ...options, task, payload, id: timerId }];
     const [enqueued] = await connection.client.call("job.enqueue", { jobs, requestId });
     const result = {
       isDuplicate: enqueued?.isDuplicate,
       via: connection.via,
+      absence: absenceOf(connection),
       delayedBy: undefined,
       finishedRun: undefined,
     };
@@ -61,12 +61,13 @@ export async function enqueue(
     return { ...result, delayedBy, finishedRun };
   });
 
+  const { isDuplicate, via, absence, delayedBy, finishedRun } = outcome;
   const { output } = context;
   const run = finishedRun && toJobHistoryEntry(finishedRun);
   printResult(context, { id: timerId, isDuplicate, via, delayedBy, finishedRun: run }, () => {
     const status = isDuplicate ? "duplicate" : "created";
     output.line(`${printable(timerId)}: ${finishedRun === undefined ? status : formatRunResult(finishedRun)}`);
-    if (via === "files") warnNotRunning(context, "the job will run once it starts");
+    warnIfOnlySaved(context, absence, "the job will run once it starts");
   });
   return exitCodeForResult(finishedRun);
 }

@@ -6,12 +6,12 @@ import { type EventType, eventTypes } from "../../../src/contract/events/event-t
 import type { FeedItem } from "../../../src/contract/results/results.ts";
 import { toJsonValue } from "../../../src/core/values/json.ts";
 import type { ReplayQuery } from "../../../src/host/storage/replay-events.ts";
-import { isKronError } from "../../../src/primitives/errors.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { requireStorage, waitForRuntime, withStorage } from "../../connect/connect.ts";
-import { reportDamage, warnNotRunning } from "../../connect/notes.ts";
+import { reportDamage } from "../../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { printable } from "../../format/printable.ts";
 import { eventJson, formatEventLine, type PrintableEvent } from "../../format/timer-text.ts";
 import { displayZone, formatLocalTime, parseTimeOption } from "../../format/times.ts";
 
@@ -151,8 +151,8 @@ async function follow(
   };
 
   let hasNotified = false;
-  const onAbsent = (): void => {
-    if (!hasNotified) warnNotRunning(context, "waiting for it to start");
+  const onAbsent = ({ message }: Error): void => {
+    if (!hasNotified) output.message(`note: ${printable(message)}; waiting to connect`);
     hasNotified = true;
   };
 
@@ -166,8 +166,8 @@ async function follow(
       }
     } catch (error) {
       if (!isGone(error)) throw error;
-      const how = isKronError(error, "KRON_STOPPED") ? "has stopped" : "is no longer reachable";
-      output.message(`note: Kron ${how}; waiting for it to restart`);
+      // Another process may be about to take over.
+      output.message("note: Lost the connection to the scheduler; waiting to reconnect");
     } finally {
       await client.close();
     }

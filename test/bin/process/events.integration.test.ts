@@ -117,14 +117,14 @@ test("-f resumes after a restart and prints each event exactly once", async () =
   await feed.kill();
   assert.ok(feed.lines.length >= 6);
   assert.equal(feed.lines, all.slice(0, feed.lines.length));
-  assert.match(feed.stderr, /^note: Kron is no longer reachable; waiting for it to restart\n/);
+  assert.match(feed.stderr, /^note: Lost the connection to the scheduler; waiting to reconnect\n/);
 });
 
 test("-f waits for Kron to start, but fails if the directory is missing", async () => {
   const dataDir = join(scratchDirectory(), "data");
   await batch.run(["timer", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
   const feed = spawnKron(["events", "-f", "--data-dir", dataDir]);
-  await feed.waitForStderr(/^note: Kron isn't running in .*; waiting for it to start\n$/);
+  await feed.waitForStderr(/^note: Kron isn't running in .*; waiting to connect\n$/);
   const runtime = await startRuntime(dataDir);
   await feed.line(/RUN_SUCCEEDED +ticker/);
   await Promise.all([feed.kill(), runtime.kill()]);
