@@ -158,3 +158,8 @@ export class TimeFormatter {
 export function formatLocalClock(localMs: number, hasSeconds = false): string {
   return new Date(localMs).toISOString().slice(-13, hasSeconds ? -5 : -8);
 }
+
+/** Returns a state's or a condition's label. Data that isn't live only shows what was running. */
+export function stateLabel(label: string, isLive: boolean): string {
+  return label === "running" && !isLive ? "was running" : label;
+}

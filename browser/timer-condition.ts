@@ -40,6 +40,11 @@ export function notableConditions(counts: ConditionCounts): TimerCondition[] {
   return timerConditions.filter((condition) => condition !== "scheduled" && (counts[condition] ?? 0) > 0);
 }
 
+/** Like `notableConditions`, for counts that may be out of date, which can't say what's running. */
+export function knownConditions(counts: ConditionCounts, isLive: boolean): TimerCondition[] {
+  return notableConditions(counts).filter((condition) => isLive || condition !== "running");
+}
+
 /** Returns text like `5 dead, 30 no longer in the code`, or an empty string. */
 export function describeConditions(counts: ConditionCounts, conditions = notableConditions(counts)): string {
   return conditions

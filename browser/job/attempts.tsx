@@ -11,7 +11,7 @@ import { Icon, Section, Time } from "../components.tsx";
 import { usePageState } from "../live.ts";
 import { jobHref } from "../route.ts";
 import { type Attempt, Attempts } from "../small-charts.tsx";
-import { jobOutcomeLabels, outcomeLabels } from "../text.ts";
+import { jobOutcomeLabels, outcomeLabels, stateLabel } from "../text.ts";
 
 export function AttemptList(props: {
   readonly job: JobRow;
@@ -21,7 +21,7 @@ export function AttemptList(props: {
   readonly hasSteps: boolean;
 }): VNode {
   const { job, view, attempts, hasSteps } = props;
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   const used = formatAttempts({ ...job, attempt: "outcome" in view ? view.attempts : job.attempt }, hasSteps);
   const omitted = describeOmittedAttempts(attempts);
   return (
@@ -41,7 +41,7 @@ export function AttemptList(props: {
               <Icon name={icon} />
               <span class="label">Attempt {attempt}</span>
               <span class="rest soft">
-                {capitalize(outcome.toLowerCase().replaceAll("_", " "))}
+                {capitalize(stateLabel(outcome.toLowerCase().replaceAll("_", " "), isLive))}
                 {failure?.error.step !== undefined && ` in step "${bidiIsolate(failure.error.step)}"`}
                 {where && ` on ${where}`}
               </span>

@@ -43,6 +43,7 @@ import { useLive, usePageState } from "../live.ts";
 import { ResultMessage } from "../queues/job-actions.tsx";
 import { currentRoute, href, jobHref, queueHref, type Route, redirect, replaceQuery, timerHref } from "../route.ts";
 import { WaitingTime } from "../small-charts.tsx";
+import { stateLabel } from "../text.ts";
 
 /** The `kron job` command to suggest for each state. */
 const commands: Partial<Readonly<Record<JobState, string>>> = {
@@ -139,7 +140,7 @@ function Job({ facts, details, record }: JobProps): VNode {
   const badge = (
     <span class={`badge ${iconTone(stateIcons[state])}`}>
       <Icon name={stateIcons[state]} />
-      {state}
+      {stateLabel(state, isLive)}
     </span>
   );
 

@@ -238,9 +238,10 @@ function SearchResult({
   readonly texts: readonly string[];
   readonly remove: (filter: RemovalFilter) => void;
 }): VNode {
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   const { timerId, runId, payload, tags, entry } = item;
-  const [icon, status] = job === undefined ? describeState(item, times) : describeJob(item, job, times);
+  const [icon, text] = job === undefined ? describeState(item, times) : describeJob(item, job, times);
+  const status = icon === "running" && !isLive ? "Was running" : text;
 
   const excerptSources = [
     formatIndentedJson(payload).replace(/\n */g, " "),

@@ -323,7 +323,7 @@ function Loss({ row: { timer }, entries }: TimerData): VNode | null {
 
 /** Describes the timer's unfinished run, or what's holding up its next one. */
 function LatestRun({ row: { timer }, runs: [run] }: TimerData): VNode | null {
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   const { id, state, condition, delayedBy, nextRetryAtMs } = timer;
   const link = (tone: string, runId: string | undefined, text: string): VNode =>
     runId === undefined ? (
@@ -338,6 +338,12 @@ function LatestRun({ row: { timer }, runs: [run] }: TimerData): VNode | null {
   if (state === "orphaned") return link("warn", undefined, describeWaiting(timer, times));
   if (run?.state === "scheduled" && run.hold !== undefined)
     return link("warn", run.runId, `Held at "${bidiIsolate(run.hold.step)}".`);
+  if (run?.state === "running" && !isLive)
+    return link(
+      "soft",
+      run.runId,
+      `It was running, in an attempt that started ${times.at(run.startedAtMs ?? run.dueAtMs)}.`,
+    );
   if (run?.state === "running")
     return condition === "retrying"
       ? link("warn", run.runId, `An attempt failed. Retrying since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`)

@@ -21,8 +21,14 @@ import { usePageState } from "../live.ts";
 import { href, hrefWithQuery, type Route, timerGroupHref, timerHref } from "../route.ts";
 import { describeSchedule } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
-import { timerGroupName } from "../text.ts";
-import { conditionIcons, conditionLabels, describeConditions, notableConditions } from "../timer-condition.ts";
+import { stateLabel, timerGroupName } from "../text.ts";
+import {
+  conditionIcons,
+  conditionLabels,
+  describeConditions,
+  knownConditions,
+  notableConditions,
+} from "../timer-condition.ts";
 import { RemoveUndeclaredButton } from "../timer-remove.tsx";
 
 /** These are always offered, so that the filters stay put while timers come and go. */
@@ -60,7 +66,7 @@ function Timers({
 }: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
   const { rows, total, next } = table;
   const { counts, groups } = table.summary as TableSummary;
-  const conditions = describeConditions(counts);
+  const conditions = describeConditions(counts, knownConditions(counts, usePageState().isLive));
   const description = sentences(
     `${pluralize(counts.all, "timer")}.`,
     conditions !== "" && sentence(conditions),
@@ -144,8 +150,8 @@ function Timers({
 
 function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
   const { schedule, condition, lastRuns, lastFinishedAtMs, typicalMs } = timer;
-  const { times } = usePageState();
-  const label = condition === "scheduled" ? "" : conditionLabels[condition];
+  const { times, isLive } = usePageState();
+  const label = condition === "scheduled" ? "" : stateLabel(conditionLabels[condition], isLive);
   const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
 
   return (
@@ -172,19 +178,19 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       </td>
       <td class="wide soft">{typicalMs !== undefined && formatDurationLabel(typicalMs)}</td>
       <td class="medium">
-        <LastRuns runs={lastRuns} isRunning={timer.runningCount > 0} />
+        <LastRuns runs={lastRuns} isRunning={isLive && timer.runningCount > 0} />
       </td>
     </tr>
   );
 }
 
 function GroupRow({ group }: { readonly group: TableGroup }): VNode {
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   const { counts, schedule, nextAtMs } = group;
   // `H` resolves to a different value for each timer.
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
   const scheduleText = isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
-  const states = describeConditions(counts);
+  const states = describeConditions(counts, knownConditions(counts, isLive));
   const worst = notableConditions(counts).find(needsAttention);
 
   return (

@@ -43,6 +43,7 @@ export interface ChartContext {
   readonly view: TimelineView;
   readonly scale: Scale;
   readonly times: TimeFormatter;
+  readonly isLive: boolean;
 }
 
 /** A rendered row. `hotspots` is sorted from left to right. */
@@ -330,7 +331,7 @@ function offscreenLabel(atMs: number, { scale, times }: ChartContext): VNode {
   return label("faint", scale.right - 6, `${times.when(atMs) === clock ? "" : `${day} `}${clock} →`, "end");
 }
 
-function drawRunning({ row, scale, times, shapes, hotspots }: Drawing): void {
+function drawRunning({ row, scale, times, isLive, shapes, hotspots }: Drawing): void {
   const { typicalMs } = row;
   for (const { timerId, runId, fromMs } of row.kind === "timer"
     ? row.marks.filter(({ outcome }) => outcome === "RUNNING")
@@ -344,7 +345,7 @@ function drawRunning({ row, scale, times, shapes, hotspots }: Drawing): void {
     hotspots.push({
       left,
       right: scale.middle,
-      title: `Running since ${times.when(fromMs)}`,
+      title: `${isLive ? "Running" : "Was running"} since ${times.when(fromMs)}`,
       text,
       href: runHref(timerId, runId),
     });

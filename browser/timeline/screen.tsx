@@ -58,13 +58,13 @@ function Timeline({
   readonly span: typeof defaultSpan;
   readonly match: string;
 }): VNode {
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   const [element, width] = useWidth();
   const scale = new Scale(width, 2 * span.halfMs, times.nowMs);
-  const context = { view, scale, times };
+  const context = { view, scale, times, isLive };
   const rows = useMemo(
     () => (width === 0 ? [] : view.rows.map((row) => drawRow(row, context))),
-    [view, width, scale.fromMs, times.zone],
+    [view, width, scale.fromMs, times.zone, isLive],
   );
 
   return (

@@ -29,6 +29,13 @@ export class DashboardApp {
     this.#server.close().closeAllConnections();
   }
 
+  async whileUnplugged(work: () => Promise<void>): Promise<void> {
+    const { port } = this.#server.address() as AddressInfo;
+    this.unplug();
+    await work();
+    await once(this.#server.listen(port, "127.0.0.1"), "listening");
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     this.unplug();
     await this.kron.shutdown({ drain: 0 });

@@ -97,8 +97,9 @@ export function StepRow(props: {
 }): VNode {
   const { step, facts, scale, showsRound } = props;
   const { kind, outcome, tries, children } = step;
-  const { times } = usePageState();
+  const { times, isLive } = usePageState();
   const [isOpen, setOpen] = useState(false);
+  const text = outcome === "running" && !isLive ? "Was running" : describeStep(step, times.nowMs);
   const isPlain = kind === "step" && outcome === "completed" && tries === 1;
   const preview = isOpen ? "" : previewResult(step);
 
@@ -117,7 +118,7 @@ export function StepRow(props: {
             {children?.count ? (
               <ChildLinks call={children} facts={facts} name={step.name} />
             ) : (
-              withoutBidiControls(describeStep(step, times.nowMs))
+              withoutBidiControls(text)
             )}
           </span>
           {preview && (
