@@ -69,7 +69,9 @@ export function acquireLock(directory: string, options: LockOptions = {}): Direc
   if (file === undefined) throw lockedError(directory, path);
 
   try {
-    const holder = `${JSON.stringify({ pid: process.pid, bootId: readBootId(), isWaitingForPeers })}\n`;
+    // The nonce tells this lock from an earlier one in a backup, since a container's PID is always the same.
+    const nonce = crypto.randomUUID();
+    const holder = `${JSON.stringify({ pid: process.pid, bootId: readBootId(), isWaitingForPeers, nonce })}\n`;
     ftruncateSync(file, 0);
     writeSync(file, holder, 0);
     if (platform === "win32") retryWhileInUse(() => writeFileSync(holderPath(path, platform), holder));
@@ -166,8 +168,7 @@ function cannotLockError(path: string, reason: string, cause?: unknown): KronErr
 export function lockedError(directory: string, path: string): KronError {
   const pid = readHolder(path);
   const holder = pid === undefined ? "another process" : `process ${pid}`;
-  const hint =
-    "Stop it with `kron runtime shutdown`, join it with start({ attach: \"auto\" }), or use another directory";
+  const hint = 'Stop it with `kron runtime shutdown`, join it with start({ attach: "auto" }), or use another directory';
   const reloadHint = "If this process has reloaded your code, use the shared kron instead of new Kron()";
   return new KronError("KRON_DIR_LOCKED", `${directory} is already in use by ${holder}`, {
     hint: pid === process.pid ? `${hint}. ${reloadHint}` : hint,

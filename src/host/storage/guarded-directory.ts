@@ -1,10 +1,10 @@
 /**
  * Checks that a data directory is still the one we locked, meaning that the lock file's path still leads to the file we
- * hold. Once it doesn't, the directory is lost for good. Writes to its open files would still succeed, but nobody could
+ * hold, with what we wrote to it. Once it doesn't, the directory is lost for good. Writes to its open files would still succeed, but nobody could
  * read them, and whatever is at the path now may belong to another process.
  */
 
-import { closeSync, type FSWatcher, fstatSync, lstatSync, openSync, type Stats, watch } from "node:fs";
+import { closeSync, type FSWatcher, fstatSync, lstatSync, openSync, readFileSync, type Stats, watch } from "node:fs";
 import { join } from "node:path";
 import { lockName } from "../../disk/files.ts";
 import { acquireLock, closeLocked, type DirectoryLock, openLocked } from "../../disk/lock.ts";
@@ -33,6 +33,7 @@ export class GuardedDirectory {
   readonly #isRealDisk: boolean;
   /** Set while we hold the lock. */
   #lockFile: Stats | undefined;
+  #lockContent: string | undefined;
   #lostError: KronError | undefined;
 
   constructor(directory: string, disk: Disk, options: GuardOptions = {}) {
@@ -69,6 +70,7 @@ export class GuardedDirectory {
     };
     const lock = acquireLock(this.#directory, { open, close: isTemporary ? closeSync : closeLocked });
     this.#lockFile = fstatSync(descriptor);
+    this.#lockContent = this.#readLock();
 
     const watcher = this.#watch();
     return {
@@ -94,7 +96,7 @@ export class GuardedDirectory {
 
   /** Returns the error if the directory is lost. It runs during every sync, and costs one system call. */
   #check(): KronError | undefined {
-    if (this.#lockFile === undefined || this.#lostError !== undefined || isAt(this.#lockPath, this.#lockFile))
+    if (this.#lockFile === undefined || this.#lostError !== undefined || this.#isStillOurs(this.#lockFile))
       return this.#lostError;
 
     const message = `The data directory ${this.#directory} was deleted, moved or replaced while Kron was using it`;
@@ -104,10 +106,20 @@ export class GuardedDirectory {
     this.#options.onLost?.(this.#lostError);
     return this.#lostError;
   }
-}
 
-function isAt(path: string, file: Stats): boolean {
-  // It may be gone, or a file may have replaced one of its directories.
-  const found = ignoreErrors(() => lstatSync(path));
-  return found?.dev === file.dev && found.ino === file.ino;
+  #isStillOurs({ dev, ino, ctimeMs }: Stats): boolean {
+    // It may be gone, or a file may have replaced one of its directories.
+    const found = ignoreErrors(() => lstatSync(this.#lockPath));
+    if (found?.dev !== dev || found.ino !== ino) return false;
+    if (found.ctimeMs === ctimeMs || this.#lockContent === undefined) return true;
+
+    // `cp` writes over files in place, but `chmod` changes that time too.
+    this.#lockFile = found;
+    return (this.#readLock() ?? this.#lockContent) === this.#lockContent;
+  }
+
+  /** Returns undefined if it can't be read, as on Windows. */
+  #readLock(): string | undefined {
+    return ignoreErrors(() => readFileSync(this.#lockPath, "utf8"));
+  }
 }

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { copyDirectory } from "../../support/copy-directory.ts";
 import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
 import type { Kron, KronError, KronOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
@@ -67,6 +69,33 @@ test("if it's moved and replaced, Kron leaves the new directory alone, and the o
   await next.start();
   assert.strictEqual((await next.jobs.get("before"))?.state, "scheduled");
   await next.shutdown();
+});
+
+test("if a backup is copied over it, Kron stops, and the next start has the backup", async () => {
+  const [dataDir, backup] = [freshDirectory(), freshDirectory()];
+  await (await start(dataDir)).kron.shutdown();
+  copyDirectory(dataDir, backup);
+  const { kron } = await start(dataDir);
+  await kron.jobs.cancel("before");
+
+  execFileSync("cp", ["-a", `${backup}/.`, dataDir]);
+  await once(kron, "error");
+  assert.strictEqual(await enqueue(kron), "KRON_DIR_LOST");
+  await codeOf(() => kron.shutdown());
+
+  await using next = createKron({ dataDir });
+  await next.start();
+  assert.strictEqual((await next.jobs.get("before"))?.state, "scheduled");
+});
+
+test("it isn't lost if only its files' times and modes change", async () => {
+  const dataDir = freshDirectory();
+  const { kron, errors } = await start(dataDir);
+
+  execFileSync("sh", ["-c", 'touch "$0"/kron.* && chmod -R go-rwx "$0"', dataDir]);
+  await kron.enqueue("mail");
+  await kron.shutdown();
+  assert.deepEqual(errors, []);
 });
 
 test.run();
