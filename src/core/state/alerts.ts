@@ -108,7 +108,7 @@ export class Alerts {
   readonly issues = new Map<string, IssueReport>();
   /**
    * The issues that cleared lately, newest first, so that they outlast their leader. `apply` bases no decision on them, so
-   * `lists` and the digest leave them out.
+   * `lists` and the digest leave them out. Format 9's snapshots have no place for them.
    */
   resolved: readonly ResolvedIssue[] = [];
   /** The duration of each task's longest successful job. For timers, this is a column in the item table. */

@@ -10,6 +10,7 @@ import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { type Kron, SnoozeError } from "../../../src/index.ts";
 import { sleep } from "../../../src/system/waiting.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { copyDirectory } from "../../support/copy-directory.ts";
 import { freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { openLab, withLab } from "./lab.ts";
@@ -385,8 +386,8 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 
-test("a recovery is still listed after a restart, until it's a day old", async () => {
-  const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
+test("a recovery is still listed by a leader that has applied the log, until it's a day old", async () => {
+  const [dataDir, crashed, clock] = [freshDirectory(), freshDirectory(), new VirtualClock()];
   const listResolved = async ({ kron }: Lab) => (await kron.health()).resolved.map(({ task }) => task);
 
   const first = openLab({ dataDir }, clock);
@@ -397,7 +398,7 @@ test("a recovery is still listed after a restart, until it's a day old", async (
     await expect("critical failing backup");
     await kron.jobs.dismissMany({ task: "backup" });
     await clock.advance("2m");
-    await kron.checkpoint();
+    copyDirectory(dataDir, crashed);
   }, first);
 
   await withLab(
@@ -406,7 +407,7 @@ test("a recovery is still listed after a restart, until it's a day old", async (
       await clock.advance("1d");
       assert.equal(await listResolved(lab), []);
     },
-    openLab({ dataDir }, clock),
+    openLab({ dataDir: crashed }, clock),
   );
 });
 
