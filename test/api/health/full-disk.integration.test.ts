@@ -10,7 +10,7 @@ import { openLab, withLab } from "./lab.ts";
 
 const test = suite("a full disk's alert");
 
-test.slow("is sent while the disk is full, and only once, and then so is its recovery", async () => {
+test("is sent while the disk is full, and only once, and then so is its recovery", async () => {
   const hook = await HookServer.start();
   let answeredCount = 0;
   // The virtual clock doesn't wait for a request that isn't a job, so the test does.

@@ -229,7 +229,7 @@ test("the status isn't ok while a node is out of reach, but only a confirmed los
 });
 
 test("a stopped node doesn't speak for its cluster", () => {
-  const { issues } = assessHealth(factsOf({}, { role: "stopped", peers: ["10.0.0.2:7380"] }), noTrackedIssues, "acme");
+  const { issues } = assessHealth(factsOf({}, { role: "stopped", peers: ["10.0.0.2:7380"] }), noTrackedIssues);
   assert.match(String(issues[0]?.message), /^This node is down.*10\.0\.0\.2:7380/);
 });
 
