@@ -1,12 +1,13 @@
 /**
  * `npm run bench`: measures every workload, and writes bench/RESULTS.md, bench/TABLES.md, and the tables in the docs.
  *
- *     npm run bench -- [--quick] [--row id …] [--render] [workload …]
+ *     npm run bench -- [--quick] [--row id …] [--rounds N] [--against commit] [--render] [workload …]
  *
  * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or just
  * `--render` the report. The report says when and where each workload was measured.
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
- * `--row kron` measures only that row, to compare two builds. It also writes to `.bench/`.
+ * `--row kron` measures only that row, and `--rounds` changes how many times. They also write to `.bench/`.
+ * `--against` measures Kron's rows in this checkout and in that commit, in paired rounds, and only prints the result.
  */
 
 import { spawn } from "node:child_process";
@@ -15,17 +16,20 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { killOnExit } from "../scripts/harness/processes.ts";
 import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { canSlowSyncs, withSlowSyncs } from "./disk/slow-syncs.ts";
 import { type Command, onSmallVolume } from "./disk/small-volume.ts";
-import { preparePeer, runtimeOf } from "./peers/peers.ts";
+import { buildCommit } from "./other-build.ts";
+import { isPeerRow, preparePeer, runtimeOf } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
+import { headlines } from "./report/figures.ts";
+import { formatMultiple, pairedMultiple } from "./report/pairs.ts";
 import { writeReport } from "./report/report.ts";
 import { describeMachine, loadResults, type RowResult, saveResults, type WorkloadResult } from "./report/results.ts";
-import { type Context, type Sample, sampleCount, type Workload } from "./workload.ts";
+import { printTable } from "./stats.ts";
+import { type Context, headlineSampleCount, type Sample, sampleCount, type Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as batches } from "./workloads/batches.ts";
 import { workload as capacity } from "./workloads/capacity.ts";
@@ -35,8 +39,10 @@ import { workload as erasure } from "./workloads/erasure.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as health } from "./workloads/health.ts";
 import { workload as httpDuringDrain } from "./workloads/http-during-drain.ts";
+import { workload as idle } from "./workloads/idle.ts";
 import { workload as importing } from "./workloads/import.ts";
 import { workload as latency } from "./workloads/latency.ts";
+import { workload as longRunning } from "./workloads/long-running.ts";
 import { workload as ordered } from "./workloads/ordered.ts";
 import { workload as payloadShapes } from "./workloads/payload-shapes.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
@@ -58,6 +64,7 @@ import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 const workloads = [
   steady,
   payloads2Kb,
+  longRunning,
   payloads10Kb,
   payloadShapes,
   routes,
@@ -70,6 +77,7 @@ const workloads = [
   restart,
   importing,
   startup,
+  idle,
   failover,
   takeover,
   distantDatabase,
@@ -88,15 +96,26 @@ const workloads = [
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
-  options: { quick: { type: "boolean" }, render: { type: "boolean" }, row: { type: "string", multiple: true } },
+  options: {
+    quick: { type: "boolean" },
+    render: { type: "boolean" },
+    row: { type: "string", multiple: true },
+    rounds: { type: "string" },
+    against: { type: "string" },
+  },
 });
 const unknown = names.find((name) => !workloads.some((workload) => workload.name === name));
 if (unknown !== undefined)
   throw new Error(`Unknown workload: ${unknown}. Choose from ${workloads.map(({ name }) => name).join(", ")}`);
 const unknownRow = flags.row?.find((row) => !workloads.some(({ rows }) => row in rows));
 if (unknownRow !== undefined) throw new Error(`Unknown row: ${unknownRow}`);
+if (flags.rounds !== undefined && !/^[1-9]\d*$/.test(flags.rounds))
+  throw new Error(`Expected a positive integer for --rounds, got ${flags.rounds}`);
 
-const root = repositoryPath(flags.quick || flags.row ? ".bench" : ".");
+/** Marks the other build's rows. */
+const otherSuffix = " (other build)";
+const otherRoot = flags.against === undefined ? undefined : buildCommit(flags.against);
+const root = repositoryPath(flags.quick || flags.row || flags.rounds ? ".bench" : ".");
 if (flags.render) writeReport(root, workloads, loadResults(root));
 else await run(workloads.filter(({ name }) => names.length === 0 || names.includes(name)));
 
@@ -115,17 +134,40 @@ async function run(selected: readonly Workload[]): Promise<void> {
     const start = () => runWorkload(workload, installErrors);
     const result = await (syncDelayMs === undefined ? start() : withSlowSyncs(syncDelayMs, start));
     console.log(`${name} took ${Math.round((performance.now() - startMs) / 1_000)} s`);
+    if (otherRoot !== undefined) {
+      printComparison(workload, result);
+      continue;
+    }
 
     const results = { workloads: { ...loadResults(root).workloads, [name]: result } };
     saveResults(root, results);
     writeReport(root, workloads, results);
   }
 
-  console.log(`Wrote ${join(root, "bench/RESULTS.md")}`);
+  if (otherRoot === undefined) console.log(`Wrote ${join(root, "bench/RESULTS.md")}`);
+}
+
+function printComparison(workload: Workload, { rows }: WorkloadResult): void {
+  const lines = selectedRowsOf(workload).flatMap((row) =>
+    Object.entries(workload.columns).flatMap(([id, column]) => {
+      const multiple = pairedMultiple(rows[row], rows[row + otherSuffix], [id, column]);
+      const title = [workload.rows[row], column.table, column.title].filter(Boolean).join(": ");
+      return multiple === undefined ? [] : [[title, formatMultiple(multiple)]];
+    }),
+  );
+  printTable(workload.title, ["", `Times better than ${flags.against}`], lines);
 }
 
 function selectedRowsOf({ rows }: Workload): string[] {
-  return Object.keys(rows).filter((row) => flags.row?.includes(row) ?? true);
+  const isSelected = (row: string): boolean => flags.row?.includes(row) ?? (otherRoot === undefined || !isPeerRow(row));
+  return Object.keys(rows).filter(isSelected);
+}
+
+function roundCountOf({ name }: Workload): number {
+  if (flags.rounds !== undefined) return Number(flags.rounds);
+  if (flags.quick) return 1;
+  const isHeadline = headlines.some(({ workload }) => workload === name);
+  return isHeadline || otherRoot !== undefined ? headlineSampleCount : sampleCount;
 }
 
 /** Each workload starts its own servers, so that they have the same sync delay as the app. */
@@ -153,19 +195,22 @@ async function runWorkload(
 }
 
 /**
- * Measures every row once per round, so that a slow spell on the machine affects them all. A row that fails isn't
- * retried.
+ * Measures every row once per round, so that a slow spell on the machine affects them all. Every other round goes
+ * backward, so that no row always follows the same one. A row that fails isn't retried.
  */
 async function runRounds(
   workload: Workload,
   measureRow: (row: string) => Promise<readonly Sample[]>,
 ): Promise<Record<string, RowResult>> {
   const rows: Record<string, RowResult> = Object.fromEntries(
-    selectedRowsOf(workload).map((row) => [row, { samples: [] }]),
+    selectedRowsOf(workload)
+      .flatMap((row) => (otherRoot === undefined ? row : [row, row + otherSuffix]))
+      .map((row) => [row, { samples: [] }]),
   );
-  for (let round = 1; round <= (flags.quick ? 1 : sampleCount); round++) {
-    for (const [row, result] of Object.entries(rows)) {
-      if (result.error !== undefined || result.samples.length >= sampleCount) continue;
+  const roundCount = roundCountOf(workload);
+  for (let round = 1; round <= roundCount; round++) {
+    for (const [row, result] of round % 2 === 1 ? Object.entries(rows) : Object.entries(rows).reverse()) {
+      if (result.error !== undefined || result.samples.length >= roundCount) continue;
       const startMs = performance.now();
       try {
         const samples = await measureRow(row);
@@ -194,9 +239,10 @@ async function measure(workload: Workload, row: string, services: Services): Pro
   return samples.flat();
 }
 
-async function measureInChild(workload: Workload, row: string, context: Context): Promise<readonly Sample[]> {
+async function measureInChild(workload: Workload, rowOfBuild: string, context: Context): Promise<readonly Sample[]> {
   const { name, volumeMb, timeoutSeconds = 360 } = workload;
-  const script = fileURLToPath(new URL("./measure.js", import.meta.url));
+  const row = rowOfBuild.replace(otherSuffix, "");
+  const script = join((row !== rowOfBuild && otherRoot) || repositoryPath("."), "dist/bench/measure.js");
   const command: Command = [runtimeOf(row), "--expose-gc", script, name, row, JSON.stringify(context)];
   const [program, ...args] = volumeMb === undefined ? command : onSmallVolume(command, context.directory, volumeMb);
 

@@ -8,6 +8,8 @@ import { median } from "./stats.ts";
 
 /** A published number is the median of at least this many, unless it can only be measured once. */
 export const sampleCount = 3;
+/** The README's figures, and a comparison of two builds, get this many. */
+export const headlineSampleCount = 9;
 
 /** One measurement of a row, keyed by column. */
 export type Sample = Readonly<Record<string, number>>;
@@ -58,7 +60,7 @@ export interface Workload {
   /** How long one call to `measure` may take. Default: 360. */
   readonly timeoutSeconds?: number;
   /**
-   * Measures one row. It's repeated, each time in a new process, until the row has `sampleCount` samples. The process
+   * Measures one row. It's repeated, each time in a new process, until the row has enough samples. The process
    * exits afterward, so this needn't clean up.
    */
   measure(row: string, context: Context): Promise<Sample | readonly Sample[]>;

@@ -91,6 +91,11 @@ export const embeddedRows = {
   ...peerRows("kron-postgres", "bullmq", "graphile-worker", "pg-boss"),
 };
 
+/** Whether a row measures another queue. */
+export function isPeerRow(id: string): boolean {
+  return packagesOf(id).length > 0;
+}
+
 /** Installs a peer's packages unless they're cached. Returns the error if it can't. */
 export function preparePeer(id: string): Error | undefined {
   const packages = packagesOf(id);

@@ -1,7 +1,8 @@
 /** The figures on the front page of the results, each of which sets Kron beside the best peer of the same run. */
 
 import { peers } from "../peers/peers.ts";
-import { isHigherBetter, type Workload } from "../workload.ts";
+import type { Workload } from "../workload.ts";
+import { pairedMultiple } from "./pairs.ts";
 import { type Results, type Summary, summarize } from "./results.ts";
 
 export interface Figure {
@@ -19,8 +20,8 @@ export interface Comparison {
   readonly kron: Summary;
   readonly peerTitle: string;
   readonly peer: Summary;
-  /** How many times better Kron is. Below 1, it loses. */
-  readonly multiple: number;
+  /** How many times better Kron is, over the rounds. Below 1, it loses. */
+  readonly multiple: Summary;
 }
 
 type Metric = readonly [workload: string, column: string, title: string];
@@ -54,10 +55,14 @@ export const figures: Readonly<Record<string, readonly Figure[]>> = {
       ["payloads-10kb", "drain", "Drain a backlog, 10 KB"],
       ["routes", "serial", "Drain, one job at a time"],
       ["payloads-2kb", "coldDrain", "Drain in a new process"],
+      ["long-running", "drain", "Drain after 100,000 jobs"],
       slowDrain,
       ["latency", "idle", "From enqueue to start, when idle"],
       ["payloads-2kb", "delay", "Event loop delay in a drain, p99"],
       memory,
+      ["idle", "memory", "An idle app's memory"],
+      ["idle", "wakeUps", "An idle app's wake-ups in a minute"],
+      ["idle", "start", "Start with no jobs"],
       ["steps", "rate", "Steps"],
       ["restart", "first", "Restart with 50,000 jobs waiting"],
       ["capacity", "jobs", "The backlog that fits in 256 MB"],
@@ -95,14 +100,15 @@ export function compare(figure: Figure, workloads: readonly Workload[], results:
   const kron = summaryOf(figure.row);
   if (kron === undefined) return undefined;
 
+  const rows = results.workloads[workload.name]?.rows;
   const comparisons = rivalsOf(workload, figure.row).flatMap((row) => {
     const peer = summaryOf(row);
-    if (peer === undefined) return [];
+    const multiple = pairedMultiple(rows?.[figure.row], rows?.[row], [figure.column, column]);
+    if (peer === undefined || multiple === undefined) return [];
 
-    const multiple = isHigherBetter(column) ? kron.median / peer.median : peer.median / kron.median;
     return { figure, workload, kron, peerTitle: workload.rows[row] ?? row, peer, multiple };
   });
-  return comparisons.toSorted((a, b) => a.multiple - b.multiple)[0];
+  return comparisons.toSorted((a, b) => a.multiple.median - b.multiple.median)[0];
 }
 
 /** A queue that can lose jobs in a power failure isn't doing the same work, so it's left out. */

@@ -4,7 +4,8 @@ import { peers } from "../peers/peers.ts";
 import { formatTable } from "../stats.ts";
 import { sampleCount, type Workload } from "../workload.ts";
 import { type Comparison, compare, type Figure, figures, headlines } from "./figures.ts";
-import { formatSummary, formatValue, generatedNotice, notMeasured, type Results, singleSampleMark } from "./results.ts";
+import { formatMultiple } from "./pairs.ts";
+import { formatSummary, generatedNotice, notMeasured, type Results, singleSampleMark } from "./results.ts";
 
 const columnTitles = ["", "Kron", "Best peer", "Which", "Kron's multiple"];
 
@@ -20,17 +21,18 @@ export function renderFrontPage(workloads: readonly Workload[], results: Results
   return [
     "# Benchmarks",
     generatedNotice,
-    `Kron beside the best of the other queues that we ran for each figure. A multiple below 1× is a loss, and is in bold. Jobs have 2 KB payloads, run 64 at
-a time, and are synced to disk, unless a row says otherwise. Each row links to its workload in [Every benchmark](TABLES.md).`,
+    `Kron beside the best of the other queues that we ran for each figure. A multiple is the median of paired rounds, with their range. It's level if
+that includes 1, and a loss is in bold. Jobs have 2 KB payloads, run 64 at a time, and are synced to disk, unless a row says otherwise. Each row links to its workload in [Every benchmark](TABLES.md).`,
     formatTable(columnTitles, rows),
     "Where a row's workload is _Every way of running Kron_, BullMQ is the only peer.",
     chartImage,
     "## Method",
     `These numbers measure a queue's overhead, not real work. They come from shared virtual machines, whose speed varies by up to a factor of two from hour to hour.
-So compare Kron with its peer in the same row, which ran beside it, rather than one row with another. A multiple can still move by a third or more
-between runs, so measure on your own hardware.`,
+So in each round, the queues take turns, and Kron's figure is divided by its peer's from the same round. Compare those multiples, rather than one
+row's figures with another's. They also depend on the processor, so measure on your own hardware.`,
     `A figure is the median of at least ${sampleCount} samples, unless it's marked ${singleSampleMark}, which means that it's a single sample. The full tables also have each median's
-range. Every row starts in a fresh process on empty storage. For throughput, so does each sample, and the queues take turns.`,
+range. Every row starts in a fresh process on empty storage. For throughput, so does each sample. A workload that takes all of a row's samples in one
+process is paired by their order, so its range says less.`,
     ...renderRuns(workloads, results),
     `PostgreSQL has its default settings, apart from allowing more connections. Each queue has its default connection pool, which limits how many
 enqueues can share a sync in pg-boss and Graphile Worker. Graphile Worker deletes finished jobs, while Kron records them in its history. A queue
@@ -39,7 +41,7 @@ whose jobs don't survive a power loss is only in the full tables and the chart.`
     "## Run them yourself",
     `In a clone, install Redis, PostgreSQL, and a C compiler, and run \`npm run bench\` on an idle Linux machine. It installs the other
 queues, and Bun, in a temporary directory. To run only some workloads, name their files in \`bench/workloads\`, as in \`npm run bench -- steady routes\`.
-The raw samples are in \`bench/results.json\`.`,
+The raw samples are in \`bench/results.json\`. To compare your checkout with a commit in the same way, add \`--against <commit>\`.`,
     "Two slower benchmarks run separately: `node dist/bench/ui.js` for the dashboard, and `node dist/bench/board.js` for SD card wear.",
   ].join("\n\n");
 }
@@ -50,7 +52,8 @@ export function renderHeadlines(workloads: readonly Workload[], results: Results
   if (machine === undefined) return notMeasured;
 
   const rows = comparisons.map((comparison) => [comparison.figure.title, ...cellsOf(comparison)]);
-  return `Medians for 2 KB jobs, 64 at a time, each synced to disk, on ${machine.description}.\n\n${formatTable(columnTitles, rows)}`;
+  const roundCount = Math.min(...comparisons.map(({ multiple }) => multiple.count));
+  return `Medians of ${roundCount} paired rounds, for 2 KB jobs, 64 at a time, each synced to disk, on ${machine.description}.\n\n${formatTable(columnTitles, rows)}`;
 }
 
 function compareAll(group: readonly Figure[], workloads: readonly Workload[], results: Results): Comparison[] {
@@ -59,13 +62,7 @@ function compareAll(group: readonly Figure[], workloads: readonly Workload[], re
 
 function cellsOf({ figure, workload, kron, peer, peerTitle, multiple }: Comparison): string[] {
   const unit = workload.columns[figure.column]?.unit;
-  const rounded = formatValue(multiple);
-  return [
-    formatSummary(kron, unit),
-    formatSummary(peer, unit),
-    peerTitle,
-    Number(rounded) < 1 ? `**${rounded}×**` : `${rounded}×`,
-  ];
+  return [formatSummary(kron, unit), formatSummary(peer, unit), peerTitle, formatMultiple(multiple)];
 }
 
 function anchorOf(heading: string): string {

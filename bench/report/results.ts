@@ -58,10 +58,13 @@ export function saveResults(root: string, results: Results): void {
 /** Returns undefined if the cell has no samples, or its row failed. */
 export function summarize(results: Results, workload: string, row: string, column: string): Summary | undefined {
   const result = results.workloads[workload]?.rows[row];
-  const values = result?.samples.flatMap((sample) => sample[column] ?? []) ?? [];
-  return values.length === 0 || result?.error !== undefined
-    ? undefined
-    : { median: median(values), min: Math.min(...values), max: Math.max(...values), count: values.length };
+  if (result === undefined || result.error !== undefined) return undefined;
+  return summaryOf(result.samples.flatMap((sample) => sample[column] ?? []));
+}
+
+export function summaryOf(values: readonly number[]): Summary | undefined {
+  if (values.length === 0) return undefined;
+  return { median: median(values), min: Math.min(...values), max: Math.max(...values), count: values.length };
 }
 
 /** Formats the median, and marks it if it's a single sample. */

@@ -2,7 +2,17 @@
 
 import { formatTable } from "../stats.ts";
 import type { Workload } from "../workload.ts";
-import { formatSummary, formatValue, generatedNotice, notMeasured, type Results, summarize } from "./results.ts";
+import { formatMultiple, pairedMultiple } from "./pairs.ts";
+import {
+  formatSummary,
+  formatValue,
+  generatedNotice,
+  notMeasured,
+  type Results,
+  type Summary,
+  summarize,
+  type WorkloadResult,
+} from "./results.ts";
 
 export function renderTablesPage(workloads: readonly Workload[], results: Results): string {
   return [
@@ -30,8 +40,8 @@ function renderWorkload(workload: Workload, results: Results): string {
 
     const range = summary.count === 1 ? "" : ` (${formatValue(summary.min)}–${formatValue(summary.max)})`;
     const cell = formatSummary(summary, columns[column]?.unit) + range;
-    const multiple = multipleOf(workload, results, row, column);
-    return multiple === undefined ? cell : `${cell}, **${formatValue(multiple)}×**`;
+    const multiple = multipleOf(workload, result, row, column);
+    return multiple === undefined ? cell : `${cell}; ${formatMultiple(multiple)}`;
   };
   const tables = [...new Set(Object.values(columns).map(({ table }) => table))].map((table) => {
     const shown = Object.entries(columns).filter(([, column]) => column.table === table);
@@ -47,9 +57,13 @@ function renderWorkload(workload: Workload, results: Results): string {
   return [...tables, ...failures].join("\n\n");
 }
 
-/** Returns a rate's median over its baseline's, if the row has one. */
-function multipleOf(workload: Workload, results: Results, row: string, column: string): number | undefined {
-  const medianOf = (id = "") => summarize(results, workload.name, id, column)?.median;
-  const [own, baseline] = [medianOf(row), medianOf(workload.baselines?.[row])];
-  return workload.columns[column]?.unit === "/s" && own && baseline ? own / baseline : undefined;
+/** Compares a rate with its baseline's, if the row has one. */
+function multipleOf(
+  { columns, baselines }: Workload,
+  { rows }: WorkloadResult,
+  row: string,
+  id: string,
+): Summary | undefined {
+  const column = columns[id];
+  return column?.unit === "/s" ? pairedMultiple(rows[row], rows[baselines?.[row] ?? ""], [id, column]) : undefined;
 }

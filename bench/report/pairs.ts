@@ -1,0 +1,31 @@
+/**
+ * Compares two rows round by round. A shared machine's speed drifts far more between rounds than within one, so the median
+ * of each round's ratio is steadier than the ratio of two medians.
+ */
+
+import { type Column, isHigherBetter } from "../workload.ts";
+import { formatValue, type RowResult, type Summary, summaryOf } from "./results.ts";
+
+/** Returns how many times better `own` is, or undefined unless both rows have the column. Below 1, it loses. */
+export function pairedMultiple(
+  own: RowResult | undefined,
+  rival: RowResult | undefined,
+  [id, column]: readonly [string, Column],
+): Summary | undefined {
+  if (own === undefined || rival === undefined || (own.error ?? rival.error) !== undefined) return undefined;
+
+  const multiples = own.samples.flatMap((sample, round) => {
+    const [value, rivalValue] = [sample[id], rival.samples[round]?.[id]];
+    if (!value || !rivalValue) return [];
+    return isHigherBetter(column) ? value / rivalValue : rivalValue / value;
+  });
+  return summaryOf(multiples);
+}
+
+/** Formats a multiple with its range. It's level if the rounds disagree on who wins, and bold if it always loses. */
+export function formatMultiple({ median, min, max, count }: Summary): string {
+  const range = count === 1 ? "" : ` (${formatValue(min)}–${formatValue(max)})`;
+  const multiple = `${formatValue(median)}×`;
+  if (min <= 1 && max >= 1) return `Level, ${multiple}${range}`;
+  return max < 1 ? `**${multiple}**${range}` : multiple + range;
+}
