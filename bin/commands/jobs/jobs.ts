@@ -144,9 +144,9 @@ function jobsTable(jobs: readonly JobView[], nowMs: number): Table {
   return withoutEmptyColumns({ columns: [...columns, ...optionalColumns], rows }, columns.length);
 }
 
-/** Each step gets a fresh set of attempts, so a job with steps has no total to count toward. */
-function attemptsCell({ attempts, maxAttempts, timeline = [] }: JobView): string {
-  return timeline.length > 0 ? String(attempts) : `${attempts}/${maxAttempts}`;
+/** A completed job has no total to count toward, and nor does one with steps, each of which gets a fresh set of attempts. */
+function attemptsCell({ state, attempts, maxAttempts, timeline = [] }: JobView): string {
+  return state === "completed" || timeline.length > 0 ? String(attempts) : `${attempts}/${maxAttempts}`;
 }
 
 function waitCell({ hold, waitingFor }: JobView): string {
