@@ -77,8 +77,8 @@ export async function planRecovery(context: PlanContext): Promise<RecoveryPlan> 
   const isCopy = !isNode && looksCopied(directory);
 
   const snapshots = isNode ? [] : await listSnapshots(context);
-  const foreign = isCopy ? findForeignFiles(context, info, snapshots) : [];
-  const own = snapshots.filter(({ path }) => !foreign.includes(path));
+  const own = snapshots.filter(({ meta }) => info.uuid !== undefined && Buffer.compare(meta.uuid, info.uuid) === 0);
+  const foreign = isCopy ? findForeignFiles(context, info, { snapshots, own }) : [];
   const later = (info.laterSegments ?? []).map((name) => join(directory, name)).toReversed();
   const replaced = [...new Set([...foreign, ...later])];
 
@@ -210,17 +210,25 @@ function findRedundantSegments(segments: readonly Summary[]): Summary[] {
   return redundant;
 }
 
-/** Finds what's left of another data directory that this one was copied over. */
+/**
+ * Finds what's left of another data directory that this one was copied over. A foreign file that has taken the place of
+ * one of its own is a mistake instead, so it stays for the start to reject.
+ */
 function findForeignFiles(
   { directory, disk }: PlanContext,
-  { uuid }: JournalInfo,
-  snapshots: readonly SnapshotFile[],
+  { uuid, firstIndex }: JournalInfo,
+  { snapshots, own }: Readonly<Record<"snapshots" | "own", readonly SnapshotFile[]>>,
 ): string[] {
-  const segments = findForeignSegments(directory, disk);
+  const segments = findForeignSegments(directory, disk)?.map((name) => join(directory, name));
   if (segments === undefined || uuid === undefined) return [];
 
-  const foreignSnapshots = snapshots.filter(({ meta }) => Buffer.compare(meta.uuid, uuid) !== 0);
-  return [...foreignSnapshots.map(({ path }) => path), ...segments.map((name) => join(directory, name))];
+  const start = { index: firstIndex - 1, term: 0, uuid };
+  if (segments.length > 0 && !assessRepair(directory, withoutFiles(disk, segments), start).keepsEveryEntry) return [];
+
+  // An older generation is never read unless it fits, and the next checkpoint replaces it.
+  const newest = snapshots.filter(({ path }) => backendKinds.some((kind) => path === snapshotPath(directory, kind)));
+  const spare = newest.some((snapshot) => own.includes(snapshot)) ? newest.filter((each) => !own.includes(each)) : [];
+  return [...spare.map(({ path }) => path), ...segments];
 }
 
 /** Lists the snapshots whose position is readable. A start deals with the others. */
