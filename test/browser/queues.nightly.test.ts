@@ -141,7 +141,7 @@ const recipes = {
 const editLabel = "Edit payload and run…";
 
 /**
- * Every button on the Job screen: the job's state, the button, its confirmation, the final state, and the total number
+ * Every button on the Job screen but Remove: the job's state, the button, its confirmation, the final state, and the total number
  * of attempts.
  */
 const jobActions: readonly (readonly [keyof typeof recipes, string, string | undefined, string, number])[] = [
@@ -226,10 +226,10 @@ for (const store of ["files", "PostgreSQL"] as const) {
         if (state === "waiting") await app.addJob(queue, state, `${queue}:older`);
         const id = await app.addJob(queue, state);
         await app.open(`job/${id}`);
-        assert.equal(
-          await rig.page.locator(".title button").allTextContents(),
-          jobActions.filter(([other]) => other === state).map(([, label]) => label),
-        );
+        assert.equal(await rig.page.locator(".title button").allTextContents(), [
+          "Remove…",
+          ...jobActions.filter(([other]) => other === state).map(([, label]) => label),
+        ]);
         await rig.button(label).click();
         if (confirmation !== undefined) await rig.confirm(confirmation);
         await rig.page.locator(".result:focus").waitFor();
@@ -510,8 +510,8 @@ test("files", "jobs can be found, selected, and retried with the keyboard alone"
   await rig.link(queue).press("Enter");
   await page.getByLabel(`Select ${id}`).press("Space");
   await page.getByLabel("Filter jobs").focus();
-  // Tab past "Clear" and "Dismiss…" to "Retry…". In the dialog, tab past "Close".
-  for (const key of ["Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+  // Tab past "Clear", "Remove…", and "Dismiss…" to "Retry…". In the dialog, tab past "Close".
+  for (const key of ["Tab", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
   await page.getByRole("dialog").waitFor();
   for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
   await page.locator(".result:focus").waitFor();
