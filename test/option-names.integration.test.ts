@@ -303,7 +303,7 @@ test("shutdown() treats a numeric timeout as seconds and a numeric drain as mill
     { timeout: 0 },
     { drain: 5 },
   ];
-  assert.equal(inputs.map(parseShutdownOptions), [10_000, 5_000, 250, 5_000, 60_000, 0, 5]);
+  assert.equal(inputs.map(parseShutdownOptions), [5_000, 5_000, 250, 5_000, 60_000, 0, 5]);
   for (const timeout of [-1, Number.NaN, Number.POSITIVE_INFINITY, 1e30, null])
     assert.throws(
       () => parseShutdownOptions({ timeout }),

@@ -67,6 +67,7 @@ export class ThreeNodes implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#apps[Symbol.dispose]();
+    this.network.close();
     for (const { child } of this.#dashboards) child.kill("SIGKILL");
     await Promise.all(this.#dashboards.map((ui) => ui.exited()));
   }

@@ -49,6 +49,10 @@ export class ProxyNetwork implements NodeNetwork {
     for (const link of this.#links.values()) link.restore();
   }
 
+  close(): void {
+    for (const link of this.#links.values()) link.close();
+  }
+
   /** Starts a proxy to the node listening on `raft`, and returns the address that other nodes should use. */
   async #startProxy(raft: string): Promise<string> {
     const proxy = createServer(pskServerOptions(key), (clientSocket) => {

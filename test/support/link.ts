@@ -13,6 +13,7 @@ export class SlowLink {
   delayMs = 0;
   readonly #mutedSides = new Set<Side>();
   #cutAtMs = 0;
+  readonly #backoffs: NodeJS.Timeout[] = [];
   readonly #sockets = new Map<Socket, Side>();
 
   get #isCut(): boolean {
@@ -37,7 +38,7 @@ export class SlowLink {
       // The link may have been cut again.
       for (const [socket, side] of sockets) if (!this.#mutedSides.has(side)) socket.resume();
     };
-    if (this.#isCut) setTimeout(resume, performance.now() - this.#cutAtMs);
+    if (this.#isCut) this.#backoffs.push(setTimeout(resume, performance.now() - this.#cutAtMs));
     this.#mutedSides.clear();
     this.delayMs = 0;
   }
@@ -70,6 +71,7 @@ export class SlowLink {
 
   /** Destroys all connections. */
   close(): void {
+    for (const backoff of this.#backoffs.splice(0)) clearTimeout(backoff);
     for (const socket of this.#sockets.keys()) socket.destroy();
   }
 }
