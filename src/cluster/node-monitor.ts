@@ -48,6 +48,8 @@ export class NodeMonitor {
   #removedCounts = new Map<string, number>();
   /** For each member, when this node first knew of it. Monotonic. */
   #knownSinceMs = new Map<string, number>();
+  /** The nodes whose loss the last check proposed. Health waits for that, so that their issue never comes before it. */
+  #confirmed: readonly string[] = [];
   #checksWithoutQuorum = 0;
   /** Set while this node is a new leader, and is waiting for the others' sightings. */
   #isAsking = false;
@@ -69,7 +71,7 @@ export class NodeMonitor {
       unreachable: unreachable.map((name) => ({
         name,
         sinceMs: this.#downSinceMs(name),
-        isConfirmed: this.#isConfirmed(name),
+        isConfirmed: !this.#isAsking && (this.#deps.lostNodes.has(name) || this.#confirmed.includes(name)),
       })),
       leaderSeenAtMs: this.#toWallMs(this.#sightings.leaderAtMs() ?? this.#startedAtMs),
       vacancy: this.#vacancy,
@@ -82,6 +84,7 @@ export class NodeMonitor {
     const { term } = cluster.view();
     const [untilMs, lastWriteMs] = [clock.nowMs(), logTimeMs()];
     this.#missedCounts.clear();
+    this.#confirmed = [];
     this.#vacancy = undefined;
     // An outage may have ended with this election.
     this.#lastSummary = summarize([...lostNodes.keys()], undefined);
@@ -149,6 +152,7 @@ export class NodeMonitor {
     this.#removedCounts = countAgain(removed, this.#removedCounts);
 
     const confirmed = unreachable.filter((name) => this.#isConfirmed(name));
+    this.#confirmed = confirmed;
     for (const name of confirmed) if (!lostNodes.has(name)) propose([Kind.NODE_LOST, name]);
     for (const [name, count] of this.#removedCounts) if (count >= checksToConfirm) propose([Kind.NODE_REMOVED, name]);
     for (const name of lostNodes.keys())

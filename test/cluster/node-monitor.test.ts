@@ -123,4 +123,22 @@ test("the time that one node was cut off isn't the cluster's time without a lead
   assert.is(rig.outagesOf(3)?.vacancy, undefined);
 });
 
+test("a node doesn't count as down before its loss has been proposed", async () => {
+  const rig = new Rig();
+  await rig.clock.advance("5s");
+  rig.kill(3);
+  await rig.clock.advance("1s");
+  rig.kill(1);
+  // This puts the leader's checks out of step with the time that the node was last seen.
+  await rig.clock.advance(1_500);
+  rig.start(1);
+  await rig.elect(1);
+
+  for (let step = 0; step < 120; step++) {
+    await rig.clock.advance(100);
+    assert.is(rig.outagesOf(1)?.unreachable[0]?.isConfirmed, rig.lostNodes.size === 1);
+  }
+  assert.is(rig.lostNodes.size, 1);
+});
+
 test.run();
