@@ -26,8 +26,8 @@ export async function dropStatistics(database: Database, schema: string): Promis
   const { rows } = await database.query(
     `select relname, attname from pg_catalog.pg_attribute join pg_catalog.pg_class c on c.oid = attrelid
        join pg_catalog.pg_namespace n on n.oid = relnamespace
-     where nspname = $1 and attstattarget is distinct from 0 and pg_catalog.pg_has_role(relowner, 'usage')
-       and relname || '.' || attname = any (pg_catalog.string_to_array($2, ' '))`,
+     where nspname = $1 and attstattarget::int4 is distinct from 0 and pg_catalog.pg_has_role(relowner, 'usage')
+       and relname::text || '.'::text || attname::text = any (pg_catalog.string_to_array($2, ' '))`,
     [schema, columns.map((name) => name.join(".")).join(" ")],
   );
 
@@ -43,7 +43,7 @@ async function dropFromColumn(query: Query, schema: string, table: string, colum
 
   // Servers before version 14 have no `attcompression`.
   const { rows } = await query(
-    `select attstorage::text as storage, pg_catalog.to_jsonb(a) ->> 'attcompression' as compression
+    `select attstorage::text as storage, pg_catalog.to_jsonb(a) ->> 'attcompression'::text as compression
      from pg_catalog.pg_attribute a where attrelid = pg_catalog.to_regclass($1)::oid and attname = $4
        and exists (select from pg_catalog.pg_stats where (schemaname, tablename, attname) = ($2, $3, $4))`,
     [`"${schema}".${table}`, schema, table, column],
