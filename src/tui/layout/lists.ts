@@ -130,9 +130,12 @@ function timerRow(model: Model, timer: TimerInfo, index: number, widths: TimerWi
 
 function formatNextRun(
   { zone, nowMs }: Model,
-  { nextRunAtMs, nextRetryAtMs, state }: TimerInfo,
+  { nextRunAtMs, nextRetryAtMs, state, condition }: TimerInfo,
   width: number,
 ): string {
+  // A worse condition would otherwise hide the pause.
+  if (state === "paused" && condition !== "paused") return "paused";
+
   const atMs = nextRetryAtMs ?? nextRunAtMs;
   if (atMs === undefined || state === "paused") return "-";
   const text = countdown(atMs, nowMs);
