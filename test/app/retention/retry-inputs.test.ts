@@ -130,39 +130,36 @@ for (const evicts of [false, true]) {
     });
   }
 
-  test.slow(
-    `are pruned along with the oldest jobs ${where} if they fill the history, and the IDs stay reserved`,
-    () => {
-      const { app, status, enqueue } = createApp(randomBytes(historyBytes / 8));
-      return app.run(evicts, async () => {
-        const ids = Array.from({ length: 12 }, (_, at) => `total:${at}`);
-        for (const id of ids) {
-          if (evicts) await app.restart();
-          await enqueue("parent", id);
-          await app.fill(1);
-        }
-        await app.settle("2m");
-        assert.ok(storedBytesOf(app) <= historyBytes);
+  test.slow(`are pruned along with the oldest jobs ${where} if they fill the history, which frees those IDs`, () => {
+    const { app, status, enqueue } = createApp(randomBytes(historyBytes / 8));
+    return app.run(evicts, async () => {
+      const ids = Array.from({ length: 12 }, (_, at) => `total:${at}`);
+      for (const id of ids) {
+        if (evicts) await app.restart();
+        await enqueue("parent", id);
+        await app.fill(1);
+      }
+      await app.settle("2m");
+      assert.ok(storedBytesOf(app) <= historyBytes);
 
-        const { items: kept } = await app.kron.jobs.list({ task: "parent" });
-        assert.ok(kept.length >= 4 && kept.length < ids.length);
-        assert.deepEqual(kept.map(({ id }) => id).reverse(), ids.slice(-kept.length));
-        assert.strictEqual((await app.kron.enqueue("parent", null, { id: "total:0" })).isDuplicate, true);
-        const { issues } = await app.kron.health();
-        assert.ok(issues.some(({ kind }) => kind === "dead-jobs-dropped"));
-        assert.ok(app.warnings.some(({ kind }) => kind === "dead-runs-pruned"));
+      const { items: kept } = await app.kron.jobs.list({ task: "parent" });
+      assert.ok(kept.length >= 4 && kept.length < ids.length);
+      assert.deepEqual(kept.map(({ id }) => id).reverse(), ids.slice(-kept.length));
+      const { issues } = await app.kron.health();
+      assert.ok(issues.some(({ kind }) => kind === "dead-jobs-dropped"));
+      assert.ok(app.warnings.some(({ kind }) => kind === "dead-runs-pruned"));
 
-        status.isBroken = false;
-        await app.kron.jobs.retryMany({ task: "parent" });
-        await app.settle();
-        const { items: retried } = await app.kron.jobs.list({ task: "parent" });
-        assert.deepEqual(
-          retried.map(({ result }) => result),
-          kept.map(() => 30),
-        );
-      });
-    },
-  );
+      status.isBroken = false;
+      await app.kron.jobs.retryMany({ task: "parent" });
+      await app.settle();
+      const { items: retried } = await app.kron.jobs.list({ task: "parent" });
+      assert.deepEqual(
+        retried.map(({ result }) => result),
+        kept.map(() => 30),
+      );
+      assert.strictEqual((await app.kron.enqueue("parent", null, { id: "total:0" })).isDuplicate, false);
+    });
+  });
 
   test.slow(`take a cancelled job that's ${where} with them`, () => {
     const { app, enqueue } = createApp();
