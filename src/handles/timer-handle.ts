@@ -5,7 +5,13 @@ import { requireAllowedOptions } from "../contract/allowed-options.ts";
 import { timerActionNames } from "../contract/operations/fields.ts";
 import { defaultJobsPerPage } from "../contract/operations/job-operations.ts";
 import { timerChanges } from "../contract/operations.ts";
-import { type HistoryQuery, parseInput, parseTimerChange, type TimerChanges } from "../contract/params.ts";
+import {
+  type HistoryQuery,
+  parseInput,
+  parseTimerChange,
+  type TimerChanges,
+  withJobsHint,
+} from "../contract/params.ts";
 import { scopedId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import { parseInteger, parseTriggerOptions } from "../core/options/option-parser.ts";
@@ -59,7 +65,7 @@ export interface TriggerOptions<Payload = unknown> {
  * a timer, so it's never found.
  */
 export interface Timers<Query = TimerListQuery> {
-  /** Returns a timer, or undefined if no timer has this ID. */
+  /** Returns a timer, or undefined if no timer has this ID. For an enqueued job, use `jobs.get`. */
   get(id: string): Promise<TimerView | undefined>;
   /**
    * Returns a page of timers, sorted by ID. A string is a search, as in `{ query }`. Without a filter, it leaves out
@@ -154,7 +160,7 @@ export function createTimersHandle(backend: HandleBackend, jobs: Jobs): Timers {
   return withCallerStacks<Timers>({
     ...Object.fromEntries([...changes, ...bulkChanges]),
     trigger,
-    get: async (id: string) => backend.getTimer(parseId(id)),
+    get: async (id: string) => backend.getTimer(withJobsHint("get(id)", () => parseId(id))),
     list: (query = {}) => listPage(backend, query),
     history: async (id: string, query = {}) => backend.history(parseId(id), query),
     nextRuns: async (id: string, count = 10) =>

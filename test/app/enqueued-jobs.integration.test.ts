@@ -70,6 +70,23 @@ for (const mode of ["embedded", "attached"] as const) {
   });
 }
 
+test("status() and list() point to jobs when they're called as if on one", async () => {
+  const { kron, close } = await deploy("embedded");
+  await using _ = { [Symbol.asyncDispose]: close };
+  const job = await kron.enqueue("mail", 1, { after: "1h" });
+  assert.strictEqual(await kron.status(job.id), undefined);
+  assert.deepEqual(await kron.list({ task: "mail" }), []);
+
+  for (const id of [job, 7])
+    await assert.rejects(kron.status(id as never), { code: "KRON_ID_INVALID", hint: /kron\.jobs\.get\(/ });
+
+  for (const filter of ["mail", ["waiting"], { queue: "mail" }, { state: "active" }, { state: "failed" }])
+    await assert.rejects(kron.list(filter as never), { code: "KRON_OPTION_INVALID", hint: /kron\.jobs\.list\(/ });
+
+  // A mistake about a timer keeps its own advice.
+  await assert.rejects(kron.list({ tag: "daily" } as never), { details: { option: "tag" }, hint: /tags/ });
+});
+
 test("the results and errors of calls about jobs never mention timers", async () => {
   const { kron, close } = await deploy("embedded");
   await using _ = { [Symbol.asyncDispose]: close };
