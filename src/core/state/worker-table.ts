@@ -113,11 +113,13 @@ export class WorkerTable {
    * without a tenant.
    */
   *withTask(task: string, tenant?: Tenant): Generator<RegisteredWorker> {
-    for (const worker of this.#byNumber.values()) {
-      if (worker.isLost || !worker.tasks.includes(task)) continue;
-      const workerTenant = tenantOf(worker.id);
-      if (tenant === undefined || workerTenant === null || workerTenant === tenant) yield worker;
-    }
+    for (const worker of this.#byNumber.values()) if (servesTask(worker, task, tenant)) yield worker;
+  }
+
+  /** Whether `withTask` would yield anything. This is asked for every job, so it doesn't create a generator. */
+  hasTask(task: string, tenant?: Tenant): boolean {
+    for (const worker of this.#byNumber.values()) if (servesTask(worker, task, tenant)) return true;
+    return false;
   }
 
   /** Registers or re-registers a worker. Returns undefined if there are too many. */
@@ -182,4 +184,10 @@ export class WorkerTable {
     this.#byId.delete(worker.id);
     this.#apps.delete(worker.number);
   }
+}
+
+function servesTask(worker: RegisteredWorker, task: string, tenant: Tenant | undefined): boolean {
+  if (worker.isLost || !worker.tasks.includes(task)) return false;
+  const workerTenant = tenantOf(worker.id);
+  return tenant === undefined || workerTenant === null || workerTenant === tenant;
 }

@@ -206,7 +206,7 @@ export class TaskRouter {
 
   /** Whether this runtime, an app, or a live worker has the task. With `tenant`, other tenants' workers don't count. */
   hasProcessFor(task: string, tenant?: Tenant): boolean {
-    return this.hasHandler(task) || this.#state.workers.withTask(task, tenant).next().done === false;
+    return this.hasHandler(task) || this.#state.workers.hasTask(task, tenant);
   }
 
   /** Returns the worker numbers of the processes that can run an address's jobs. */

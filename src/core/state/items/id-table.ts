@@ -42,6 +42,8 @@ export class IdTable {
   /** The bucket count rounded up to a power of two, minus one. */
   #bucketMask = minBuckets - 1;
   #size = 0;
+  /** Whether every ID so far has been ASCII, as they usually are. */
+  #isAllAscii = true;
   /** Scratch space for encoding the caller's ID. */
   readonly #scratch = new DataView(new ArrayBuffer(3 * maxIdLength));
   /**
@@ -112,6 +114,8 @@ export class IdTable {
    * allocating, if there's no `separator`.
    */
   prefixBefore(itemIndex: number, separator: DataView): string | undefined {
+    if (this.#isAllAscii) return undefined;
+
     const position = this.#positionOf(itemIndex);
     if (position === 0) return undefined;
 
@@ -229,6 +233,7 @@ export class IdTable {
     this.#lastMiss = undefined;
     this.#positions.set(itemIndex, this.#slab.put(bytes, from, to));
     this.#size += 1;
+    this.#isAllAscii &&= isAscii(bytes, from, to);
   }
 
   /** Links a restored ID. Returns false if it's a duplicate. */
