@@ -9,6 +9,7 @@ import { BatchCollector, batch } from "../../../src/handler/batch.ts";
 import type { Callback } from "../../../src/handler/run-context.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { createBlocker } from "../../support/blocker.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -16,17 +17,6 @@ import { suite } from "../../support/suite.ts";
 type JobOptions = Pick<ScheduleOptions, "timeout" | "retry" | "expireAfter">;
 
 const test = suite("the time budget for starts");
-
-/** Returns a function that makes time pass without a turn of the event loop, as a handler that computes does. */
-function createBlocker(clock: VirtualClock): (ms: number) => void {
-  const [nowMs, monotonicMs] = [clock.nowMs.bind(clock), clock.monotonicMs.bind(clock)];
-  let blockedMs = 0;
-  clock.nowMs = () => nowMs() + Math.floor(blockedMs);
-  clock.monotonicMs = () => monotonicMs() + blockedMs;
-  return (ms) => {
-    blockedMs += ms;
-  };
-}
 
 /** A backlog of thumbnails, whose handlers block the event loop. */
 class Studio {
