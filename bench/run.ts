@@ -48,6 +48,7 @@ import { workload as payloadShapes } from "./workloads/payload-shapes.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as pools } from "./workloads/pools.ts";
+import { workload as priorities } from "./workloads/priorities.ts";
 import { workload as producer } from "./workloads/producer.ts";
 import { workload as queries } from "./workloads/queries.ts";
 import { workload as rates } from "./workloads/rates.ts";
@@ -59,6 +60,7 @@ import { workload as steady } from "./workloads/steady.ts";
 import { workload as steps } from "./workloads/steps.ts";
 import { workload as takeover } from "./workloads/takeover.ts";
 import { workload as targets } from "./workloads/targets.ts";
+import { workload as upkeep } from "./workloads/upkeep.ts";
 import { workload as webAndWorkers } from "./workloads/web-and-workers.ts";
 
 const workloads = [
@@ -82,6 +84,7 @@ const workloads = [
   takeover,
   distantDatabase,
   ordered,
+  priorities,
   batches,
   steps,
   children,
@@ -91,6 +94,7 @@ const workloads = [
   rates,
   health,
   erasure,
+  upkeep,
   queries,
 ];
 

@@ -30,6 +30,8 @@ export async function openWithBullMqApi({ Queue, Worker }: BullMq, options: obje
       const opts = dueMs === undefined ? {} : { delay: dueMs - Date.now() };
       return queue.addBulk(payloads.map((data) => ({ name: "job", data, opts })));
     },
+    addWithPriorities: (jobs) =>
+      queue.addBulk(jobs.map(({ payload, priority }) => ({ name: "job", data: payload, opts: { priority } }))),
     async work(handler) {
       const worker = new Worker("jobs", ({ data }) => handler(data), { ...options, concurrency });
       return () => worker.close();

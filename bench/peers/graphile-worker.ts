@@ -23,6 +23,7 @@ export const openGraphileWorker: OpenPeer = async ({ postgresUrl, role }, load) 
       const runAt = dueMs === undefined ? undefined : new Date(dueMs);
       return utils.addJobs(payloads.map((payload) => ({ identifier: "job", payload, runAt })));
     },
+    addWithPriorities: (jobs) => utils.addJobs(jobs.map((job) => ({ identifier: "job", ...job }))),
     async work(job) {
       // In production, autovacuum would have done this.
       await utils.withPgClient((client) => client.query("vacuum analyze graphile_worker._private_jobs"));

@@ -16,6 +16,7 @@ export function openKron(storage: "disk" | "postgres", profile?: "edge"): OpenPe
         if ((await kron.jobs.get(id)) === undefined) throw new Error(`Job ${id} is missing`);
       },
       addMany: (payloads, at) => kron.enqueueMany(payloads.map((payload) => ({ task: "job", payload, at }))),
+      addWithPriorities: (jobs) => kron.enqueueMany(jobs.map((job) => ({ task: "job", ...job }))),
       async work(handler) {
         const isDefined = handle !== undefined;
         handle = handler;

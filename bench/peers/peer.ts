@@ -22,6 +22,8 @@ export interface Peer {
   get?(added: unknown): Promise<void>;
   /** Enqueues a batch with the queue's bulk API. The jobs are due at `dueMs`, or immediately. */
   addMany(payloads: readonly Payload[], dueMs?: number): Promise<unknown>;
+  /** Like `addMany`. A lower priority runs first. */
+  addWithPriorities?(jobs: readonly { readonly payload: Payload; readonly priority: number }[]): Promise<unknown>;
   /** Starts processing jobs. Until then, they wait. Resolves to a function that stops, until the next call. */
   work(handler: Handler): Promise<() => Promise<unknown>>;
   /** Like `work`, for a queue that can pass several jobs to one call. */
