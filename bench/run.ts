@@ -16,6 +16,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { killOnExit } from "../scripts/harness/processes.ts";
 import { repositoryPath } from "../scripts/harness/repository-path.ts";
@@ -24,7 +25,7 @@ import { type Command, onSmallVolume } from "./disk/small-volume.ts";
 import { buildCommit } from "./other-build.ts";
 import { isPeerRow, preparePeer, runtimeOf } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
-import { headlines } from "./report/figures.ts";
+import { isHeadlineRow } from "./report/figures.ts";
 import { formatMultiple, pairedMultiple } from "./report/pairs.ts";
 import { writeReport } from "./report/report.ts";
 import { describeMachine, loadResults, type RowResult, saveResults, type WorkloadResult } from "./report/results.ts";
@@ -116,6 +117,8 @@ if (unknownRow !== undefined) throw new Error(`Unknown row: ${unknownRow}`);
 if (flags.rounds !== undefined && !/^[1-9]\d*$/.test(flags.rounds))
   throw new Error(`Expected a positive integer for --rounds, got ${flags.rounds}`);
 
+/** Samples that run side by side are launched this far apart, so that each has the machine to itself while it starts. */
+const staggerMs = 2_000;
 /** Marks the other build's rows. */
 const otherSuffix = " (other build)";
 const otherRoot = flags.against === undefined ? undefined : buildCommit(flags.against);
@@ -167,11 +170,10 @@ function selectedRowsOf({ rows }: Workload): string[] {
   return Object.keys(rows).filter(isSelected);
 }
 
-function roundCountOf({ name }: Workload): number {
+function roundCountOf(workload: Workload, row: string): number {
   if (flags.rounds !== undefined) return Number(flags.rounds);
   if (flags.quick) return 1;
-  const isHeadline = headlines.some(({ workload }) => workload === name);
-  return isHeadline || otherRoot !== undefined ? headlineSampleCount : sampleCount;
+  return otherRoot !== undefined || isHeadlineRow(workload, row) ? headlineSampleCount : sampleCount;
 }
 
 /** Each workload starts its own servers, so that they have the same sync delay as the app. */
@@ -211,36 +213,41 @@ async function runRounds(
       .flatMap((row) => (otherRoot === undefined ? row : [row, row + otherSuffix]))
       .map((row) => [row, { samples: [] }]),
   );
-  const roundCount = roundCountOf(workload);
-  for (let round = 1; round <= roundCount; round++) {
+  const takeSamples = async (round: number, row: string, result: RowResult): Promise<void> => {
+    const startMs = performance.now();
+    try {
+      const samples = await measureRow(row);
+      result.samples.push(...samples);
+      const durationMs = performance.now() - startMs;
+      const values = JSON.stringify(samples, (_, value) => (Number.isFinite(value) ? +value.toPrecision(3) : value));
+      console.log(`${workload.name} ${round} ${row} (${(durationMs / 1_000).toFixed(1)} s): ${values}`);
+    } catch (error) {
+      console.error(`${workload.name} ${round} ${row} FAILED: ${error}`);
+      result.error = summarizeError(error);
+      process.exitCode = 1;
+    }
+  };
+
+  const measurements: Promise<void>[] = [];
+  const lastRound = Math.max(...Object.keys(rows).map((row) => roundCountOf(workload, row)));
+  for (let round = 1; round <= lastRound; round++) {
     for (const [row, result] of round % 2 === 1 ? Object.entries(rows) : Object.entries(rows).reverse()) {
-      if (result.error !== undefined || result.samples.length >= roundCount) continue;
-      const startMs = performance.now();
-      try {
-        const samples = await measureRow(row);
-        result.samples.push(...samples);
-        const durationMs = performance.now() - startMs;
-        const values = JSON.stringify(samples, (_, value) => (Number.isFinite(value) ? +value.toPrecision(3) : value));
-        console.log(`${workload.name} ${round} ${row} (${(durationMs / 1_000).toFixed(1)} s): ${values}`);
-      } catch (error) {
-        console.error(`${workload.name} ${round} ${row} FAILED: ${error}`);
-        result.error = summarizeError(error);
-        process.exitCode = 1;
-      }
+      const roundCount = roundCountOf(workload, row);
+      if (result.error !== undefined || round > roundCount || result.samples.length >= roundCount) continue;
+
+      const measurement = takeSamples(round, row, result);
+      measurements.push(measurement);
+      await (workload.isMostlyIdle ? sleep(staggerMs) : measurement);
     }
   }
+
+  await Promise.all(measurements);
   return rows;
 }
 
 async function measure(workload: Workload, row: string, services: Services): Promise<readonly Sample[]> {
-  const context = { ...(await services.reset()), scale: flags.quick ? 0.1 : 1 };
-  if (!workload.isMostlyIdle) return measureInChild(workload, row, context);
-
-  const directories = Array.from({ length: sampleCount }, () => mkdtempSync(join(context.directory, "sample-")));
-  const samples = await Promise.all(
-    directories.map((directory) => measureInChild(workload, row, { ...context, directory })),
-  );
-  return samples.flat();
+  const storage = await (workload.isMostlyIdle ? services.addStorage() : services.reset());
+  return measureInChild(workload, row, { ...storage, scale: flags.quick ? 0.1 : 1 });
 }
 
 async function measureInChild(workload: Workload, rowOfBuild: string, context: Context): Promise<readonly Sample[]> {

@@ -71,7 +71,9 @@ async function measureOneCaller(peer: Peer, kilobytes: number): Promise<number> 
 
 /** Starts a worker, and stops it after `count` jobs. */
 export async function measureDrain(peer: Peer, count: number): Promise<DrainResult> {
-  // The clock starts once the worker has, so that analyzing tables doesn't count, but fetching the first batch does.
+  await peer.analyze?.();
+
+  // The clock starts once the worker has, so that connecting doesn't count, but fetching the first batch does.
   const meter = new DrainMeter();
   let drained: Promise<DrainResult> | undefined;
   const stop = await peer.work(async ({ items }) => {

@@ -53,7 +53,10 @@ export interface Workload {
   readonly baselines?: Readonly<Record<string, string>>;
   /** Added to every disk sync, in the app and in the servers. */
   readonly syncDelayMs?: number;
-  /** Takes all samples at once, each in its own process and directory. For long workloads that barely use the CPU. */
+  /**
+   * Takes all samples side by side, each with its own process, directory, and database. For long workloads that barely
+   * use the CPU once they've started.
+   */
   readonly isMostlyIdle?: boolean;
   /** Puts the directory on a volume of this size. */
   readonly volumeMb?: number;

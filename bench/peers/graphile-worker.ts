@@ -24,9 +24,8 @@ export const openGraphileWorker: OpenPeer = async ({ postgresUrl, role }, load) 
       return utils.addJobs(payloads.map((payload) => ({ identifier: "job", payload, runAt })));
     },
     addWithPriorities: (jobs) => utils.addJobs(jobs.map((job) => ({ identifier: "job", ...job }))),
+    analyze: () => utils.withPgClient((client) => client.query("vacuum analyze graphile_worker._private_jobs")),
     async work(job) {
-      // In production, autovacuum would have done this.
-      await utils.withPgClient((client) => client.query("vacuum analyze graphile_worker._private_jobs"));
       const worker = {
         concurrentJobs: concurrency,
         localQueue: { size: 500 },

@@ -24,6 +24,8 @@ export interface Peer {
   addMany(payloads: readonly Payload[], dueMs?: number): Promise<unknown>;
   /** Like `addMany`. A lower priority runs first. */
   addWithPriorities?(jobs: readonly { readonly payload: Payload; readonly priority: number }[]): Promise<unknown>;
+  /** Updates the database's statistics after a fill, as autovacuum would have in production. */
+  analyze?(): Promise<unknown>;
   /** Starts processing jobs. Until then, they wait. Resolves to a function that stops, until the next call. */
   work(handler: Handler): Promise<() => Promise<unknown>>;
   /** Like `work`, for a queue that can pass several jobs to one call. */

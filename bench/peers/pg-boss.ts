@@ -36,8 +36,6 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
   const boss = new PgBoss({ connectionString: postgresUrl, ...options });
   await boss.start();
   if (role === undefined) await boss.createQueue(name, { notify: isTunedForLatency });
-  // In production, autovacuum would have done this.
-  const analyze = () => boss.getDb().executeSql("vacuum analyze pgboss.job");
 
   return {
     add: (payload) => boss.send(name, payload),
@@ -46,8 +44,8 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
       const jobs = payloads.map((data) => ({ data, startAfter }));
       return boss.insert(name, jobs);
     },
+    analyze: () => boss.getDb().executeSql("vacuum analyze pgboss.job"),
     async work(handler) {
-      await analyze();
       await boss.work(name, workOptions, async (jobs) => {
         const remaining = jobs.values();
         const slot = async (): Promise<void> => {
@@ -58,7 +56,6 @@ export const openPgBoss: OpenPeer = async ({ postgresUrl, isTunedForLatency = fa
       return () => boss.offWork(name);
     },
     async workInBatches({ size, concurrentCalls }, handler) {
-      await analyze();
       const options = { ...workOptions, batchSize: size, localConcurrency: concurrentCalls };
       await boss.work(name, options, (jobs) => handler(jobs.map(({ data }) => data)));
     },

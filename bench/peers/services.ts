@@ -14,6 +14,7 @@ export class Services {
   readonly #postgres: PostgresServer;
   #redis: ChildProcess | undefined;
   #redisPort = 0;
+  #storageCount = 0;
 
   private constructor(directory: string, postgres: PostgresServer) {
     this.#directory = directory;
@@ -59,6 +60,17 @@ export class Services {
       drop schema if exists kron, graphile_worker, pgboss, dbos cascade;
       checkpoint;`);
     return { directory, sharedDirectory: this.#directory, postgresUrl: this.#postgres.url, redisPort: port };
+  }
+
+  /** Returns an empty directory and database, for a measurement that runs beside others. They share Redis. */
+  async addStorage(): Promise<Omit<Context, "scale">> {
+    const name = `sample_${++this.#storageCount}`;
+    const directory = join(this.#directory, name);
+    mkdirSync(directory);
+    await this.#postgres.sql(`create database ${name}`);
+
+    const postgresUrl = new URL(name, this.#postgres.url).href;
+    return { directory, sharedDirectory: this.#directory, postgresUrl, redisPort: this.#redisPort };
   }
 
   async stop(): Promise<void> {

@@ -89,6 +89,13 @@ export const figures: Readonly<Record<string, readonly Figure[]>> = {
   "In a cluster": figuresOf("kron-cluster", routeMetrics),
 };
 
+/** Whether one of the README's figures could come from this row. */
+export function isHeadlineRow(workload: Workload, row: string): boolean {
+  return headlines.some(
+    (figure) => figure.workload === workload.name && [figure.row, ...rivalsOf(workload, figure.row)].includes(row),
+  );
+}
+
 /** Returns undefined unless Kron and a peer have both been measured. */
 export function compare(figure: Figure, workloads: readonly Workload[], results: Results): Comparison | undefined {
   const workload = workloads.find(({ name }) => name === figure.workload);

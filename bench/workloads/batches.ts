@@ -18,6 +18,7 @@ export const workload: Workload = {
     if (peer.workInBatches === undefined) throw new Error(`${row} has no batches`);
     const count = 20_000 * context.scale;
     await fill(peer, count, { kilobytes: 2 });
+    await peer.analyze?.();
 
     // As in `measureDrain`, the clock starts once the worker has.
     const meter = new DrainMeter();

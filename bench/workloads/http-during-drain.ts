@@ -45,6 +45,7 @@ for ${computeMs} ms. To save time, plainjob and bunqueue get a quarter as many.`
 /** Enqueues and drains a backlog, and resolves to the route's p99 latency during the drain. */
 async function measureRoute(peer: Peer, route: Route, plan: { count: number; workMs: number }): Promise<number> {
   await fill(peer, plan.count, { kilobytes });
+  await peer.analyze?.();
 
   let remaining = plan.count;
   let onDrained = (): void => undefined;

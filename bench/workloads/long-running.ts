@@ -11,9 +11,9 @@ export const workload: Workload = {
   name: "long-running",
   title: `A drain after ${formatNumber(earlierBacklogs * backlogCount)} jobs`,
   description: `As in [2 KB payloads](#2-kb-payloads), a worker drains ${formatNumber(backlogCount)} jobs, but its process has already drained ${earlierBacklogs} such backlogs. By then, the
-runtime has finished compiling, and each queue's storage has been used.`,
+runtime has finished compiling, and each queue's storage has been used. Only the peers with the fastest drains take part.`,
   columns: { drain: rateColumns.drain },
-  rows: peerRows("plainjob", "bunqueue"),
+  rows: peerRows("kron-postgres", "bullmq", "plainjob", "bunqueue"),
   async measure(row, context) {
     const peer = await openPeer(row, context);
     const count = backlogCount * context.scale;
