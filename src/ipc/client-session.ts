@@ -24,7 +24,6 @@ import {
   parseMessages,
   parseProof,
   parseResponse,
-  parseRevision,
   parseWelcome,
   protocolError,
   type Request,
@@ -47,7 +46,7 @@ export interface ClientSessionOptions extends SessionOptions {
   /** The highest request number. Only tests lower it from 2^48 - 1. */
   readonly maxSeq?: number;
   /** Called once, when the handshake completes. */
-  readonly onOpen: (server: ServerHello, revision: number) => void;
+  readonly onOpen: (server: ServerHello) => void;
   /** Called once, when the session ends for any reason. */
   readonly onEnd: (error: KronError | undefined) => void;
 }
@@ -160,10 +159,9 @@ export class ClientSession extends Session {
 
   #onWelcome(server: ServerHello, body: readonly unknown[]): void {
     const welcome = parseWelcome(body);
-    const revision = parseRevision(body);
     this.#state = { kind: "open" };
     this.requests.open(welcome);
-    this.#options.onOpen(server, revision);
+    this.#options.onOpen(server);
   }
 }
 

@@ -56,7 +56,7 @@ function followUp(seq: number, stream: number, random: Seeded): Uint8Array {
 export function serverTranscript(calls: number, random: Seeded): Uint8Array[] {
   const hello = greeting();
   const frames = [hello.subarray(0, hello.length - 80), hello.subarray(hello.length - 80)];
-  frames.push(frame(FRAME_KIND.welcome, [calls * 3, 1_024 * 1_024, 256, calls * 3]));
+  frames.push(frame(FRAME_KIND.welcome, [calls * 3, 1_024 * 1_024, 256, calls * 3, 2]));
   const failure = errorBody(new KronError("KRON_CONFLICT", "No", { hint: "Ask again", details: { at: 1 } }));
   for (let seq = 1; seq <= calls; seq += 1) {
     frames.push(

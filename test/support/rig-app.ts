@@ -20,8 +20,6 @@ export interface RigAppOptions {
   readonly isOwn?: boolean;
   /** Whether the app is on another machine. */
   readonly isRemote?: boolean;
-  /** False stands for an older release. */
-  readonly canRunSeries?: boolean;
 }
 
 /** A simulated attached app. It's ready once `connect` resolves. */
@@ -84,7 +82,6 @@ export class RigApp {
       link: far,
       pid: 7,
       isOwn: this.#options.isOwn === true,
-      canRunSeries: this.#options.canRunSeries ?? true,
       output: (order, message) => forwardOutput(output, order, message),
       close: (_error, isBlocked) => {
         this.closeReasons.push(isBlocked ? "blocked" : "closed");

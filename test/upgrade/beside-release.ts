@@ -4,38 +4,24 @@
  */
 
 import assert from "node:assert/strict";
-import { rmSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
-import { maxFormat } from "../../src/core/model/format.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
+import { libraryPath } from "../support/library-path.ts";
 import { allocatePeers } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import type { Library } from "./frozen-backlog.ts";
-import { createPatchedBuild, runPatchedCli } from "./patched-build.ts";
+import { runPatchedCli } from "./patched-build.ts";
 
 const [checkout = "", ...chosenModes] = process.argv.slice(2);
 
-// The file stands in for the minute that a new leader gives the other processes to connect.
-const minutePassed = `${freshDirectory()}.upgrade`;
-const builds = {
-  old: join(resolve(checkout), "dist/lib"),
-  new: createPatchedBuild([
-    [
-      /if \(state\.format === maxFormat(?= \|\| monotonicMs)/,
-      `$& || !process.getBuiltinModule("fs").existsSync(${JSON.stringify(minutePassed)})`,
-    ],
-    [/var formatUpgradeDelayMs = .*;/, "var formatUpgradeDelayMs = 1;"],
-  ]),
-};
+const builds = { old: join(resolve(checkout), "dist/lib"), new: dirname(libraryPath) };
 type Build = keyof typeof builds;
 
 class Apps {
-  /** Set once a leader has logged an upgrade. */
-  format: number | undefined;
   readonly #deployment: readonly KronOptions[];
   readonly #running: Kron[] = [];
   readonly #stepCounts = new Map<string, number>();
@@ -48,10 +34,7 @@ class Apps {
 
   async start(index: number, build: Build): Promise<void> {
     const library: Library = await import(pathToFileURL(join(builds[build], "index.js")).href);
-    const info = (fields: { format?: number }): void => {
-      this.format = fields.format ?? this.format;
-    };
-    const kron = new library.Kron({ ...this.#deployment[index], logger: { ...quiet, info } });
+    const kron = new library.Kron({ ...this.#deployment[index], logger: quiet });
     const count = (key: string): void => void this.#stepCounts.set(key, (this.#stepCounts.get(key) ?? 0) + 1);
 
     kron.task("echo", ({ payload }) => payload);
@@ -91,12 +74,8 @@ class Apps {
       }),
     );
     await until(() => this.#tickCount > ticksBefore, "the timer fires");
-    // Each round removes a job, which can't be erased until every process has been upgraded.
-    const checkRejection = ({ details }: { readonly details?: unknown }): void => {
-      assert.deepEqual(details, { left: [{ kind: "format" }] });
-      assert.notStrictEqual(this.format, maxFormat);
-    };
-    if (round % 2 === 1) for (const kron of this.#running) await kron.checkpoint().catch(checkRejection);
+    // Each round removes a job, which this erases.
+    if (round % 2 === 1) for (const kron of this.#running) await kron.checkpoint();
 
     assert.deepEqual(new Set(this.#stepCounts.values()), new Set([1]), "each step runs once");
   }
@@ -142,29 +121,21 @@ async function upgrade(deployment: readonly KronOptions[]): Promise<void> {
       await runPatchedCli(builds[build], "doctor", ...location);
   };
 
-  rmSync(minutePassed, { force: true });
   await Promise.all(deployment.map((_, index) => apps.start(index, "old")));
   await apps.work();
 
   // Restarting the last old app leaves a new one as the leader.
   for (const [index, build] of (["new", "new", "old"] as const).entries()) await apps.restart(index, build);
-  writeFileSync(minutePassed, "");
-  for (const _ of ["first", "second"]) await apps.work();
-  assert.strictEqual(apps.format, undefined, "an old app holds the format back");
-  rmSync(minutePassed);
 
   // The release takes over the log and snapshots that this build has written.
   for (const index of [0, 1]) await apps.restart(index, "old");
   await runDoctor("old");
 
   for (const index of [0, 1, 2]) await apps.restart(index, "new");
-  writeFileSync(minutePassed, "");
-  await until(() => apps.format === maxFormat, "the format is upgraded");
-  await apps.work();
   await apps.stop();
 
   await runDoctor("new");
-  await assert.rejects(runDoctor("old"), /newer version/);
+  await runDoctor("old");
 }
 
 const modes: Record<string, () => Promise<void>> = {

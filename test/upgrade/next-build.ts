@@ -3,7 +3,8 @@
  * option, and format.
  */
 
-import { maxFormat, minWritableFormat } from "../../src/core/model/format.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
+import { firstShapesFormat } from "../../src/core/model/record-shape.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { createPatchedBuild, type Patch } from "./patched-build.ts";
 
@@ -29,8 +30,8 @@ const patches: readonly Patch[] = [
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
   [
     /var shapesByFormat = .*;/,
-    `$& while (shapesByFormat.length < ${nextFormat - minWritableFormat}) shapesByFormat.push(shapesByFormat.at(-1));
-    shapesByFormat[${nextFormat - minWritableFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
+    `$& while (shapesByFormat.length < ${nextFormat - firstShapesFormat}) shapesByFormat.push(shapesByFormat.at(-1));
+    shapesByFormat[${nextFormat - firstShapesFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
   [/if \(state\.format === maxFormat(?= \|\| monotonicMs)/, `${writeRecord} $&`],

@@ -1,4 +1,4 @@
-/** A process from before format 7 can't run beside this version, so that upgrade takes a full stop. */
+/** A process from before format 9 can't run beside this version, so that upgrade takes a full stop. */
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -14,14 +14,12 @@ import { createPatchedBuild, runPatchedCli } from "./patched-build.ts";
 
 const test = suite("processes from older releases");
 
-/** This build, with the version numbers of format 6's release. */
+/** This build, with the version numbers and the handshake of format 8's release. */
 const oldBuild = createPatchedBuild([
-  [/var maxFormat = \d+;/, "var maxFormat = 6;"],
-  [/var minWritableFormat = \d+;/, "var minWritableFormat = 6;"],
-  [/var minPeerFormat = \d+;/, "var minPeerFormat = 6;"],
-  [/var minProtocol = \d+;/, "var minProtocol = 2;"],
-  [/var maxProtocol = \d+;/, "var maxProtocol = 2;"],
-  [/var schemaVersion = \d+;/, "var schemaVersion = 2;"],
+  [/var maxFormat = \d+;/, "var maxFormat = 8;"],
+  [/var minWritableFormat = \d+;/, "var minWritableFormat = 8;"],
+  [/welcome\.maxWaits, revision\d*\]/, "welcome.maxWaits]"],
+  [/if \(body\[4\] === void 0\)/, "if (false)"],
 ]);
 const { Kron: OldKron }: Library = await import(pathToFileURL(join(oldBuild, "index.js")).href);
 
@@ -35,7 +33,7 @@ for (const [name, Leader, Other] of [
     await leader.start();
 
     await using other = new Other(options);
-    await assert.rejects(other.start({ attach: true }), { code: "KRON_IPC_VERSION" });
+    await assert.rejects(other.start({ attach: true }), { code: "KRON_IPC_VERSION", hint: /Stop every process/ });
   });
 }
 
@@ -62,7 +60,9 @@ for (const [name, Member, Newcomer] of [
 
 test.skipRest(postgresMissing);
 
-test("an old worker refuses this version's store, and leaves it as it was", async () => {
+test("a worker from format 6 refuses this version's store, and leaves it as it was", async () => {
+  const build = createPatchedBuild([[/var schemaVersion = \d+;/, "var schemaVersion = 2;"]]);
+  const { Kron: OlderKron }: Library = await import(pathToFileURL(join(build, "index.js")).href);
   const server = await PostgresServer.start("fsync=off");
   const readHead = () => server.sql("select head::text from kron.head");
   try {
@@ -71,7 +71,7 @@ test("an old worker refuses this version's store, and leaves it as it was", asyn
     await kron.shutdown();
     const before = await readHead();
 
-    await using old = new OldKron({ ...frozenOptions, store: server.url });
+    await using old = new OlderKron({ ...frozenOptions, store: server.url });
     await assert.rejects(old.start(), { code: "KRON_DATA_VERSION", hint: /a newer version/ });
     assert.strictEqual(await readHead(), before);
   } finally {

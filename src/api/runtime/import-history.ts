@@ -11,7 +11,6 @@ import type { HistoryRow, HistorySource } from "../../core/model/runs/history.ts
 import type { ImportedRow } from "../../core/model/runs/imported-row.ts";
 import { withRows } from "../../core/model/runs/row-references.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { requireImportFormat } from "../../engine/commands/imported-runs.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -29,7 +28,6 @@ export async function importState(
   { recordCount, usedThroughMs, retention }: InputOf<"state.import">,
 ): Promise<null> {
   engine.requireWritable();
-  await requireImportFormat(engine);
   await engine.logWriter.submit(
     [Kind.STATE_IMPORTED, recordCount, usedThroughMs, retention],
     undefined,
@@ -44,7 +42,6 @@ export async function importIds(
   { key, entries }: InputOf<"ids.import">,
 ): Promise<null> {
   engine.requireWritable();
-  await requireImportFormat(engine);
 
   const [key0 = 0, key1 = 0] = key;
   const bytes = new Uint8Array(Buffer.from(entries, "base64"));
@@ -80,7 +77,6 @@ async function addMissingRows(
   if (sourceRows.length !== rows.length) throw optionError("sourceRows", "Expected a number for each row");
 
   engine.requireWritable();
-  await requireImportFormat(engine, { hasChanges: rows.some(({ detail }) => detail.changes !== undefined) });
   await history.catchingUp;
 
   const found = await findRows(history, rows, new Set(claimedRows));

@@ -3,14 +3,12 @@ import type { timerOperations } from "../../contract/operations/timer-operations
 import type { InputOf } from "../../contract/operations.ts";
 import type { ScheduleResult } from "../../contract/results/change-results.ts";
 import { scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
-import { hasChanges } from "../../core/model/items/imported-state.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { planDismiss } from "../../core/plan/change-plans.ts";
 import { jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import { findItem, isEvicted, rejectEnqueuedJob } from "../../engine/commands/find-item.ts";
-import { requireImportFormat } from "../../engine/commands/imported-runs.ts";
 import {
   parseImportedDependsOn,
   parseRegistration,
@@ -130,7 +128,5 @@ function scheduleTimer(
       traceparent: parseTraceparent(input.traceparent),
     };
   };
-  const schedule = () => commands.schedules.scheduleWithLock(id, build, call);
-  if (imported?.state === undefined || !hasChanges(imported.state)) return schedule();
-  return requireImportFormat(engine, { hasChanges: true }).then(schedule);
+  return commands.schedules.scheduleWithLock(id, build, call);
 }

@@ -2,7 +2,7 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { fieldsOf, itemOf, JobIntent, Kind, type RecordOf, toRecord } from "../model/record.ts";
-import { changesSinceFormat, type RecordedChange, toStoredChange } from "../model/recorded-change.ts";
+import { type RecordedChange, toStoredChange } from "../model/recorded-change.ts";
 import type { PlanContext } from "./item-request.ts";
 
 type Context = Pick<PlanContext, "state" | "nowMs">;
@@ -26,9 +26,9 @@ export function sign<Each extends Signable>(context: Context, record: Each, sign
   return withChanges(context, record, changesOf(context, signature));
 }
 
-/** Returns nothing for a change without a name, or while an older version may still read the log. */
-export function changesOf({ state, nowMs }: Context, { action, by, ...details }: Signature): RecordedChange[] {
-  if (!by || state.format < changesSinceFormat) return [];
+/** Returns nothing for a change without a name. */
+export function changesOf({ nowMs }: Context, { action, by, ...details }: Signature): RecordedChange[] {
+  if (!by) return [];
   return [toStoredChange({ action, atMs: nowMs, by: by.toWellFormed(), ...details })];
 }
 

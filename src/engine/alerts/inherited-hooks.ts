@@ -17,12 +17,7 @@ import { isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import { hasEnded } from "../../core/plan/recurrence.ts";
 import { hasExternalTarget } from "../../core/state/items/definition-table.ts";
-import {
-  isPausedByCopy,
-  oneTimePausesSinceFormat,
-  pausedByCopy,
-  pauseHistorySinceFormat,
-} from "../../core/state/items/pause-history.ts";
+import { isPausedByCopy, pausedByCopy } from "../../core/state/items/pause-history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
 import type { LogWriter, Settle } from "../log-writer.ts";
@@ -39,8 +34,6 @@ export interface DataOrigin {
 /** What the removal needs from the new leader. */
 export interface Leader {
   readonly timeline: Pick<Timeline, "beginChange" | "endChange">;
-  /** See `Engine.readableFormat`. */
-  readonly readableFormat: number;
 }
 
 interface RemovalDeps extends Leader {
@@ -63,7 +56,7 @@ export function hasHooks(state: State): boolean {
 export function removeInheritedHooks(
   logWriter: LogWriter,
   origin: DataOrigin,
-  { notify, logger, recurrences, timeline, readableFormat }: RemovalDeps,
+  { notify, logger, recurrences, timeline }: RemovalDeps,
 ): void {
   const { state } = logWriter;
   const toPause = [...externalItems(state)].filter((itemIndex) => needsPause(state, itemIndex));
@@ -87,13 +80,6 @@ export function removeInheritedHooks(
     logWriter.propose(record, settle, estimatedBytes);
   };
 
-  // In an older format, nothing would say why a timer is paused, so it would get no health issue, and hold no runs.
-  const formatFor = (itemIndex: number) =>
-    state.isJob(itemIndex) ? oneTimePausesSinceFormat : pauseHistorySinceFormat;
-  const needed = toPause.reduce((format, itemIndex) => Math.max(format, formatFor(itemIndex)), state.format);
-  const format = needed <= readableFormat ? needed : state.format;
-  if (format > state.format) propose([Kind.FORMAT_RAISED, format]);
-
   // Sharing the entry's timestamp keeps a notification from becoming due between the plan and its records.
   logWriter.writeSeparately(undefined, (nowMs) => {
     for (const source of ["application", "configuration"] as const) {
@@ -103,7 +89,7 @@ export function removeInheritedHooks(
     for (const itemIndex of inheritedNotifications(state, notify?.rules ?? [])) {
       for (const record of planCancel(false)({ state, recurrences, nowMs }, itemIndex)) propose(record);
     }
-    for (const itemIndex of toPause) for (const record of pauseRecords(state, itemIndex, format)) propose(record);
+    for (const itemIndex of toPause) for (const record of pauseRecords(state, itemIndex)) propose(record);
   });
 
   const heartbeats = [...itemsWithHeartbeats(state)];
@@ -137,10 +123,8 @@ function needsPause(state: State, itemIndex: number): boolean {
 }
 
 /** Only a copy's pause holds a recurring timer's runs, so it replaces any other. */
-function pauseRecords(state: State, itemIndex: number, format: number): LogRecord[] {
+function pauseRecords(state: State, itemIndex: number): LogRecord[] {
   const item = state.items.reference(itemIndex);
-  if (format < pauseHistorySinceFormat) return [[Kind.TIMER_PAUSED, item]];
-
   const pause: LogRecord = [Kind.TIMER_PAUSED, item, pausedByCopy];
   return state.items.status.get(itemIndex) === Status.ACTIVE
     ? [pause]

@@ -11,7 +11,6 @@ import type { App } from "./app.ts";
 import type { ProcessProbe } from "./app-liveness.ts";
 import { FromApp } from "./app-protocol.ts";
 
-const lossesSinceFormat = 8;
 /** The kernel closes a process's sockets shortly before the process disappears. */
 const exitProbeDelayMs = 300;
 
@@ -103,8 +102,6 @@ export class AppLosses {
   }
 
   #record({ id, process, sinceMs }: MissingApp): void {
-    const { logWriter } = this.#deps;
-    if (logWriter.formatToWrite() >= lossesSinceFormat)
-      logWriter.propose([Kind.PROCESS_LOST, id, process, Math.max(0, sinceMs)]);
+    this.#deps.logWriter.propose([Kind.PROCESS_LOST, id, process, Math.max(0, sinceMs)]);
   }
 }

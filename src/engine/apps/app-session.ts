@@ -16,8 +16,6 @@ export interface AppLink {
    * stopped by its shutdown.
    */
   readonly isOwn: boolean;
-  /** Whether the app keeps the rules in `serial-prefetch.ts`, which an older one doesn't know. */
-  readonly canRunSeries?: boolean;
   /** Receives log lines and progress. */
   output(spec: RunAttemptSpec, message: Message): void;
   /** Closes the connection. `isStuck` means that the process is blocked in a handler that should have stopped. */

@@ -21,9 +21,6 @@ import { taskOf } from "./registration.ts";
 /** What `schedule` throws for an enqueued job, for one that has a run with a payload, and for one that has a signal. */
 const refusalCodes: readonly KronErrorCode[] = ["KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_JOB_STATE"];
 
-/** The format that added `RUN_DISCARDED`. */
-const discardSinceFormat = 8;
-
 /** Clears whatever made `error` refuse a declaration. Returns undefined unless that was a job. The caller has to plan again. */
 export function makeWayFor(
   engine: Engine,
@@ -96,15 +93,12 @@ async function discardRuns(engine: Engine, itemIndex: number, runs: readonly Run
   const error: LoggedError = ["KronError", message, null, "KRON_TIMER_STATE"];
   engine.requireWritable();
 
-  const toRecord = (run: Run): LogRecord => {
-    if (run.state === "running") return lostRecord(engine, run, error);
-    return state.format >= discardSinceFormat ? [Kind.RUN_DISCARDED, run.id, error] : [Kind.RUN_EXPIRED, run.id];
-  };
+  const toRecord = (run: Run): LogRecord =>
+    run.state === "running" ? lostRecord(engine, run, error) : [Kind.RUN_DISCARDED, run.id, error];
 
   // Otherwise a timer that's behind would start its next job at once.
   timeline.beginChange(itemIndex, { holdsRuns: true });
   try {
-    await engine.upgradeFormatTo(discardSinceFormat);
     await Promise.all(runs.map((run) => logWriter.submit(toRecord(run))));
   } finally {
     timeline.endChange(itemIndex);

@@ -1,7 +1,6 @@
 /** Progress belongs to the payload and task that made it, so an edit of either has to say what happens to it. */
 
 import type { Rejection } from "../../core/apply/applied.ts";
-import { formerTaskSinceFormat } from "../../core/apply/runs/former-task.ts";
 import { isHeldRun } from "../../core/apply/steps/apply-hold.ts";
 import {
   checkRestart,
@@ -88,7 +87,7 @@ export function withRestart(engine: Engine, request: Registration, change: Chang
  * costs that job its next attempt (see `former-task.ts`).
  */
 function withTaskChange(
-  { logWriter, state }: Engine,
+  { state }: Engine,
   itemIndex: number,
   request: Registration,
   change: TimerUpdated,
@@ -101,7 +100,7 @@ function withTaskChange(
   if (!hasRunUnderWay(state, itemIndex))
     return isOneShot(definition) ? change : timerUpdatedWith(change, request, { mode: RestartMode.NO_PROGRESS });
 
-  if (isDeclared && logWriter.formatToWrite() >= formerTaskSinceFormat) return change;
+  if (isDeclared) return change;
 
   const name = quote(splitScopedId(id).name);
   throw new KronError("KRON_TIMER_STATE", `Cannot change the task of ${name}: it has a job that's under way`, {

@@ -11,7 +11,6 @@ import {
   type PrunedRows,
   type Reservation,
   type ReservationCutoff,
-  reservationsSinceFormat,
   withCorrectedTimes,
 } from "../../core/state/items/reservations.ts";
 import { entryBytes } from "../../core/state/items/tombstone-entries.ts";
@@ -92,14 +91,10 @@ export class PrunedJobs {
     return this.#logWriter.state.tombstones.reservationOf(id, this.#corrected(pruned))?.status === Status.DEAD;
   }
 
-  get #hasReservations(): boolean {
-    return this.#logWriter.state.format >= reservationsSinceFormat;
-  }
-
   /** One that's skipped is listed again by a later pruning. */
   #planOverflow(): LogRecord[] {
     const { overflowingJobs: jobs } = this.#deps.history();
-    if (jobs.length === 0 || !this.#hasReservations) return [];
+    if (jobs.length === 0) return [];
     if (jobs !== this.#overflow.jobs) this.#overflow = { jobs, next: 0 };
 
     const batch = jobs.slice(this.#overflow.next, this.#overflow.next + maxJobsPerEntry);
@@ -116,16 +111,15 @@ export class PrunedJobs {
     const { droppedThrough, timersDroppedThrough, pruned, prunedAtMs } = this.#deps.history();
     const { jobs, dead, completed } = droppedThrough;
     const dropsRemovals = tombstones.removalCount > 0 && timersDroppedThrough > this.#removalsDroppedThrough;
-    const hasNewRanges = this.#hasReservations && prunedAtMs !== 0 && pruned !== this.#pruned && hasRanges(pruned);
+    const hasNewRanges = prunedAtMs !== 0 && pruned !== this.#pruned && hasRanges(pruned);
     const cutoff = this.#findEnded();
     const isBehind = tombstones.isBehind({ jobsThrough: jobs, deadThrough: dead, completedThrough: completed });
     if (!dropsRemovals && !hasNewRanges && cutoff === undefined && !isBehind) return [];
 
     if (dropsRemovals) this.#removalsDroppedThrough = timersDroppedThrough;
-    const record = [Kind.IDS_DROPPED, jobs, dead, completed] as const;
-    if (!this.#hasReservations) return [dropsRemovals ? [...record, timersDroppedThrough] : record];
-
     this.#pruned = pruned;
+
+    const record = [Kind.IDS_DROPPED, jobs, dead, completed] as const;
     const rows = this.#corrected(pruned);
     const { completedMs, failedMs } = cutoff ?? this.#expiryCutoff();
     const reserving = [rows.jobs.ranges, rows.jobs.untilMs, rows.dead.ranges, rows.dead.untilMs] as const;

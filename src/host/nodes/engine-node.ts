@@ -88,7 +88,6 @@ export class EngineNode {
     });
 
     log?.acceptApps((app) => socket.admit(app));
-    log?.handleRequests("app.alive", async (appId) => host.engine.apps.onThreadHeartbeat(String(appId)) ?? null);
     log?.handleRequests("app.timed", async (params) => {
       const [appId, report] = params as readonly unknown[];
       return host.engine.apps.onThreadHeartbeat(String(appId), report) ?? null;

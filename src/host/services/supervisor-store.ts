@@ -131,9 +131,8 @@ export class SupervisorStore {
       });
       this.#link = link;
       this.update();
-    } catch (error) {
-      // Asking an older leader again wouldn't help.
-      if (!isKronError(error, "KRON_IPC_METHOD_UNKNOWN")) await client.close();
+    } catch {
+      await client.close();
     }
 
     await closed;
@@ -149,7 +148,7 @@ export class SupervisorStore {
       try {
         return await this.#alertOnce();
       } catch (error) {
-        const isFinal = isKronError(error, "KRON_STORE_UNUSABLE") || isKronError(error, "KRON_IPC_METHOD_UNKNOWN");
+        const isFinal = isKronError(error, "KRON_STORE_UNUSABLE");
         if (isFinal || this.#closing.signal.aborted || clock.monotonicMs() >= deadlineMs) throw error;
         await sleep(clock, redialMs, this.#closing.signal);
       }

@@ -6,7 +6,7 @@
 
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { maxFormat, minPeerFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
+import { maxFormat, minWritableFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
 import { parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
@@ -96,7 +96,7 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
     throw handshakeError("an invalid challenge");
 
   // Joining would add a member to a log that it can't read. Members carry on, so that one stray node can't stop them.
-  if (from === 0 && format < minPeerFormat) {
+  if (from === 0 && format < minWritableFormat) {
     throw new KronError("KRON_DATA_VERSION", "The cluster runs a version of Kron that's too old for this one to join", {
       hint: "Stop every node, and upgrade them all at once",
     });

@@ -4,6 +4,7 @@ import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { maxIdsPerRequest, packRegistration } from "../../../src/api/workers/app-requests.ts";
 import { createAppId } from "../../../src/attach/app-processes.ts";
+import { maxFormat } from "../../../src/core/model/format.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { LocalService } from "../../../src/host/local-service.ts";
@@ -167,7 +168,7 @@ test.run();
 
 /** Returns `app.attach` parameters for a local process that doesn't exist. */
 function attachParams(): object {
-  return { id: createAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], maxFormat: 1 };
+  return { id: createAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], maxFormat };
 }
 
 function parse(id: string, options: object) {

@@ -259,10 +259,4 @@ test("a worker's series doesn't hold up its other queues", async () => {
   );
 });
 
-test("an app that's too old to keep the order gets one job at a time", async () => {
-  const { rig, finish } = await startBacklog(appWith({ isOwn: true, canRunSeries: false }));
-  assert.equal(rig.engine.state.runningCount, 1);
-  assert.deepEqual(await finish(), ids);
-});
-
 test.run();

@@ -650,29 +650,16 @@ test(
   }),
 );
 
-test("before format 9, a checkpoint rejects after a removal, but not after an expiry", async () => {
+test("data from format 8 can be erased from the first start", async () => {
   const app = new App();
   loadDirectory(join(usedStatesPath, "format-8", "directory"), app.dataDir);
-  await app.clock.advance("30d");
   await app.open();
   try {
-    app.kron.task("brief", { history: { age: "1m" } }, () => undefined);
-    await app.kron.enqueue("brief", null, { id: "brief" });
     await app.kron.enqueue("echo", marker, { id: "removed" });
     await app.clock.advance("1s");
-    await app.kron.checkpoint().catch(() => undefined);
-
-    // Kron would upgrade the format after leading for a minute.
-    await app.close();
-    await app.clock.advance("1h");
-    await app.open();
-    await app.clock.advance("1s");
-    is(await app.kron.jobs.get("brief"), undefined);
-    await app.kron.checkpoint();
+    not.equal(app.find(), []);
 
     await app.kron.jobs.remove("removed");
-    equal((await app.kron.checkpoint().catch((cause) => cause))?.details, { left: [{ kind: "format" }] });
-    await app.clock.advance("2m");
     await app.kron.checkpoint();
     equal(app.find(), []);
   } finally {

@@ -10,7 +10,6 @@ export const inCode = Number.MAX_SAFE_INTEGER;
 
 /** Added to the `declaredTime` of a one-time timer that a worker declared. It's far above any instant or delay. */
 export const inCodeOffset = 2 ** 52;
-export const jobsInCodeSinceFormat = 9;
 /** Added as well once the workers have stopped declaring it before its time. It means nothing to `apply`. */
 export const droppedOffset = 2 ** 51;
 

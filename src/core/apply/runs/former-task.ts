@@ -12,7 +12,7 @@ import type { State } from "../../state/state.ts";
 import type { ItemChange } from "../applied.ts";
 import { progressOfRun } from "../steps/apply-restart.ts";
 
-export const formerTaskSinceFormat = 8;
+const formerTaskSinceFormat = 8;
 
 /** Returns a definition's task, or "" for any other target. */
 export function taskNameOf({ target }: ItemDefinition): string {

@@ -24,7 +24,6 @@ import {
   notificationFormats,
   overlapPolicies,
   type ScheduleSpec,
-  type TargetSpec,
   targetKey,
 } from "./definition.ts";
 import type { ItemDefinition } from "./item-definition.ts";
@@ -191,40 +190,15 @@ function encodeOptionalFields(definition: ItemDefinition): unknown[] | undefined
   return Array.from({ length: Math.max(values.length, notificationIndex + 1) }, (_, index) => values[index] ?? null);
 }
 
-const keepBackgroundOption = { name: "keepBackground", sinceFormat: 8 };
-
-/** A version that only reads format 7 would request a reference's text. That format may have stored such text, so it decodes. */
-const urlReferencesSinceFormat = 8;
-
 /** Returns the oldest format that has all of a definition's options. */
 export function formatRequiredBy(definition: ItemDefinition): number {
   const options = optionalPolicies.filter(({ field }) => definition[field] !== undefined);
-  const targetFormat = keepsBackground(definition.target) ? keepBackgroundOption.sinceFormat : minFormat;
-  const urlFormat = hasUrlReference(definition) ? urlReferencesSinceFormat : minFormat;
-  return Math.max(targetFormat, urlFormat, ...options.map(({ sinceFormat = minFormat }) => sinceFormat));
+  return Math.max(minFormat, ...options.map(({ sinceFormat = minFormat }) => sinceFormat));
 }
 
 /** Throws `KRON_DATA_VERSION` if the definition has an option that `format` doesn't. */
 export function requireOptionsInFormat(definition: Partial<ItemDefinition>, format: number): void {
   for (const option of optionalPolicies) if (definition[option.field] !== undefined) requireInFormat(option, format);
-  if (keepsBackground(definition.target)) requireInFormat(keepBackgroundOption, format);
-  if (format < urlReferencesSinceFormat && hasUrlReference(definition))
-    throw notUpgradedError("An environment variable in a URL", urlReferencesSinceFormat);
-}
-
-/** A notification's URL could always be a reference. */
-function hasUrlReference({ target, notification }: Partial<ItemDefinition>): boolean {
-  return target?.kind === "http" && notification === undefined && /\$\{env:[A-Za-z_]\w*\}/.test(target.url);
-}
-
-function decodeTargetInFormat(value: unknown, format: number): TargetSpec {
-  const target = decodeTarget(value);
-  if (keepsBackground(target)) requireInFormat(keepBackgroundOption, format);
-  return target;
-}
-
-function keepsBackground(target: TargetSpec | undefined): boolean {
-  return target?.kind === "command" && target.keepBackground === true;
 }
 
 function requireInFormat(
@@ -272,7 +246,7 @@ export function decodeDefinition(value: unknown, format = maxFormat): ItemDefini
   const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
   return {
     schedule: decodeSchedule(schedule),
-    target: decodeTargetInFormat(target, format),
+    target: decodeTarget(target),
     overlap: asOneOf(overlap, overlapPolicies, "overlap"),
     retry: {
       maxAttempts: asInteger(maxAttempts, "maxAttempts", 1),

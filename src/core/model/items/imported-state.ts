@@ -148,7 +148,7 @@ export function isEncodedState(value: unknown, format = maxFormat): boolean {
 }
 
 /** `state` needn't have been validated yet. */
-export function hasChanges(state: ImportedState): boolean {
+function hasChanges(state: ImportedState): boolean {
   if (findInvalidState(state) !== undefined) return false;
   return state.changes !== undefined || (state.runs ?? []).some(({ metadata }) => metadata.changes !== undefined);
 }

@@ -10,8 +10,8 @@ import type { ItemTable } from "./item-table.ts";
 /** An item keeps this many of its latest pauses and resumes. */
 const maxPauseChanges = 20;
 
-export const pauseHistorySinceFormat = 8;
-export const oneTimePausesSinceFormat = 9;
+const pauseHistorySinceFormat = 8;
+const oneTimePausesSinceFormat = 9;
 
 /** The `by` of the pauses that a copy of the data begins with. */
 export const pausedByCopy = "kron:copy";
