@@ -7,7 +7,6 @@
  */
 
 import type { CancelWait, Clock, Logger } from "../ports.ts";
-import { atEndOfTurn } from "../system/system.ts";
 import type { Database } from "./database.ts";
 import { throwStoreError } from "./store-error.ts";
 
@@ -17,6 +16,7 @@ const measureIntervalMs = 60_000;
 
 /** The clock that a store's timers run on. */
 export class StoreClock implements Clock {
+  readonly afterTurn?: (wake: () => void) => void;
   readonly #localClock: Clock;
   readonly #database: Database;
   readonly #logger: Pick<Logger, "info" | "warn">;
@@ -28,6 +28,7 @@ export class StoreClock implements Clock {
   #cancelWait: CancelWait | undefined;
 
   constructor(localClock: Clock, database: Database, logger: Pick<Logger, "info" | "warn">) {
+    if (localClock.afterTurn !== undefined) this.afterTurn = localClock.afterTurn.bind(localClock);
     this.#localClock = localClock;
     this.#database = database;
     this.#logger = logger;
@@ -45,10 +46,6 @@ export class StoreClock implements Clock {
 
   wakeAfter(delayMs: number, wake: () => void, keepAlive?: boolean): CancelWait {
     return this.#localClock.wakeAfter(delayMs, wake, keepAlive);
-  }
-
-  afterTurn(wake: () => void): void {
-    atEndOfTurn(wake);
   }
 
   /** How far the local clock is ahead of this one. */

@@ -70,7 +70,7 @@ export class SlotFiller {
       prefetcher: this.#prefetcher,
       stopping: this.#stopping.signal,
       tasks: () => [...this.#tasks.keys()].filter((task) => this.#tasks.get(task) === "active"),
-      onDelivery: (delivery) => this.accept(delivery),
+      onDelivery: (delivery) => this.#accept(delivery),
     });
   }
 
@@ -113,30 +113,6 @@ export class SlotFiller {
   /** See `Poller.pollOnce`. */
   pollOnce(waitMs: number): Promise<boolean> {
     return this.#poller.pollOnce(waitMs);
-  }
-
-  /** Takes on the jobs in a response, and returns how many it had a use for. */
-  accept({ claims, slotCount, sentAtMs, sessionId }: Delivery): number {
-    const { clock, retrier, lease, runs, heartbeats } = this.#deps;
-    const wanted = this.#keepWanted(claims, slotCount);
-    retrier.onResponse();
-    if (wanted[0] !== undefined) lease.onGranted(wanted[0].leaseMs);
-
-    // After a suspend, the lease can expire before we read the response. Other workers may have these runs by now.
-    const hasExpired = clock.monotonicMs() - sentAtMs >= lease.durationMs;
-    // A claim doesn't renew the leases of earlier runs, but those that were aborted no longer need watching.
-    if (!hasExpired && runs.values().every(({ abortReason }) => abortReason !== undefined)) lease.renew(sentAtMs);
-
-    for (const claim of wanted) {
-      if (runs.get(claim.fencingToken) !== undefined) continue;
-
-      if (hasExpired) this.#release(claim);
-      else if (claim.isPrefetched) this.#prefetcher.add(claim, sessionId, sentAtMs);
-      else runs.start(claim);
-    }
-
-    heartbeats.onRunsAdded();
-    return wanted.length;
   }
 
   /** Call when an attempt has finished. A backlog of short jobs is worth prefetching. */
@@ -195,6 +171,30 @@ export class SlotFiller {
     onAnswered?.();
     this.#planner.finish(poll);
     this.#deps.onPollFinished();
+  }
+
+  /** Takes on the jobs in a response, and returns how many it had a use for. */
+  #accept({ claims, slotCount, sentAtMs, sessionId }: Delivery): number {
+    const { clock, retrier, lease, runs, heartbeats } = this.#deps;
+    const wanted = this.#keepWanted(claims, slotCount);
+    retrier.onResponse();
+    if (wanted[0] !== undefined) lease.onGranted(wanted[0].leaseMs);
+
+    // After a suspend, the lease can expire before we read the response. Other workers may have these runs by now.
+    const hasExpired = clock.monotonicMs() - sentAtMs >= lease.durationMs;
+    // A claim doesn't renew the leases of earlier runs, but those that were aborted no longer need watching.
+    if (!hasExpired && runs.values().every(({ abortReason }) => abortReason !== undefined)) lease.renew(sentAtMs);
+
+    for (const claim of wanted) {
+      if (runs.get(claim.fencingToken) !== undefined) continue;
+
+      if (hasExpired) this.#release(claim);
+      else if (claim.isPrefetched) this.#prefetcher.add(claim, sessionId, sentAtMs);
+      else runs.start(claim);
+    }
+
+    heartbeats.onRunsAdded();
+    return wanted.length;
   }
 
   /** Each slot starts one job in a turn at most, so that a recall is heard in between. */
