@@ -33,7 +33,7 @@ export function describeLeftover(left: Leftover): { readonly message: string; re
     case "format":
       return {
         message: "the data hasn't been upgraded to a format that can be erased",
-        hint: "Run this version in every process first. Kron upgrades the data about a minute later",
+        hint: "Start this version in every process. That upgrades the data",
       };
     /* c8 ignore next 2 */
     default:

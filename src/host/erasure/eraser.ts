@@ -107,7 +107,7 @@ export class Eraser {
   async eraseIfStale(): Promise<Erasure | undefined> {
     const { engine, history, historyWriter, clock } = this.#deps;
     if (engine.state.format < erasureFormat) {
-      // An app that removes nothing mustn't start failing in the middle of an upgrade.
+      // A leader on the previous release can hold the format back, which mustn't fail an app that removes nothing.
       const hasRemoval = this.#staleness.youngestRemovedMs < retentionMsOf(true, undefined, history.retention.ageMs);
       return hasRemoval ? this.#erase() : undefined;
     }
