@@ -13,6 +13,7 @@ import { frozenOptions, runCli } from "./frozen-data.ts";
 import { createPatchedBuild, runPatchedCli } from "./patched-build.ts";
 
 const test = suite("processes from older releases");
+const secret = "the-secret-of-a-cluster-with-two-builds";
 
 /** This build, with the version numbers and the handshake of format 8's release. */
 const oldBuild = createPatchedBuild([
@@ -43,7 +44,6 @@ for (const [name, Member, Newcomer] of [
 ] as const) {
   test(name, async () => {
     const [first = "", second = ""] = Object.values(await allocatePeers("n1", "n2"));
-    const secret = "the-secret-of-a-cluster-with-two-builds";
     const dataDir = freshDirectory();
     await using member = new Member({ ...frozenOptions, dataDir, cluster: { id: "n1", peers: { n1: first }, secret } });
     await member.start();
@@ -57,6 +57,22 @@ for (const [name, Member, Newcomer] of [
     assert.ok(status.includes(first) && !status.includes(second), status);
   });
 }
+
+test("a member that's upgraded on its own refuses the old leader, and the others carry on", async () => {
+  const peers = await allocatePeers("n1", "n2", "n3");
+  const optionsOf = (id: string) => ({ ...frozenOptions, dataDir: freshDirectory(), cluster: { id, peers, secret } });
+  const options = optionsOf("n3");
+  await using first = new OldKron(optionsOf("n1"));
+  await using second = new OldKron(optionsOf("n2"));
+  await using third = new OldKron(options);
+  await Promise.all([first, second, third].map((kron) => kron.start()));
+  await third.shutdown();
+  await first.enqueue("mail", null, { id: "kept" });
+
+  await using upgraded = new Kron(options);
+  await assert.rejects(upgraded.start(), { code: "KRON_DATA_VERSION", hint: /Stop every node/ });
+  assert.strictEqual((await second.jobs.get("kept"))?.state, "waiting");
+});
 
 test.skipRest(postgresMissing);
 

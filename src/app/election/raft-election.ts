@@ -17,7 +17,7 @@ import { appLeaseMs } from "../../core/state/worker-table.ts";
 import { FromApp, type Message } from "../../engine/apps/app-protocol.ts";
 import type { ClusterNode } from "../../host/nodes/cluster-node.ts";
 import type { KnownLeader } from "../../host/nodes/node-messages.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import { dial } from "../../raft/transport/handshake.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin, sleep } from "../../system/waiting.ts";
@@ -113,7 +113,7 @@ class RaftElection implements Election {
     });
   }
 
-  /** Waits for as long as it takes, so that the app reconnects the moment there's a leader. */
+  /** Waits for as long as it takes, so that the app reconnects the moment there's a leader. Rejects if its version doesn't fit. */
   readonly dial = async (): Promise<DialedLeader> => {
     const { clock, random, logger } = this.#deps.settings;
     const { address, listen } = this.#cluster;
@@ -135,6 +135,7 @@ class RaftElection implements Election {
             startHeartbeat: (_, attempts) => startEngineHeartbeat(attempts, setHeartbeat),
           };
         } catch (err) {
+          if (isKronError(err, "KRON_DATA_VERSION")) throw err;
           logger.debug({ err }, "Cannot attach to the leader yet");
         }
       }
