@@ -29,7 +29,7 @@ const patches: readonly Patch[] = [
   [/var policyOptions = \{/, `$& ${newOption}: ${optionRow},`],
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
   [
-    /var shapesByFormat = .*;/,
+    /var shapesByFormat = [^;]*;/,
     `$& while (shapesByFormat.length < ${nextFormat - firstShapesFormat}) shapesByFormat.push(shapesByFormat.at(-1));
     shapesByFormat[${nextFormat - firstShapesFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
