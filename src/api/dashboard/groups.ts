@@ -18,8 +18,8 @@ const minPrefixGroupSize = 20;
 const maxPrefixGroups = 100;
 const maxTasks = 10_000;
 
-/** How an item was classified. Unless it's a task's job, its prefix number is added to `TIMER`. */
-const Classification = { OTHER_TENANT: 1, JOB: 2, TIMER: 3 } as const;
+/** How an item was classified. Its prefix number is added to `TIMER`. The tenant's own jobs of a task have none. */
+const Classification = { OTHER_TENANT: 1, TIMER: 2 } as const;
 const generationUnit = 2 ** 14;
 
 export const overflowGroup: GroupKey = { kind: "others", id: "" };
@@ -28,6 +28,8 @@ export const overflowGroup: GroupKey = { kind: "others", id: "" };
 export function formatGroupKey({ kind, id }: GroupKey): string {
   return `${kind} ${id}`;
 }
+
+type VisitItem = (itemIndex: number, shared: GroupKey | undefined) => void;
 
 /** The items that a query covers: one tenant's (`ItemGrouping`), or everyone's (`allTenants`). */
 export interface Scope {
@@ -39,7 +41,7 @@ export interface Scope {
    * Visits each item in time slices, passing its group if it shares one. Resolves to the milliseconds spent, excluding
    * yields.
    */
-  forEachItem(context: QueryContext, visit: (itemIndex: number, shared: GroupKey | undefined) => void): Promise<number>;
+  forEachItem(context: QueryContext, visit: VisitItem): Promise<number>;
   /** Runs `scan`, or reuses the result of a recent scan with the same `key`. */
   shareScan<Result>(context: QueryContext, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result>;
 }
@@ -67,8 +69,7 @@ export class ItemGrouping implements Scope {
   readonly #nameOffset: number;
   readonly #byTask = new Map<string, GroupKey>();
   /**
-   * Each item's classification from the first scan, so later scans can skip the ID. Encoded as
-   * `generation * generationUnit + kind`.
+   * Each item's classification, so later scans can skip the ID. Encoded as `generation * generationUnit + kind`.
    */
   readonly #classifications: Uint32Array;
 
@@ -80,7 +81,7 @@ export class ItemGrouping implements Scope {
     this.#nameOffset = (lookupId(tenant, "") as string).length;
   }
 
-  /** Scans a tenant's items to find its groups. */
+  /** Scans a tenant's timers to find its groups. */
   static of(context: QueryContext, tenant: Tenant): Promise<ItemGrouping> {
     const { state } = context.engine;
     return cachedScan(context.engine, tenant, ["grouping"], async () => {
@@ -88,14 +89,13 @@ export class ItemGrouping implements Scope {
       const prefixIndex = grouping.#prefixIndex;
       const classify = (itemIndex: number): number => {
         if (!prefixIndex.load(state.items.ids, itemIndex)) return Classification.OTHER_TENANT;
-        if (taskOfJob(state, itemIndex) !== undefined) return Classification.JOB;
         return Classification.TIMER + prefixIndex.count();
       };
 
-      await scanAllItems(context, (itemIndex) => {
-        const kind = classify(itemIndex);
-        grouping.#classifications[itemIndex] = generationOf(state, itemIndex) * generationUnit + kind;
-      });
+      const visit = (itemIndex: number): void => {
+        if (taskOfJob(state, itemIndex) === undefined) grouping.#remember(itemIndex, classify(itemIndex));
+      };
+      await scanItems(state, visit, { isCheap: true });
 
       const shared = prefixIndex.all
         .filter(({ count, text }) => count >= minPrefixGroupSize || text === reservedPrefix)
@@ -123,19 +123,26 @@ export class ItemGrouping implements Scope {
    * Visits each of the tenant's items in time slices. `shared` is the item's group, or undefined if it's listed
    * individually.
    */
-  forEachItem(
-    context: QueryContext,
-    visit: (itemIndex: number, shared: GroupKey | undefined) => void,
-  ): Promise<number> {
+  forEachItem(context: QueryContext, visit: VisitItem): Promise<number> {
+    return scanAllItems(context, (itemIndex) => this.visitItem(itemIndex, visit));
+  }
+
+  /** One visit of `forEachItem`. It does nothing for another tenant's item. */
+  visitItem(itemIndex: number, visit: VisitItem): void {
     const state = this.#state;
-    return scanAllItems(context, (itemIndex) => {
-      const kind = (this.#classifications[itemIndex] ?? 0) - generationOf(state, itemIndex) * generationUnit;
-      if (kind === Classification.TIMER) visit(itemIndex, undefined);
-      else if (kind > Classification.TIMER && kind < generationUnit)
-        visit(itemIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.timerGroup);
-      else if (kind !== Classification.OTHER_TENANT && this.#prefixIndex.load(state.items.ids, itemIndex))
-        visit(itemIndex, this.#sharedGroup(taskOfJob(state, itemIndex)));
-    });
+    const kind = (this.#classifications[itemIndex] ?? 0) - generationOf(state, itemIndex) * generationUnit;
+    if (kind === Classification.OTHER_TENANT) return;
+
+    if (kind === Classification.TIMER) visit(itemIndex, undefined);
+    else if (kind > Classification.TIMER && kind < generationUnit)
+      visit(itemIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.timerGroup);
+    else if (this.#prefixIndex.load(state.items.ids, itemIndex))
+      visit(itemIndex, this.#sharedGroup(taskOfJob(state, itemIndex)));
+    else this.#remember(itemIndex, Classification.OTHER_TENANT);
+  }
+
+  #remember(itemIndex: number, kind: number): void {
+    this.#classifications[itemIndex] = generationOf(this.#state, itemIndex) * generationUnit + kind;
   }
 
   /** Returns the key for an item that's listed individually. */
