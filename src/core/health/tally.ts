@@ -44,6 +44,8 @@ export class Tally {
   /** It only has the dead jobs, and isn't stored. A health check adds those that are being retried to its own copy. */
   streak: Streak;
   readonly #durationsMs: number[];
+  /** Where `#slotAt` looks first. */
+  #latestIndex = 0;
 
   constructor([slots, durationsMs, lastStartedAtMs, quickCount]: StoredTally = [[], [], 0, 0]) {
     this.slots = slots.map(([from, width, due, done, succeeded, lost]) => {
@@ -89,8 +91,13 @@ export class Tally {
   }
 
   #slotAt(atMs: number): Slot {
+    // A health check adds every waiting job, and neighbors usually came due together.
+    const latest = this.slots[this.#latestIndex];
+    if (latest !== undefined && atMs >= latest.fromMs && atMs < latest.toMs) return latest;
+
     const index = this.slots.findLastIndex(({ fromMs }) => fromMs <= atMs);
     const found = this.slots[index];
+    this.#latestIndex = Math.max(0, index);
     if (found !== undefined && atMs < found.toMs) return found;
 
     const fromMs = Math.floor(atMs / slotMs) * slotMs;

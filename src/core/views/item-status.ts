@@ -75,11 +75,16 @@ export function occurrenceStatusOf(
   itemIndex: number,
   nowMs: number,
 ): ItemStatus<"paused" | "blocked" | "waiting" | "scheduled"> {
-  const nextAtMs = state.items.nextAtMs.get(itemIndex);
-  const dueMs = nextAtMs + jitterOf(state, itemIndex, nextAtMs);
+  const dueMs = occurrenceDueMsOf(state, itemIndex);
   if (state.items.status.get(itemIndex) === Status.PAUSED) return { state: "paused", atMs: dueMs };
   if (state.dependencies.isBlocked(itemIndex)) return { state: "blocked", atMs: dueMs };
   return { state: dueMs <= nowMs ? "waiting" : "scheduled", atMs: dueMs };
+}
+
+/** Returns when an item's next occurrence is due, including its jitter. */
+export function occurrenceDueMsOf(state: State, itemIndex: number): number {
+  const nextAtMs = state.items.nextAtMs.get(itemIndex);
+  return nextAtMs + jitterOf(state, itemIndex, nextAtMs);
 }
 
 /**
