@@ -7,6 +7,8 @@ import { loaderOf } from "./peers.ts";
 export interface Workflows {
   /** Runs a job of `count` steps to its end. */
   runSteps(count: number): Promise<unknown>;
+  /** Runs a job with a step for each of `stepNames`. Unlike a loop's steps, each has to have its code identified. */
+  runNamedSteps(): Promise<unknown>;
   /** Runs a job that takes a step and a sleep, `count` times, to its end. */
   runRounds(count: number): Promise<unknown>;
   /** Resolves to a function that wakes a job with `count` finished steps, and waits until it has taken one more. Only Kron replays. */
@@ -17,6 +19,8 @@ export interface Workflows {
   wake(id: string): Promise<unknown>;
 }
 
+export const stepNames = ["load", "check", "reserve", "charge", "pack", "ship", "bill", "mail", "audit", "close"];
+
 /** The function of every step. */
 type Work = () => Promise<string>;
 
@@ -25,6 +29,9 @@ export async function openKronWorkflows(row: string, context: Context, work: Wor
   const kron = new Kron(row === "kron" ? { dataDir: join(context.directory, "data") } : { store: context.postgresUrl });
   const steps = kron.task<number>("steps", async ({ payload: count, step }) => {
     for (let n = 0; n < count; n++) await step(`step-${n}`, work);
+  });
+  const namedSteps = kron.task("named-steps", async ({ step }) => {
+    for (const name of stepNames) await step(name, work);
   });
   const approval = kron.task("approval", async ({ step, waitFor }) => {
     await step("ask", work);
@@ -56,6 +63,7 @@ export async function openKronWorkflows(row: string, context: Context, work: Wor
 
   return {
     runSteps: async (count) => (await steps.enqueue(count)).result(),
+    runNamedSteps: async () => (await namedSteps.enqueue(null)).result(),
     runRounds: async (count) => (await rounds.enqueue(count)).result(),
     async startLong(count) {
       let turn = 0;
@@ -72,6 +80,9 @@ export async function openDbosWorkflows({ postgresUrl }: Context, work: Work): P
   const takeSteps = async (count: number) => {
     for (let n = 0; n < count; n++) await DBOS.runStep(work, { name: `step-${n}` });
   };
+  const takeNamedSteps = async () => {
+    for (const name of stepNames) await DBOS.runStep(work, { name });
+  };
   const waitForApproval = async () => {
     await DBOS.runStep(work, { name: "ask" });
     return DBOS.recv("approval", 3_600);
@@ -84,6 +95,7 @@ export async function openDbosWorkflows({ postgresUrl }: Context, work: Work): P
   };
   const runRounds = DBOS.registerWorkflow(takeRounds, { name: "rounds" });
   const runSteps = DBOS.registerWorkflow(takeSteps, { name: "steps" });
+  const runNamedSteps = DBOS.registerWorkflow(takeNamedSteps, { name: "named-steps" });
   const approval = DBOS.registerWorkflow(waitForApproval, { name: "approval" });
   DBOS.setConfig({ name: "bench", systemDatabaseUrl: postgresUrl, logLevel: "error" });
   await DBOS.launch();
@@ -92,6 +104,7 @@ export async function openDbosWorkflows({ postgresUrl }: Context, work: Work): P
   const handles = new Map<string, { getResult(): Promise<unknown> }>();
   return {
     runSteps: (count) => runSteps(count),
+    runNamedSteps: () => runNamedSteps(),
     runRounds: (count) => runRounds(count),
     startWaiting: async (id) => handles.set(id, await DBOS.startWorkflow(approval, { workflowID: id })()),
     wake: (id) => Promise.all([handles.get(id)?.getResult(), DBOS.send(id, true, "approval")]),

@@ -2,11 +2,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../../scripts/harness/deadline.ts";
 import { measureHeaps } from "../../scripts/harness/heap.ts";
 import { dbosPackage } from "../peers/peers.ts";
-import { openDbosWorkflows, openKronWorkflows, type Workflows } from "../peers/workflows.ts";
+import { openDbosWorkflows, openKronWorkflows, stepNames, type Workflows } from "../peers/workflows.ts";
 import { callEach } from "../routes/route.ts";
 import { medianMs, repeat, type Sample, timeMs, type Workload } from "../workload.ts";
 
-const stepsPerJob = 10;
+const stepsPerJob = stepNames.length;
 const callerCount = 20;
 /** Lets the last jobs get from their step to their wait. */
 const settleMs = 500;
@@ -28,6 +28,7 @@ last column is that cost, for a job with 5,000. DBOS keeps a sleeping workflow i
     step: { title: "One step", unit: "ms", table: short },
     rate: { title: "Steps", unit: "/s", table: short },
     cpu: { title: "CPU per 1,000 steps", unit: "ms", table: short },
+    namedCpu: { title: "The same, with different names", unit: "ms", table: short },
     heap: { title: "Heap per 1,000 waiting jobs", unit: "MB", table: short },
     wake: { title: "Signal to result", unit: "ms", table: short },
     longSteps: { title: "10,000 steps", unit: "ms", table: growth },
@@ -58,8 +59,16 @@ async function measureSteps(workflows: Workflows, jobCount: number): Promise<Sam
     elapsedMs = await timeMs(() => callEach(jobCount, callerCount, runJob));
   });
 
+  await callEach(jobCount / 2, callerCount, workflows.runNamedSteps);
+  const namedCpuMs = await cpuMsOf(() => callEach(jobCount, callerCount, workflows.runNamedSteps));
+
   const count = jobCount * stepsPerJob;
-  return { step: jobMs / stepsPerJob, rate: (count * 1_000) / elapsedMs, cpu: (cpuMs * 1_000) / count };
+  return {
+    step: jobMs / stepsPerJob,
+    rate: (count * 1_000) / elapsedMs,
+    cpu: (cpuMs * 1_000) / count,
+    namedCpu: (namedCpuMs * 1_000) / count,
+  };
 }
 
 async function measureWaits(workflows: Workflows, jobCount: number): Promise<Sample> {
