@@ -24,6 +24,9 @@ interface App {
   readonly calls: Calls;
 }
 
+/** By default, V8 would let the thread keep about 40 MB more garbage. */
+const resourceLimits = { maxYoungGenerationSizeMb: 12 };
+
 /** Rejects like `kron.backup`. */
 export async function backUpApp(app: App, path: unknown): Promise<void> {
   const requested = resolve(parseDataDir(path, "path"));
@@ -103,7 +106,7 @@ async function runInThread(job: BackupJob): Promise<void> {
     throw new KronError("KRON_BACKUP_FAILED", message, { hint: bundledHint });
   }
 
-  const thread = startOwnThread(entry, { workerData: job });
+  const thread = startOwnThread(entry, { workerData: job, resourceLimits });
   const [[report]] = await Promise.all([once(thread, "message"), once(thread, "exit")]);
   const { failure } = report as BackupReport;
   if (failure !== undefined) throw parseErrorFrame(failure);
