@@ -1,6 +1,6 @@
-/** What it costs a store's leader to find out that its outbox is empty, and that the shortcuts never miss a row. */
+/** What it costs a store's leader to find out that its outbox is empty, and that the shortcut never misses a row. */
 
-import { equal, is, ok } from "uvu/assert";
+import { equal, is } from "uvu/assert";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
@@ -9,13 +9,12 @@ import { OutboxBarrier } from "../../src/host/outbox/outbox-barrier.ts";
 import { OutboxReader } from "../../src/host/outbox/outbox-reader.ts";
 import type { OutboxCalls } from "../../src/host/outbox/take-page.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { hasWaitingRows } from "../../src/postgres/tables/outbox-table.ts";
 import { createOutbox } from "../../src/postgres/tables/schema.ts";
-import { atEndOfTurn, systemClock } from "../../src/system/system.ts";
+import { systemClock } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
-import { type Fault, faultyLogTable, freshLogTable } from "./log-tables.ts";
+import { freshLogTable } from "./log-tables.ts";
 import { Stores } from "./stores.ts";
 
 const test = suite("outbox checks");
@@ -23,15 +22,13 @@ const stores = new Stores(test);
 
 test.skipRest(postgresMissing);
 
-/** Opens a leader's log and its reader, which isn't started, so only calls make it look at the table. */
-async function openLeader(wrap: (direct: LogTable) => LogTable) {
-  const direct = await freshLogTable(stores.server);
-  const { schema } = direct;
-  await createOutbox(direct.database, { schema, mayShareSchema: true }, systemClock());
-  const term = await direct.acquire();
-  ok(term);
+/** Opens a store's reader on one connection. It isn't started, so only calls make it look at the table. */
+async function openReader() {
+  const { schema, database: admin } = await freshLogTable(stores.server);
+  await createOutbox(admin, { schema, mayShareSchema: true }, systemClock());
+  await admin.close();
 
-  const table = wrap(direct);
+  const database = Database.open(stores.url, 1);
   const takenIds: string[] = [];
   const enqueue: OutboxCalls["enqueue"] = async (jobs) => {
     takenIds.push(...jobs.map(({ id }) => id));
@@ -41,117 +38,46 @@ async function openLeader(wrap: (direct: LogTable) => LogTable) {
     schema,
     settings: parseKronOptions({ store: { url: stores.url, schema }, logger: quiet }),
     recurrences: new Recurrences(systemZones()),
-    connect: async () => table.database,
+    connect: async () => database,
     call: (request) => request({ enqueue } as OutboxCalls),
     isPrimaryPoller: () => true,
-    checkInAppend: () => table.checkOutboxInAppend(),
   });
   const barrier = new OutboxBarrier(reader);
 
-  let { seq } = term;
-  const append = () => table.append(seq, ++seq, term.epoch, Uint8Array.of(1));
   return {
-    table,
-    append,
-    /** As the log does with a proposal. */
-    appendAtEndOfTurn: () => new Promise<void>((resolve) => atEndOfTurn(resolve)).then(append),
+    schema,
+    database,
     /** Resolves to the jobs that had been taken in when the wait began. */
     waitForResult: () => barrier.run("result", async () => [...takenIds]),
     insertRow: (id: string) =>
       stores.pool.query(`insert into ${schema}.outbox (job) values ($1)`, [JSON.stringify({ task: "note", id })]),
-    async [Symbol.asyncDispose]() {
-      await table.database.close();
-      await direct.database.close();
-    },
+    [Symbol.asyncDispose]: () => database.close(),
   };
 }
 
-/** Adds the first word of each statement to `verbs`. */
-function recordInto(verbs: string[], chooseFault = (): Fault => "none") {
-  return (direct: LogTable) =>
-    faultyLogTable(direct, (sql) => {
-      verbs.push(sql.split(" ")[0] ?? "");
-      return chooseFault();
-    });
-}
-
-const overOneConnection = ({ schema, leaseMs }: LogTable) =>
-  new LogTable(Database.open(stores.url, 1), schema, leaseMs);
-
 /** Counts the executions of the prepared statements that mention the outbox. */
-async function countPreparedChecks({ database }: LogTable): Promise<number> {
+async function countPreparedChecks(database: Database): Promise<number> {
   const { rows } = await database.query(
     "select sum(generic_plans + custom_plans) as count from pg_prepared_statements where statement ~ '.outbox '",
   );
   return Number(rows[0]?.count);
 }
 
-test("waits for results share the statement of a write in the same turn, or else make one query", async () => {
-  const verbs: string[] = [];
-  await using leader = await openLeader(recordInto(verbs));
+test("a prepared check sees the first row, and no later check uses its cached plan", async () => {
+  await using reader = await openReader();
+  equal(await reader.waitForResult(), []);
+  is(await countPreparedChecks(reader.database), 1);
 
-  const results = await Promise.all([leader.waitForResult(), leader.appendAtEndOfTurn(), leader.waitForResult()]);
-  equal([results, verbs.splice(0)], [[[], true, []], ["insert"]]);
-
-  await Promise.all([leader.waitForResult(), leader.waitForResult()]);
-  equal(verbs, ["select"]);
-});
-
-test("a wait that shares a write doesn't overtake a committed row", async () => {
-  await using leader = await openLeader(recordInto([]));
-  await leader.insertRow("a");
-
-  equal(await Promise.all([leader.waitForResult(), leader.appendAtEndOfTurn()]), [["a"], true]);
-});
-
-test("a wait doesn't trust a write that began before it", async () => {
-  const verbs: string[] = [];
-  await using leader = await openLeader(recordInto(verbs));
-
-  await Promise.all([leader.waitForResult(), leader.append(), leader.waitForResult()]);
-
-  equal(verbs, ["insert", "select"]);
-});
-
-test("a wait makes its own query if the write's response is lost, and the write isn't resent", async () => {
-  const verbs: string[] = [];
-  await using leader = await openLeader(recordInto(verbs, () => (verbs.length === 1 ? "lost" : "none")));
-
-  const results = await Promise.all([leader.waitForResult(), leader.append().catch(({ code }) => code)]);
-
-  equal(results, [[], "ECONNRESET"]);
-  equal(verbs, ["insert", "select"]);
-});
-
-test("a write succeeds even if the outbox that it was to check has been dropped", async () => {
-  await using leader = await openLeader(overOneConnection);
-  await stores.pool.query(`drop table ${leader.table.schema}.outbox`);
-
-  equal(await Promise.all([leader.table.checkOutboxInAppend(), leader.append()]), ["unknown", true]);
-});
-
-test("no check uses a cached plan once the table has had a row", async () => {
-  await using leader = await openLeader(overOneConnection);
-  const checkBothWays = async (): Promise<void> => {
-    await Promise.all([leader.waitForResult(), leader.appendAtEndOfTurn()]);
-    await leader.waitForResult();
-  };
-  // A term's first appends aren't prepared.
-  for (let count = 0; count < 100; count++) await leader.append();
-
-  await checkBothWays();
-  is(await countPreparedChecks(leader.table), 2);
-
-  await leader.insertRow("a");
-  equal(await leader.waitForResult(), ["a"]);
-  const countBefore = await countPreparedChecks(leader.table);
-  await checkBothWays();
-  is(await countPreparedChecks(leader.table), countBefore);
+  await reader.insertRow("a");
+  equal(await reader.waitForResult(), ["a"]);
+  const countBefore = await countPreparedChecks(reader.database);
+  await reader.waitForResult();
+  is(await countPreparedChecks(reader.database), countBefore);
 });
 
 test("a prepared check is repeated if its connection turns out to be broken", async () => {
-  await using leader = await openLeader(overOneConnection);
-  const { database, schema } = leader.table;
+  await using reader = await openReader();
+  const { database, schema } = reader;
   const { rows } = await database.query("select pg_backend_pid() as pid");
 
   // This blocks the event loop, so the pool doesn't notice.

@@ -157,6 +157,26 @@ test("a long transaction holds up no call under load, and its row isn't overtake
   equal(await runSteps(worker), range(3));
 });
 
+test("a lock on the outbox doesn't stop jobs from being enqueued and run, even if a call waits for a result", async () => {
+  await using worker = stores.createFactory()();
+  let runCount = 0;
+  worker.task("count", () => {
+    runCount += 1;
+  });
+  await worker.start();
+  await (await worker.enqueue("count")).result();
+
+  const results: Promise<unknown>[] = [];
+  await stores.pool.transaction(async (query) => {
+    // `vacuum full` and `alter table` take the same lock.
+    await query(`lock table ${stores.schema}.outbox`);
+    for (const _ of range(20)) results.push((await worker.enqueue("count")).result());
+    await until(() => runCount === 21, "the jobs have run while the outbox is locked");
+  });
+
+  await Promise.all(results);
+});
+
 test("a cancel, an ordered job, and a shutdown get through an outbox that never empties", async () => {
   stores.createFactory();
   await using worker = await startWorker();
