@@ -157,7 +157,7 @@ test("a long transaction holds up no call under load, and its row isn't overtake
   equal(await runSteps(worker), range(3));
 });
 
-test("a lock on the outbox doesn't stop jobs from being enqueued and run, even if a call waits for a result", async () => {
+test("a lock on the outbox doesn't stall the log, even while calls wait for results", async () => {
   await using worker = stores.createFactory()();
   let runCount = 0;
   worker.task("count", () => {
@@ -167,14 +167,25 @@ test("a lock on the outbox doesn't stop jobs from being enqueued and run, even i
   await (await worker.enqueue("count")).result();
 
   const results: Promise<unknown>[] = [];
+  const enqueueAll = async (): Promise<void> => {
+    for (const _ of range(20)) results.push((await worker.enqueue("count")).result());
+  };
+  // A blocked write would time out and be retried, so the jobs would run in the end.
+  const blockedWrites = "select from pg_stat_activity where wait_event = 'relation' and query like 'insert%'";
+  let isWriteBlocked = false;
+
   await stores.pool.transaction(async (query) => {
     // `vacuum full` and `alter table` take the same lock.
     await query(`lock table ${stores.schema}.outbox`);
-    for (const _ of range(20)) results.push((await worker.enqueue("count")).result());
-    await until(() => runCount === 21, "the jobs have run while the outbox is locked");
+    results.push(enqueueAll());
+    await until(async () => {
+      isWriteBlocked = (await stores.pool.query(blockedWrites)).rows.length > 0;
+      return isWriteBlocked || runCount === 21;
+    }, "the jobs have run while the outbox is locked");
   });
 
   await Promise.all(results);
+  is(isWriteBlocked, false);
 });
 
 test("a cancel, an ordered job, and a shutdown get through an outbox that never empties", async () => {
