@@ -33,8 +33,8 @@ last column is that cost, for a job with 5,000. DBOS keeps a sleeping workflow i
     wake: { title: "Signal to result", unit: "ms", table: short },
     longSteps: { title: "10,000 steps", unit: "ms", table: growth },
     stepGrowth: { title: "Multiple of 1,000 steps", unit: "", table: growth },
-    longRounds: { title: "10,000 rounds", unit: "ms", table: growth },
-    roundGrowth: { title: "Multiple of 1,000 rounds", unit: "", table: growth },
+    manyRounds: { title: "3,000 rounds", unit: "ms", table: growth },
+    roundGrowth: { title: "Multiple of 300 rounds", unit: "", table: growth },
     replay: { title: "A wake, per 1,000 stored steps", unit: "ms", table: growth },
   },
   rows: { kron: "Kron", "kron-postgres": "Kron on PostgreSQL", dbos: "DBOS" },
@@ -90,17 +90,17 @@ async function measureWaits(workflows: Workflows, jobCount: number): Promise<Sam
 }
 
 async function measureGrowth(workflows: Workflows, count: number): Promise<Sample> {
-  const compare = async (run: (count: number) => Promise<unknown>) => {
+  const compare = async (run: (count: number) => Promise<unknown>, longCount: number) => {
     await run(count);
-    const shortMs = await cpuMsOf(() => run(count));
-    const longMs = await cpuMsOf(() => run(10 * count));
+    const shortMs = await cpuMsOf(() => run(longCount / 10));
+    const longMs = await cpuMsOf(() => run(longCount));
     return { longMs, multiple: longMs / shortMs };
   };
-  const steps = await compare(workflows.runSteps);
-  const rounds = await compare(workflows.runRounds);
+  const steps = await compare(workflows.runSteps, 10 * count);
+  const rounds = await compare(workflows.runRounds, 3 * count);
 
   return {
-    ...{ longSteps: steps.longMs, stepGrowth: steps.multiple, longRounds: rounds.longMs, roundGrowth: rounds.multiple },
+    ...{ longSteps: steps.longMs, stepGrowth: steps.multiple, manyRounds: rounds.longMs, roundGrowth: rounds.multiple },
     ...(await measureReplay(workflows, 5 * count)),
   };
 }
