@@ -29,7 +29,7 @@ export const queryColumns = {
   restore: ms(upkeep, "`restore`"),
   startStall: ms(upkeep, "The longest stall in `start()`"),
   redeclareStall: ms(upkeep, "In redeclaring 20,000 timers at once"),
-  redeclareLoopStall: ms(upkeep, "The same, one at a time"),
+  redeclareLoopStall: ms(upkeep, "The same, one at a time, for up to 3 s"),
   virtualDay: ms(upkeep, "A virtual day with 20 hourly timers"),
 } as const;
 

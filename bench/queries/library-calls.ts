@@ -7,6 +7,9 @@ import { deepOffsetOf, expectAtLeast, longestStallMs, type Samples } from "./cal
 import { itemOf, type Size, tasks } from "./data-set.ts";
 import { kronOptions } from "./fill.ts";
 
+/** Where each call is a round trip, the whole loop would take up to a minute. */
+const maxRedeclareLoopMs = 3_000;
+
 export async function timeLibraryCalls(
   samples: Samples,
   size: Size,
@@ -33,7 +36,8 @@ export async function timeLibraryCalls(
   samples.set(
     "redeclareLoopStall",
     await longestStallMs(async () => {
-      for (let number = 0; number < redeclaredCount; number++) await redeclare(number);
+      const endMs = performance.now() + maxRedeclareLoopMs;
+      for (let number = 0; number < redeclaredCount && performance.now() < endMs; number++) await redeclare(number);
     }),
   );
 
