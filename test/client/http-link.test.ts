@@ -106,6 +106,20 @@ test("a standby's Retry-After doesn't delay the next address", async () => {
   assert.is(await linkTo(standby.address, active.address).request(post), "done");
 });
 
+test("moves on from a node that stops in the middle of a request, if there's another and it's safe to resend", async () => {
+  const stopping = await serve(() => ({ status: 503, json: { error: "…", code: "KRON_STOPPED" } }));
+  const active = await serve(() => ({ json: "done" }));
+  const write = { ...post, isRepeatable: true, rebuild: (lostCount: number) => ({ ...post, body: { lostCount } }) };
+
+  assert.is(await linkTo(stopping.address, active.address).request(get), "done");
+  assert.is(await linkTo(stopping.address, active.address).request(write), "done");
+  assert.equal(active.received.at(-1)?.body, { lostCount: 1 }, "part of it may have taken effect");
+
+  assert.is((await failureOf(linkTo(stopping.address, active.address).request(post))).code, "KRON_STOPPED");
+  assert.is((await failureOf(linkTo(stopping.address).request(get))).code, "KRON_STOPPED");
+  assert.is(active.received.length, 2);
+});
+
 test("sends the token and a JSON body, and reuses the connection", async () => {
   const server = await serve(() => ({ json: { fine: true } }));
   const link = linkTo(`${server.address}/kron`);
