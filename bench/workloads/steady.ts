@@ -14,7 +14,7 @@ const batches: Producers = { callerCount: 4, batchSize: 250 };
 /** These queues take about 1,000 single jobs a second, so they get the benefit of batches. */
 const batchedRows = ["graphile-worker", "pg-boss"];
 
-const small = { kilobytes: 2, warmUpMs: 2_000, durationMs: 3_000 };
+const small = { kilobytes: 2, warmUpMs: 3_000, durationMs: 4_000 };
 const large = { kilobytes: 10, warmUpMs: 500, durationMs: 2_000 };
 
 export const workload: Workload = {
