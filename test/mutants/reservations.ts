@@ -113,7 +113,7 @@ export const reservations: readonly Mutant[] = [
   {
     bug: "a changed job holds its ordered group",
     file: "src/engine/scheduling/timeline.ts",
-    after: "endChange(itemIndex",
+    after: "#endChange(itemIndex: number",
     from: "this.#parts.lanes.release(itemIndex)",
     to: "false",
     killedBy: ["engine/scheduling/released-slots", "an ordered queue moves on after a waiting job is cancelled"],

@@ -33,7 +33,7 @@ export interface DataOrigin {
 
 /** What the removal needs from the new leader. */
 export interface Leader {
-  readonly timeline: Pick<Timeline, "beginChange" | "endChange">;
+  readonly timeline: Pick<Timeline, "beginChange">;
 }
 
 interface RemovalDeps extends Leader {
@@ -63,7 +63,7 @@ export function removeInheritedHooks(
 
   // `apply` would let these start, so they have to wait from now until the scheduler can see their pauses.
   const withRuns = toPause.filter((itemIndex) => state.items.liveRuns.get(itemIndex) > 0);
-  for (const itemIndex of withRuns) timeline.beginChange(itemIndex, { holdsRuns: true });
+  const changeEnds = withRuns.map((itemIndex) => timeline.beginChange(itemIndex, { holdsRuns: true }));
 
   let pendingCount = 0;
   const propose = (record: LogRecord, estimatedBytes?: number): void => {
@@ -75,7 +75,7 @@ export function removeInheritedHooks(
       if (pendingCount > 0) return;
 
       origin.claim();
-      for (const itemIndex of withRuns) timeline.endChange(itemIndex);
+      for (const endChange of changeEnds) endChange();
     };
     logWriter.propose(record, settle, estimatedBytes);
   };

@@ -97,11 +97,11 @@ async function discardRuns(engine: Engine, itemIndex: number, runs: readonly Run
     run.state === "running" ? lostRecord(engine, run, error) : [Kind.RUN_DISCARDED, run.id, error];
 
   // Otherwise a timer that's behind would start its next job at once.
-  timeline.beginChange(itemIndex, { holdsRuns: true });
+  const endChange = timeline.beginChange(itemIndex, { holdsRuns: true });
   try {
     await Promise.all(runs.map((run) => logWriter.submit(toRecord(run))));
   } finally {
-    timeline.endChange(itemIndex);
+    endChange();
   }
   logger.warn({ timerId, jobIds }, "A timer was declared with another kind of target, which ended its unfinished jobs");
 }

@@ -17,8 +17,8 @@ export const ignoreOutcome = (): void => undefined;
 /** Gives each change its turn. */
 export class ItemLocks {
   readonly #engine: Engine;
-  /** Indexes of items that are held back because a change to them is waiting. */
-  readonly #heldItems = new Map<string, number>();
+  /** For each item that is held back because a change to it is waiting, the function that lets it go. */
+  readonly #heldItems = new Map<string, () => void>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -57,15 +57,14 @@ export class ItemLocks {
 
   /** Keeps the item's next occurrence, and optionally its runs, from starting ahead of a waiting change. */
   holdBack(id: string, itemIndex: number, { holdsRuns = false } = {}): void {
-    this.#heldItems.set(id, itemIndex);
-    this.#engine.scheduler.timeline.beginChange(itemIndex, { holdsRuns });
+    this.#heldItems.set(id, this.#engine.scheduler.timeline.beginChange(itemIndex, { holdsRuns }));
   }
 
   #release(id: string): void {
-    const itemIndex = this.#heldItems.get(id);
-    if (itemIndex === undefined) return;
+    const endChange = this.#heldItems.get(id);
+    if (endChange === undefined) return;
     this.#heldItems.delete(id);
-    this.#engine.scheduler.timeline.endChange(itemIndex);
+    endChange();
     // The change may not write anything, and then nothing else would wake the scheduler.
     this.#engine.rearm();
   }

@@ -17,7 +17,7 @@ export class MergesInFlight {
   readonly #engine: MergesInFlightHost;
   readonly #latest = new ChurnMap<string, Registration>();
   /** For each job that's moving to another group, the latest request that moves it. */
-  readonly #moves = new ChurnMap<string, { readonly request: Registration; readonly itemIndex: number }>();
+  readonly #moves = new ChurnMap<string, { readonly request: Registration; readonly endChange: () => void }>();
 
   constructor(engine: MergesInFlightHost) {
     this.#engine = engine;
@@ -45,8 +45,8 @@ export class MergesInFlight {
 
     // The job must not start on its old group's slot. Other requests don't hold it back, or a steady stream of them
     // would starve it.
-    this.#moves.set(request.id, { request, itemIndex });
-    scheduler.timeline.beginChange(itemIndex, { holdsRuns: true });
+    const endChange = scheduler.timeline.beginChange(itemIndex, { holdsRuns: true });
+    this.#moves.set(request.id, { request, endChange });
   }
 
   /** Call once the request has been applied or rejected. */
@@ -56,6 +56,6 @@ export class MergesInFlight {
     const move = this.#moves.get(request.id);
     if (move?.request !== request) return;
     this.#moves.delete(request.id);
-    this.#engine.scheduler.timeline.endChange(move.itemIndex);
+    move.endChange();
   }
 }
