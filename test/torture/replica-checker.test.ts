@@ -55,6 +55,12 @@ test("finds no problems in a consistent trace", () => {
   equal(findProblems(...created, change("requested", "paused"), change("acknowledged", "paused"), timer("paused")), "");
 });
 
+test("a timer that nobody cancelled may only be cancelled if it ended with a run that was replaced", () => {
+  const cancelled = { kind: "timer", id: "t", state: "cancelled", mark: "m1" } as const;
+  match(findProblems(...created, cancelled), "is cancelled with definition m1, but should be active");
+  equal(findProblems(...created, { ...cancelled, wasReplaced: true }), "");
+});
+
 test("detects a reused key, run ID, or fencing token, and a token that goes backward", () => {
   const first = { kind: "identifiers", key: "k", runId: "r", token: 7, requestMark: "a", atMs: 1 } as const;
   const second = { ...first, key: "l", runId: "s", token: 8, requestMark: "b", atMs: 3 } as const;

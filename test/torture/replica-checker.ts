@@ -66,7 +66,14 @@ export type ReplicaFact =
   /** `finished` couldn't find an acknowledged job. */
   | { readonly kind: "not-found"; readonly mark: string }
   /** A timer's final state. */
-  | { readonly kind: "timer"; readonly id: string; readonly state: TimerState; readonly mark: string | undefined }
+  | {
+      readonly kind: "timer";
+      readonly id: string;
+      readonly state: TimerState;
+      readonly mark: string | undefined;
+      /** Whether it's a one-time timer whose last run, from when it was recurring, was cancelled by `overlap: "replace"`. */
+      readonly wasReplaced?: boolean;
+    }
   /** A row of the final history. */
   | {
       readonly kind: "row";
@@ -283,16 +290,15 @@ export class ReplicaChecker {
     }
   }
 
-  #compare({ id, state, mark }: Extract<ReplicaFact, { kind: "timer" }>): void {
+  #compare({ id, state, mark, wasReplaced }: Extract<ReplicaFact, { kind: "timer" }>): void {
     const known = this.#timers.get(id);
     // Timers shared by all replicas aren't tracked.
     if (known === undefined || this.#possiblyLost.has(id)) return;
     this.#surveyedIds.add(id);
     const { confirmed, possible = confirmed } = known;
-    // Any other state means that a run is in progress or the timer has finished.
-    const actual = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[
-      state as string
-    ];
+    // Any other state means that a run is in progress or the timer has finished. A job finishes in its last run's state.
+    const cancelled = wasReplaced ? undefined : "cancelled";
+    const actual = { scheduled: "active", orphaned: "active", paused: "paused", cancelled }[state as string];
     const fits = (known: KnownTimer["state"]): boolean =>
       actual === undefined || known === actual || (known === "exists" && actual !== "cancelled");
     if ([confirmed, possible].some((timer) => timer.mark === mark && fits(timer.state))) return;

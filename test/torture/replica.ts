@@ -316,8 +316,9 @@ async function drain(): Promise<void> {
     const scoped = timersFor(tenant);
     for (const { id, state, payload } of await listAll(scoped)) {
       const isJob = typeof payload === "string";
-      const { mark } = (payload ?? {}) as { readonly mark?: string };
-      if (!isJob) reportFact({ kind: "timer", id, state, mark });
+      const { mark, rule } = (payload ?? {}) as { readonly mark?: string; readonly rule?: { readonly kind: string } };
+      const [lastRun] = !isJob && state === "cancelled" && rule?.kind === "once" ? await scoped.timers.history(id) : [];
+      if (!isJob) reportFact({ kind: "timer", id, state, mark, wasReplaced: lastRun?.reason === "replaced" });
       // `pause` rejects if the timer has finished.
       if (!isJob)
         await scoped.timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
