@@ -36,7 +36,8 @@ test("a node that replaces its state syncs each step before the next", async () 
   assertSteps(steps, "rename history/*", "sync history", "remove kron.needs-snapshot", "sync .");
 });
 
-test("a node that's joining starts over if an erasure withdraws the snapshot", async () => {
+/** Starts an erasure as a new node begins its download, and resolves to how many downloads it took to join. */
+async function joinDuringErasure({ isLeaderPatient }: { readonly isLeaderPatient: boolean }): Promise<number> {
   const leader = await Node.create();
   await until(() => leader.isLeading, "the first node is the leader");
   await leader.run("job");
@@ -44,9 +45,21 @@ test("a node that's joining starts over if an erasure withdraws the snapshot", a
   await leader.journal.startErasure();
   await leader.host.snapshots.compact();
 
+  // The new node soon counts as down, since it sends no Raft messages until its download has finished.
+  Object.assign(leader.journal.membership ?? {}, { waitUntilReplicated: async () => undefined });
+  const startErasure = (): Promise<void> => {
+    const { timing } = leader.settings;
+    const { electionMs } = timing;
+    if (!isLeaderPatient) Object.assign(timing, { electionMs: 0 });
+    const started = leader.journal.startErasure();
+    Object.assign(timing, { electionMs });
+    return started;
+  };
+
   let erasure: Promise<void> | undefined;
+  let downloadCount = 0;
   const openWrite: Disk["openWrite"] = (path, options) => {
-    if (path.endsWith("kron.fetched")) erasure ??= leader.journal.startErasure();
+    if (path.endsWith("kron.fetched") && ++downloadCount === 1) erasure = startErasure();
     return context.disk.openWrite(path, options);
   };
   const directory = freshDirectory();
@@ -57,10 +70,20 @@ test("a node that's joining starts over if an erasure withdraws the snapshot", a
     ok(erasure);
     await erasure;
     ok(existsSync(join(directory, "kron.snapshot.pages")));
+    ok(!existsSync(join(leader.directory, "kron.offer")) || !isLeaderPatient, "the erasure has deleted the copy");
+    return downloadCount;
   } finally {
     await leader.host.close(0);
     rmSync(leader.directory, { recursive: true });
   }
+}
+
+test("an erasure lets a node that's joining finish its download", async () => {
+  equal(await joinDuringErasure({ isLeaderPatient: true }), 1);
+});
+
+test("a node that's joining starts over if an erasure withdraws the snapshot", async () => {
+  equal(await joinDuringErasure({ isLeaderPatient: false }), 2);
 });
 
 test("an erasure deletes what an abandoned download left", async () => {
