@@ -22,10 +22,11 @@ export function pairedMultiple(
   return summaryOf(multiples);
 }
 
-/** Formats a multiple with its range. It's level if the rounds disagree on who wins, and bold if it always loses. */
+/** Formats a multiple with its range. It's level if that includes 1 as it's shown, and bold if it always loses. */
 export function formatMultiple({ median, min, max, count }: Summary): string {
   const range = count === 1 ? "" : ` (${formatValue(min)}–${formatValue(max)})`;
   const multiple = `${formatValue(median)}×`;
-  if (min <= 1 && max >= 1) return `Level, ${multiple}${range}`;
+  const isRoundedToOne = [min, max].some((end) => formatValue(end) === "1");
+  if ((min <= 1 && max >= 1) || isRoundedToOne) return `Level, ${multiple}${range}`;
   return max < 1 ? `**${multiple}**${range}` : multiple + range;
 }

@@ -25,6 +25,7 @@ test("a round that either row lacks is left out, and so is a row that failed", (
 
 test("only a range that excludes 1 claims a win or a loss", () => {
   is(formatMultiple({ median: 1.6, min: 0.9, max: 2, count: 9 }), "Level, 1.6× (0.9–2)");
+  is(formatMultiple({ median: 1.6, min: 1.01, max: 2, count: 9 }), "Level, 1.6× (1–2)");
   is(formatMultiple({ median: 1.6, min: 1.1, max: 2, count: 9 }), "1.6× (1.1–2)");
   is(formatMultiple({ median: 0.7, min: 0.6, max: 0.9, count: 9 }), "**0.7×** (0.6–0.9)");
 });
