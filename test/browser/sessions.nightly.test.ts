@@ -126,7 +126,7 @@ test("without a leader, nothing says healthy or live, and nothing can be changed
     await rig.waitForText("1 queue, healthy.");
 
     await Promise.all(others.map((node) => node.kill()));
-    await rig.waitForText("This node can't reach a leader.");
+    await rig.waitForText("No leader.");
     for (const route of ["queues", "queue/mail", "overview", "processes"]) {
       if (route !== "queues") await rig.open(`${survivor.url}/ui#/${route}`);
       assert.not.match(await rig.page.locator("body").innerText(), /\bhealthy|\bLive\b|No issues/i, route);

@@ -117,13 +117,7 @@ test("a follower's dashboard shows the cluster and forwards changes", async () =
     equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
     is((await page.call<Pulse>("pulse")).lacksLeader, false);
     await page.call("timer.resume", { id: "report" });
-    equal((await page.call<TimerTable>("timer.table", { summary: true })).summary?.counts, {
-      all: 1,
-      dead: 0,
-      running: 0,
-      paused: 0,
-      cancelled: 0,
-    });
+    equal((await page.call<TimerTable>("timer.table", { summary: true })).summary?.counts, { all: 1, scheduled: 1 });
     await page.call("timer.pause", { id: "report" });
     equal(await timersAt(leader), [["report", "paused"]]);
   });

@@ -101,11 +101,11 @@ export const childCalls: readonly Mutant[] = [
     killedBy: handler("adds in a job's past"),
   },
   {
-    bug: "a cursor moves past children without saying so",
+    bug: "a cursor moves past a failed step without saying so",
     file: "src/handler/steps/steps.ts",
     from: "this.#writer.takeHeld()",
     to: "[]",
-    killedBy: handler("has carried on to"),
+    killedBy: ["handler/steps/older-steps", "carried on to a cursor"],
   },
   {
     bug: "a handler that throws has carried on",

@@ -1,5 +1,6 @@
 import { deepEqual, throws } from "node:assert/strict";
-import { EntryKind, maxStepBytes, maxStepCount } from "../../../src/core/model/runs/ledger.ts";
+import { maxOutcomeBytes } from "../../../src/core/model/runs/children.ts";
+import { bytesOfEntry, EntryKind, maxStepBytes, maxStepCount } from "../../../src/core/model/runs/ledger.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { CallMatcher } from "../../../src/handler/steps/call-matcher.ts";
 import { suite } from "../../support/suite.ts";
@@ -36,6 +37,13 @@ test("a call needs room for its children, and room to carry on after them", () =
   ]);
   nearlyFull.claimChildren("few", 10);
   throws(() => nearlyFull.claimChildren("many", 10_000), { code: "KRON_LIMIT_REACHED" });
+
+  const entryBytes = bytesOfEntry({ kind: EntryKind.SEEN, name: "a", value: null });
+  const withRoomFor = (bytes: number) =>
+    new CallMatcher([{ kind: EntryKind.SLEEP, name: "z".repeat(1 + maxStepBytes - entryBytes - bytes), value: null }]);
+  const neededBytes = 2 * entryBytes + maxOutcomeBytes;
+  withRoomFor(neededBytes).claimChildren("a", 1);
+  throws(() => withRoomFor(neededBytes - 1).claimChildren("a", 1), { code: "KRON_LIMIT_REACHED" });
 });
 
 test("outcomes are only copied if they're small, and the ledger has plenty of room", () => {

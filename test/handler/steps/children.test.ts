@@ -399,7 +399,7 @@ const mistakes: readonly (readonly [string, RegExp, Callback])[] = [
   ["with a list for a task", /task/, (context) => untyped(context).invokeMany("a", [{ task: "ship" }], [])],
   [
     "with options for every child",
-    /options/,
+    /no options for its children/,
     (context) => untyped(context).invokeMany("a", "ship", toChildren([1]), { after: 1 }),
   ],
 ];

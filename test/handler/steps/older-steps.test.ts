@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { EntryKind, keyOf, type LedgerEntry } from "../../../src/core/model/runs/ledger.ts";
+import { decodeSave, EntryKind, encodeLedger, keyOf, type LedgerEntry } from "../../../src/core/model/runs/ledger.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
+import { AttemptLedger } from "../../../src/handler/steps/attempt-ledger.ts";
 import { OlderSteps } from "../../../src/handler/steps/older-steps.ts";
+import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("steps from format 6");
@@ -76,6 +78,34 @@ test("a loop can't repeat a wait's name beside its cursor", () => {
     signal: undefined,
   } as const;
   assert.throws(() => resume(1, stepAt("open", null)).onWait(repeat), mistake);
+});
+
+test("a step's failure stands once the handler has carried on to a cursor", async () => {
+  const saves: ReturnType<typeof decodeSave>[] = [];
+  const ignore = (): undefined => undefined;
+  const context = { runId: "1", attempt: 1, maxAttempts: 1, isManual: false, idempotencyKey: "job" };
+  const ledger = new AttemptLedger(encodeLedger({ entries: [stepAt("open", null)] }), {
+    context: { ...context, signal: new AbortController().signal, log: { info: ignore, warn: ignore, error: ignore } },
+    chargedFailures: 0,
+    clock: systemClock(),
+    keepsResults: () => false,
+    identifyCode: () => [],
+    send: async (save) => void saves.push(decodeSave(save)),
+    callEngine: async () => undefined,
+    allowsRetry: async () => false,
+    startSpan: ignore,
+    leave: ignore,
+  });
+
+  const charging = ledger.openSteps().step("charge", () => Promise.reject(new Error("Declined")), undefined);
+  await assert.rejects(async () => await charging, /Declined/);
+  await ledger.saveCursor(2);
+
+  const withCursor = saves.find(({ cursor }) => cursor !== undefined);
+  assert.deepEqual(
+    withCursor?.entries.map(({ kind, name }) => [kind, name]),
+    [[EntryKind.FAILURE, "charge"]],
+  );
 });
 
 test.run();
