@@ -10,9 +10,9 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("reused item indexes");
 
-test("a change to a job that's being evicted doesn't let the next one be overtaken", async () => {
+/** Runs "kept" and "old" in an ordered group. */
+async function startGroup() {
   const rig = new EngineRig();
-  const { state, logWriter } = rig.engine;
   const started: string[] = [];
   const enqueue = (task: string, ...ids: string[]) =>
     new Enqueuer(rig.engine).enqueue(
@@ -22,7 +22,12 @@ test("a change to a job that's being evicted doesn't let the next one be overtak
   rig.task("sync", ({ timerId }) => void started.push(timerId), { ordered: true });
   await rig.settle(enqueue("sync", "kept", "old"));
   await rig.clock.advance("1s");
-  const itemIndex = findItem(state, "old");
+  return { rig, started, enqueue, itemIndex: findItem(rig.engine.state, "old") };
+}
+
+test("a change to a job that's being evicted doesn't let the next one be overtaken", async () => {
+  const { rig, started, enqueue, itemIndex } = await startGroup();
+  const { state, logWriter } = rig.engine;
 
   // With a job in the way, neither new one starts in the entry that creates it.
   rig.log.isHeld = true;
@@ -37,6 +42,26 @@ test("a change to a job that's being evicted doesn't let the next one be overtak
   await rig.clock.advance("1s");
 
   assert.is(findItem(state, "first"), itemIndex);
+  assert.equal(started, ["kept", "old", "first", "second"]);
+});
+
+test("when that change ends, the next job keeps its turn during a change of its own", async () => {
+  const { rig, started, enqueue, itemIndex } = await startGroup();
+  const { state, logWriter, scheduler } = rig.engine;
+  const endOldChange = scheduler.timeline.beginChange(itemIndex);
+
+  scheduler.close();
+  await rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, [state.items.reference(itemIndex)]]));
+  await rig.settle(enqueue("sync", "first", "second"));
+  assert.is(findItem(state, "first"), itemIndex);
+  const endNewChange = scheduler.timeline.beginChange(itemIndex);
+  scheduler.open();
+
+  for (const endChange of [endOldChange, endNewChange]) {
+    endChange();
+    rig.engine.wakeSoon();
+    await rig.clock.advance("1s");
+  }
   assert.equal(started, ["kept", "old", "first", "second"]);
 });
 
