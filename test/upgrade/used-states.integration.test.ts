@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { minFormat } from "../../src/core/model/format.ts";
 import { filesUnder } from "../support/copy-directory.ts";
 import { freshDirectory } from "../support/runtimes.ts";
@@ -118,6 +119,20 @@ test("format 3: this version's backup of data that it has yet to upgrade", async
   await runCli("restore", backup, "--data-dir", dataDir, "--as-original");
 
   await check(3, [{ dataDir }], readShown(3, "directory"));
+});
+
+test("format 8: the upgrade is logged once, and not for new data", async () => {
+  const [dataDir, newDataDir] = [freshDirectory(), freshDirectory()];
+  loadDirectory(pathOf(8, "directory"), dataDir);
+
+  const upgrades: object[] = [];
+  const info = (fields: object, message: string) => message.startsWith("Upgraded the data") && upgrades.push(fields);
+  for (const each of [dataDir, dataDir, newDataDir]) {
+    const kron = new Kron({ ...usedOptions, dataDir: each, logger: { ...quiet, info } });
+    await kron.start();
+    await kron.shutdown();
+  }
+  assert.deepEqual(upgrades, [{ format: 9 }]);
 });
 
 test("format 6: a payload file", async () => {

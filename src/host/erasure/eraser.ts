@@ -107,7 +107,7 @@ export class Eraser {
   async eraseIfStale(): Promise<Erasure | undefined> {
     const { engine, history, historyWriter, clock } = this.#deps;
     if (engine.state.format < erasureFormat) {
-      // A leader on the previous release can hold the format back, which mustn't fail an app that removes nothing.
+      // The first write upgrades the data. Until then, an app that has removed nothing mustn't fail.
       const hasRemoval = this.#staleness.youngestRemovedMs < retentionMsOf(true, undefined, history.retention.ageMs);
       return hasRemoval ? this.#erase() : undefined;
     }
