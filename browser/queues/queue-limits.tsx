@@ -23,14 +23,14 @@ export function QueueLimits({ details: { queue, usage } }: { readonly details: Q
     >
       <ul class="lines">
         {sharedSlots !== undefined && (
-          <Limit label="Shared slots per process" limit={sharedSlots} usedCount={usage?.sharedSlots} />
+          <Limit label="Shared slots per process" limit={sharedSlots} usedCount={usage.sharedSlots} />
         )}
         {names.map((name) => (
           <Limit
             key={name}
             label={`${limitText[name].name}${override?.limits[name] === undefined ? "" : " *"}`}
             limit={name === "groupConcurrency" && limits.ordered ? "1, in order" : limits[name]}
-            usedCount={name === "rate" || name === "groupRate" ? undefined : usage?.[name]}
+            usedCount={name === "rate" || name === "groupRate" ? undefined : usage[name]}
           />
         ))}
       </ul>

@@ -203,7 +203,7 @@ function Groups({ details: { queue, groups, usage } }: DetailsProps): VNode {
             const link = (state: string): string => queueHref(queue.name, { state, q: searchTerm("group", group) });
             const startedState = retryingCount > 0 ? "retrying" : "running";
             // The limit counts a batch as one, and this table counts its jobs.
-            const limit = usage?.isBatched ? Infinity : groupConcurrencyOf(each, queue.limits);
+            const limit = usage.isBatched ? Infinity : groupConcurrencyOf(each, queue.limits);
             const isFull = runningCount >= limit;
 
             return (

@@ -79,6 +79,8 @@ export function statsAt(second: number): RuntimeStats {
       clockDistrustedUntilMs: null,
       lastAtMs: nowMs - (120 - second) * 1_000,
       uuid: "5f0c",
+      process: { name: "shop", host: "web-1", pid: 4711 },
+      lost: [],
       apps: [
         {
           instance: 0,
@@ -220,7 +222,8 @@ export const tasks: readonly TaskView[] = [
   ["remind", [4720, 4733], 0, 1, 2, 1, null] as const,
   ["webhooks", [4733], 1_204, 0, 0, 0, "rate limit of 10 per 1m (set in code)"] as const,
 ].map(([task, pids, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
-  return { task, pids, workers: [], waitingCount, runningCount, retryingCount, deadCount, delayedBy };
+  const processes = pids.map(() => null);
+  return { task, pids, processes, workers: [], waitingCount, runningCount, retryingCount, deadCount, delayedBy };
 });
 
 /** Runs in flight. */

@@ -8,8 +8,7 @@ export interface QueueLoad {
   /** The scheduler's reason why the oldest waiting job hasn't started. */
   readonly delayedBy?: string | undefined;
   readonly delays?: readonly Delay[] | undefined;
-  /** The previous release doesn't send it. */
-  readonly usage?: LimitUsage | undefined;
+  readonly usage: LimitUsage;
   /** For the jobs without a tenant: the 20 tenants with the most jobs in the same queue, and how many have any. */
   readonly tenants: readonly TenantLoad[];
   readonly tenantCount: number;

@@ -96,8 +96,8 @@ export interface TaskView {
   readonly task: string;
   /** The PIDs of the apps that define the task. Null means that the PID is unknown. */
   readonly pids: readonly (number | null)[];
-  /** Their names, in the same order. Absent if Kron is an older version. */
-  readonly processes?: readonly (ProcessName | null)[];
+  /** Their names, in the same order. */
+  readonly processes: readonly (ProcessName | null)[];
   /** The IDs of the workers that handle the task. */
   readonly workers: readonly string[];
   /** Its jobs in each state, in every tenant. */
@@ -233,9 +233,9 @@ export interface RuntimeStatus extends RuntimeView {
   readonly cpuPercent?: number;
   readonly apps: readonly ProcessView[];
   readonly hosts: readonly ProcessView[];
-  /** This process's name, and up to 100 losses from the last 24 hours, newest first. An older version has neither. */
-  readonly process?: ProcessName;
-  readonly lost?: readonly LostProcess[];
+  /** This process's name, and up to 100 losses from the last 24 hours, newest first. */
+  readonly process: ProcessName;
+  readonly lost: readonly LostProcess[];
   readonly pauses: readonly Pause[];
   /** Null outside a cluster. */
   readonly cluster: ClusterView | null;

@@ -34,7 +34,7 @@ export function stateOfProcess({ state, unresponsiveSinceMs }: ProcessView): str
 }
 
 /** Lists the apps and workers that handle a task. */
-export function formatTaskProcesses({ pids, processes = [], workers }: TaskView): string {
+export function formatTaskProcesses({ pids, processes, workers }: TaskView): string {
   const apps = pids.map((pid, at) => (processes[at] ? formatProcessOnHost(processes[at]) : `pid ${pid ?? "?"}`));
   return [...apps, ...workers].join(", ");
 }

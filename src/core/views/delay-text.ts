@@ -7,7 +7,7 @@ import { formatInstant } from "../time/instant.ts";
 import type { ConcurrencyDelay, Delay, LimitSource, PauseDelay, RateDelay } from "./delay.ts";
 import { formatDependencyProgress } from "./dependency-progress.ts";
 
-/** A view that says why it isn't running. The previous release only sends `delayedBy`. */
+/** A view that says why it isn't running. Some, such as a task's, only have `delayedBy`. */
 export interface Delayed {
   readonly delays?: readonly Delay[] | undefined;
   readonly delayedBy?: string | null | undefined;

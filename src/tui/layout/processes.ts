@@ -29,18 +29,14 @@ export function processesRows(model: Model, columns: number, height: number): Ro
   const { status } = stats;
   const selected = selectedInstance(model);
   const apps = processTable("Apps", status.apps, columns, nowMs, "None attached");
-  const about = [
-    status.process ? formatProcessOnHost(status.process) : [],
-    status.mode,
-    `Kron ${status.version}`,
-  ].flat();
+  const about = [formatProcessOnHost(status.process), status.mode, `Kron ${status.version}`];
   const above = [
     heading("Scheduler", columns, about.join(", ")),
     ...schedulerRows(model, stats),
     row(),
     ...(selected === undefined ? apps : withCursor(apps, status.apps.indexOf(selected), Math.ceil(height / 5))),
     row(),
-    ...lostRows(status.lost ?? [], columns, nowMs),
+    ...lostRows(status.lost, columns, nowMs),
   ];
   const below = [
     ...taskRows(model, columns),
