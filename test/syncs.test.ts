@@ -4,7 +4,7 @@
  */
 
 import { once } from "node:events";
-import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
@@ -57,8 +57,8 @@ async function appendEntries(...numbers: number[]): Promise<void> {
 }
 
 /** Overwrites the payload of an entry that `commit` wrote. */
-function damageEntry(number: number): void {
-  const path = join(directory, "kron.aof");
+function damageEntry(number: number, segment = "kron.aof"): void {
+  const path = join(directory, segment);
   const bytes = readFileSync(path);
   const offset = bytes.indexOf(Buffer.alloc(100, number));
   writeFileSync(path, bytes.fill(0xff, offset, offset + 100));
@@ -127,6 +127,17 @@ test("a repair syncs each step before the next", async () => {
   const steps = await trace(() => repairDirectory(directory, true));
 
   assertSteps(steps, "sync .", "write *torn*", "truncate kron.aof", "sync kron.aof", "rename kron.sync");
+});
+
+test("a repair durably sets later segments aside before it truncates the damaged one", async () => {
+  await appendEntries(...Array.from({ length: 60 }, (_, at) => at + 1));
+  const [first = ""] = readdirSync(directory)
+    .filter((name) => /^kron\.aof\.\d/.test(name))
+    .sort();
+  damageEntry(2, first);
+  const steps = await trace(() => repairDirectory(directory, true));
+
+  assertSteps(steps, "rename *torn*", "sync .", "write *torn*", `truncate ${first}`);
 });
 
 test("a failed write is durably undone before it's rejected", async () => {

@@ -239,7 +239,7 @@ export const syncs: readonly Mutant[] = [
     bug: "a repair doesn't sync the removal of segments",
     file: "src/journal/repair.ts",
     from: "disk.syncDirectory(directory)",
-    killedBy: ["syncs", "a repair syncs each step before the next"],
+    killedBy: ["syncs", "sets later segments aside"],
   },
   {
     bug: "a repair doesn't sync a truncated segment",

@@ -276,6 +276,9 @@ test("listing linked queues reads each of a worker's declarations once", async (
     return limitsIn(worker, name);
   };
   await rig.settle(api.call("queue.list", { tenant: "acme" }, "acme"));
+  for (const { worker } of queues.processes())
+    for (const task of tasks) queues.concurrencyOf(queues.of(task, "acme"), worker);
+  assert.ok(reads.length > 0);
   assert.is(reads.length, new Set(reads).size);
 
   await rig.settle(api.call("queue.update", { tenant: "acme", queue: "q-1", limits: { concurrency: 3 } }, "acme"));
