@@ -19,7 +19,9 @@ export function buildCommit(revision: string): string {
     mkdirSync(root, { recursive: true });
     execFileSync("git", ["archive", "--output", join(root, "source.tar"), commit], { cwd: repositoryPath(".") });
     execFileSync("tar", ["-xf", "source.tar"], { cwd: root });
-    execFileSync("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"], { cwd: root, stdio: "inherit" });
+    const options = { cwd: root, stdio: "inherit" } as const;
+    execFileSync("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"], options);
+    execFileSync("npm", ["run", "--silent", "compile"], options);
     writeFileSync(marker, "");
   }
 

@@ -28,7 +28,14 @@ import { Services } from "./peers/services.ts";
 import { isHeadlineRow } from "./report/figures.ts";
 import { formatMultiple, pairedMultiple } from "./report/pairs.ts";
 import { writeReport } from "./report/report.ts";
-import { describeMachine, loadResults, type RowResult, saveResults, type WorkloadResult } from "./report/results.ts";
+import {
+  describeCommit,
+  describeMachine,
+  loadResults,
+  type RowResult,
+  saveResults,
+  type WorkloadResult,
+} from "./report/results.ts";
 import { printTable } from "./stats.ts";
 import { type Context, headlineSampleCount, type Sample, sampleCount, type Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
@@ -185,14 +192,14 @@ async function runWorkload(
   const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
   process.on("exit", removeDirectory);
 
-  const machine = describeMachine(directory);
+  const [commit, machine] = [describeCommit(), describeMachine(directory)];
   const services = await Services.start(directory);
   try {
     const rows = await runRounds(workload, (row) => {
       if (installErrors.get(row)) throw installErrors.get(row);
       return measure(workload, row, services);
     });
-    return { date: new Date().toISOString().slice(0, 10), machine, rows };
+    return { date: new Date().toISOString().slice(0, 10), commit, machine, rows };
   } finally {
     await services.stop();
     process.off("exit", removeDirectory);

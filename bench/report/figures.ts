@@ -103,11 +103,14 @@ export function compare(figure: Figure, workloads: readonly Workload[], results:
   if (workload === undefined || column === undefined)
     throw new Error(`The figure "${figure.title}" names an unknown column: ${figure.workload} ${figure.column}`);
 
-  const summaryOf = (row: string): Summary | undefined => summarize(results, workload.name, row, figure.column);
+  // A peer may have had more rounds, for another of Kron's rows.
+  const rows = results.workloads[workload.name]?.rows;
+  const roundCount = rows?.[figure.row]?.samples.length;
+  const summaryOf = (row: string): Summary | undefined =>
+    summarize(results, workload.name, row, figure.column, roundCount);
   const kron = summaryOf(figure.row);
   if (kron === undefined) return undefined;
 
-  const rows = results.workloads[workload.name]?.rows;
   const comparisons = rivalsOf(workload, figure.row).flatMap((row) => {
     const peer = summaryOf(row);
     const multiple = pairedMultiple(rows?.[figure.row], rows?.[row], [figure.column, column]);

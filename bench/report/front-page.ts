@@ -27,7 +27,7 @@ that includes 1, and a loss is in bold. Jobs have 2 KB payloads, run 64 at a tim
     "Where a row's workload is _Every way of running Kron_, BullMQ is the only peer.",
     chartImage,
     "## Method",
-    `These numbers measure a queue's overhead, not real work. They come from shared virtual machines, whose speed varies by up to a factor of two from hour to hour.
+    `These numbers measure a queue's overhead, not real work. They come from shared virtual machines, whose speed can vary by a factor of two or three from minute to minute.
 So in each round, the queues take turns, and Kron's figure is divided by its peer's from the same round. Compare those multiples, rather than one
 row's figures with another's. They also depend on the processor, so measure on your own hardware.`,
     `A figure is the median of at least ${sampleCount} samples, unless it's marked ${singleSampleMark}, which means that it's a single sample. The full tables also have each median's
@@ -75,7 +75,7 @@ function anchorOf(heading: string): string {
 function renderPeers(): string {
   const rows = Object.values(peers).map(({ title, packages, settings, skipsSync }) => [
     title,
-    packages[0]?.split("@")[1] ?? "This build",
+    packages[0]?.split("@")[1] ?? "See above",
     skipsSync ? "No" : "Yes",
     settings,
   ]);
@@ -90,7 +90,7 @@ function renderRuns(workloads: readonly Workload[], results: Results): string[] 
     const result = results.workloads[name];
     if (result === undefined) continue;
     const { description, servers } = result.machine;
-    const run = `Measured on ${result.date}: ${description}.\n${servers} run on the same machine.`;
+    const run = `Measured on ${result.date}, with Kron as of ${result.commit}: ${description}.\n${servers} run on the same machine.`;
     titlesByRun.set(run, [...(titlesByRun.get(run) ?? []), title]);
   }
 

@@ -4,7 +4,7 @@
  */
 
 import { type Column, isHigherBetter } from "../workload.ts";
-import { formatValue, type RowResult, type Summary, summaryOf } from "./results.ts";
+import { formatValue, type RowResult, type Summary, singleSampleMark, summaryOf } from "./results.ts";
 
 /** Returns how many times better `own` is, or undefined unless both rows have the column. Below 1, it loses. */
 export function pairedMultiple(
@@ -16,16 +16,22 @@ export function pairedMultiple(
 
   const multiples = own.samples.flatMap((sample, round) => {
     const [value, rivalValue] = [sample[id], rival.samples[round]?.[id]];
-    if (!value || !rivalValue) return [];
+    if (value === undefined || rivalValue === undefined) return [];
+    if (value === rivalValue) return 1;
     return isHigherBetter(column) ? value / rivalValue : rivalValue / value;
   });
   return summaryOf(multiples);
 }
 
-/** Formats a multiple with its range. It's level if that includes 1 as it's shown, and bold if it always loses. */
+/**
+ * Formats a multiple with its range. It's level if that includes 1 as it's shown, and bold if it always loses. One round
+ * has no range, so it gets no verdict.
+ */
 export function formatMultiple({ median, min, max, count }: Summary): string {
-  const range = count === 1 ? "" : ` (${formatValue(min)}–${formatValue(max)})`;
   const multiple = `${formatValue(median)}×`;
+  if (count === 1) return `${multiple} ${singleSampleMark}`;
+
+  const range = ` (${formatValue(min)}–${formatValue(max)})`;
   const isRoundedToOne = [min, max].some((end) => formatValue(end) === "1");
   if ((min <= 1 && max >= 1) || isRoundedToOne) return `Level, ${multiple}${range}`;
   return max < 1 ? `**${multiple}**${range}` : multiple + range;

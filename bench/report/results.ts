@@ -24,6 +24,8 @@ export interface RowResult {
 /** Workloads can be rerun separately, so each records when and where it was measured. */
 export interface WorkloadResult {
   readonly date: string;
+  /** Which build of Kron it was. */
+  readonly commit: string;
   readonly machine: Machine;
   readonly rows: Record<string, RowResult>;
 }
@@ -55,11 +57,17 @@ export function saveResults(root: string, results: Results): void {
   writeFileSync(join(root, "bench/results.json"), `${JSON.stringify(results, round, 2)}\n`);
 }
 
-/** Returns undefined if the cell has no samples, or its row failed. */
-export function summarize(results: Results, workload: string, row: string, column: string): Summary | undefined {
+/** Summarizes a cell's first `roundCount` samples, or all of them. Returns undefined if it has none, or its row failed. */
+export function summarize(
+  results: Results,
+  workload: string,
+  row: string,
+  column: string,
+  roundCount?: number,
+): Summary | undefined {
   const result = results.workloads[workload]?.rows[row];
   if (result === undefined || result.error !== undefined) return undefined;
-  return summaryOf(result.samples.flatMap((sample) => sample[column] ?? []));
+  return summaryOf(result.samples.slice(0, roundCount).flatMap((sample) => sample[column] ?? []));
 }
 
 export function summaryOf(values: readonly number[]): Summary | undefined {
@@ -76,6 +84,10 @@ export function formatSummary({ median, count }: Summary, unit?: Column["unit"])
 export function formatValue(value: number, unit: Column["unit"] = ""): string {
   const number = value.toLocaleString("en-US", { maximumSignificantDigits: value < 10 ? 2 : 3 });
   return unit === "" || unit === "/s" ? number + unit : `${number} ${unit}`;
+}
+
+export function describeCommit(): string {
+  return execFileSync("git", ["rev-parse", "--short=9", "HEAD"], { cwd: import.meta.dirname, encoding: "utf8" }).trim();
 }
 
 /** Describes this machine, and times syncs in `directory`. */
