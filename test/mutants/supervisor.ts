@@ -326,6 +326,13 @@ export const supervisor: readonly Mutant[] = [
     killedBy: ["supervisor/app-sockets", "leaves an address that it can't bind to the app"],
   },
   {
+    bug: "a socket's path may be too long",
+    file: "src/supervisor/app-sockets.ts",
+    from: "Buffer.byteLength(path) >= maxPathBytes",
+    to: "false",
+    killedBy: ["supervisor/app-sockets", "spare name would be over the limit"],
+  },
+  {
     bug: "a failed bind of a path is shared",
     file: "src/supervisor/app-sockets.ts",
     after: "const socket = bind(spare, port, addressType, undefined);",

@@ -1,6 +1,6 @@
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import type { Binding } from "../../src/supervisor/app-channel.ts";
@@ -72,6 +72,13 @@ test("leaves an address that it can't bind to the app", () => {
   for (const binding of [tcp(80, "not an address"), unix("missing/a"), unix("x".repeat(200))])
     is(sockets.acquire(binding), undefined);
   equal(readdirSync(directory), []);
+});
+
+test("leaves a path to the app if its spare name would be over the limit", () => {
+  const maxBytes = process.platform === "linux" ? 107 : 103;
+  const pathOf = (bytes: number): Binding => [`${relative(".", directory)}/`.padEnd(bytes, "x"), -1, -1, 0];
+  is(sockets.acquire(pathOf(maxBytes)), undefined);
+  ok(sockets.acquire(pathOf(maxBytes - 1)));
 });
 
 test("shares an abstract socket on Linux", () => {
