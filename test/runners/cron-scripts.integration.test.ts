@@ -1,9 +1,10 @@
 /** What a script can count on under cron, and so under Kron. */
 
-import { execFileSync } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { join, relative } from "node:path";
+import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { equal, is, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
@@ -149,7 +150,7 @@ test("it still runs without a temporary directory", async () => {
   process.env.TMPDIR = join(rig.directory, "missing");
   try {
     // Enough to use up the pipes that were made earlier.
-    for (let count = 0; count < 10; count++) is(await stdoutOf({ command: ["cat"] }, { payload: "input" }), "input");
+    for (let count = 0; count < 50; count++) is(await stdoutOf({ command: ["cat"] }, { payload: "input" }), "input");
   } finally {
     if (TMPDIR === undefined) delete process.env.TMPDIR;
     else process.env.TMPDIR = TMPDIR;
@@ -160,12 +161,34 @@ test.skipRest(process.platform === "linux" ? undefined : "needs /proc");
 
 test("leaves no descriptors behind, whether or not the program exists", async () => {
   const countOpen = (): number => readdirSync("/proc/self/fd").length;
-  // At most one batch of unused pipes stays open.
+  // At most one small batch of unused pipes stays open.
   const limit = countOpen() + 16;
   for (let count = 0; count < 20; count++)
     for (const program of ["true", "./missing"])
       await start(runner, specOf({ command: [program] }, { payload: "x" })).outcome;
   await until(() => countOpen() <= limit, "the descriptors are closed");
+});
+
+test("a burst of commands leaves no descriptors behind once it's over", async () => {
+  // A new process has no unused pipes, so the burst ends partway through a large batch.
+  const source = `
+    import { readdirSync } from "node:fs";
+    import { until } from ${JSON.stringify(new URL("../../scripts/harness/deadline.js", import.meta.url))};
+    import * as helpers from ${JSON.stringify(new URL("./target-rig.js", import.meta.url))};
+    const rig = helpers.createTargetRig();
+    const { runner, reaper } = helpers.createCommandRunner(rig);
+    const run = () => helpers.start(runner, helpers.specOf({ command: ["cat", "/dev/stdin"] }, { payload: "x" })).outcome;
+    const countOpen = () => readdirSync("/proc/self/fd").length;
+
+    await run();
+    const limit = countOpen();
+    await Promise.all(Array.from({ length: 20 }, run));
+    await until(() => countOpen() <= limit, "the descriptors are closed", 20_000);
+    console.log(helpers.resultOf(await run()).stdout);
+    reaper.close();
+    rig.dispose();`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", source]);
+  is(stdout, "x\n");
 });
 
 test.skipRest(process.getuid?.() === 0 ? undefined : "needs root");

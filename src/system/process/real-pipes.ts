@@ -14,6 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { isMainThread } from "node:worker_threads";
+import type { CancelWait } from "../../ports.ts";
 import { ignoreErrors } from "../../primitives/errors.ts";
 import { createTempDirectory } from "../own-directory.ts";
 import { systemClock } from "../system.ts";
@@ -35,10 +36,13 @@ const needsRealPipes = process.platform === "linux" && !("deno" in process.versi
 const fifosPerBatch = { usual: 16, busy: 96 };
 /** A batch that's used up within this long counts as busy. */
 const busyBatchMs = 1_000;
+/** What's left of a busy batch is closed after this long, so that a burst doesn't cost an idle app its descriptors. */
+const busyBatchLifetimeMs = 5_000;
 const mkfifoTimeoutMs = 5_000;
 /** The read ends of unused FIFOs. */
 const spareFifos: number[] = [];
 let lastBatchAtMs = Number.NEGATIVE_INFINITY;
+let cancelExpiry: CancelWait | undefined;
 
 /**
  * Like `spawn` with piped output, except that the child's `close` event doesn't wait for `stdout` and `stderr`. Watch
@@ -102,13 +106,21 @@ function openPipe(): Pipe {
 }
 
 function createFifos(directory: string): void {
-  const nowMs = systemClock().monotonicMs();
-  const length = nowMs - lastBatchAtMs < busyBatchMs ? fifosPerBatch.busy : fifosPerBatch.usual;
+  const clock = systemClock();
+  const nowMs = clock.monotonicMs();
+  const isBusy = nowMs - lastBatchAtMs < busyBatchMs;
   lastBatchAtMs = nowMs;
+  cancelExpiry?.();
+  cancelExpiry = isBusy ? clock.wakeAfter(busyBatchLifetimeMs, closeSpareFifos, false) : undefined;
 
+  const length = isBusy ? fifosPerBatch.busy : fifosPerBatch.usual;
   const paths = Array.from({ length }, (_, index) => join(directory, String(index)));
   spawnSync("mkfifo", paths, { env: toolEnvironment(), stdio: "ignore", timeout: mkfifoTimeoutMs });
   for (const path of paths) spareFifos.push(openForAnyUser(path, constants.O_RDONLY | constants.O_NONBLOCK, 0o666));
+}
+
+function closeSpareFifos(): void {
+  for (const fd of spareFifos.splice(0)) closeSync(fd);
 }
 
 /** Takes over `fd`, unless it throws. */
