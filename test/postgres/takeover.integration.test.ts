@@ -21,6 +21,13 @@ test.skipRest(postgresMissing);
 
 const payloadOf = (id: string): string => id.repeat(1_000);
 
+/** Text that identifies a statement on the wire. */
+const statements = {
+  readLog: "last, frames",
+  acquire: "as may_lack_entries",
+  watchLeader: ["relay_exchange", "as has_leader", "as remaining_ms"],
+};
+
 /** A worker that can be cut off from the database. */
 class Worker {
   readonly kron: Kron;
@@ -31,6 +38,8 @@ class Worker {
   isDeposed = false;
   /** Whether it has read a snapshot since it last reconnected. */
   hasDownloaded = false;
+  /** After it reconnects, statements that contain one of these fail, until it has read a snapshot. */
+  refused: readonly string[] = [];
 
   constructor(relay: Relay, options: KronOptions) {
     const log = (fields: object, message: string): void => {
@@ -61,8 +70,9 @@ class Worker {
   reconnect({ port }: PostgresServer): void {
     this.relay.target = port;
     this.hasDownloaded = false;
-    this.relay.onRequest = (chunk) => {
+    this.relay.onRequest = (chunk, _client, server) => {
       this.hasDownloaded ||= chunk.includes("select part, bytes");
+      if (!this.hasDownloaded && this.refused.some((text) => chunk.includes(text))) server.destroy();
     };
   }
 }
@@ -103,8 +113,15 @@ class Deployment {
     relay.close();
   }
 
-  /** Outlasts the lease, fails over if there's a replica, and resolves to whether the next leader kept its state. */
+  /** Like `electAfterOutage`, but resolves to whether the next leader kept its state. */
   async outage(whileDown?: () => unknown): Promise<boolean> {
+    const leader = await this.electAfterOutage(whileDown);
+    is(leader.terms[0], !leader.hasDownloaded);
+    return !leader.hasDownloaded;
+  }
+
+  /** Outlasts the lease, fails over if there's a replica, and resolves to the next leader. */
+  async electAfterOutage(whileDown?: () => unknown): Promise<Worker> {
     const { workers } = this;
     for (const worker of workers) worker.disconnect();
     await until(() => workers.some(({ isDeposed }) => isDeposed), "the leader is deposed");
@@ -121,8 +138,8 @@ class Deployment {
       worker.reconnect(this.server);
     }
     const leader = await until(() => workers.find(({ terms }) => terms.length > 0), "there is a leader");
-    is(leader.terms[0], !leader.hasDownloaded);
-    return !leader.hasDownloaded;
+    for (const worker of workers) worker.refused = [];
+    return leader;
   }
 
   /** Fails over to the replica without an outage, so the lease doesn't expire. */
@@ -223,18 +240,46 @@ scenario(
   },
 );
 
-for (const hasStandby of [false, true]) {
-  scenario(
-    `reloads when a failover loses entries${hasStandby ? " that a standby has" : ""}`,
-    async (deployment, { kron }) => {
-      await deployment.addReplica();
-      await kron.enqueue("parked", "lost", { after: "1d" });
-      await kron.jobs.cancel("dirty");
-      if (hasStandby) await deployment.addStandby();
-      is(await deployment.outage(), false);
-    },
-  );
+/** Adds a replica, and then makes changes that it lacks. */
+async function loseEntries(deployment: Deployment, { kron }: Worker): Promise<void> {
+  await deployment.addReplica();
+  await kron.enqueue("parked", "lost", { id: "lost", after: "1d" });
+  await kron.jobs.cancel("dirty");
 }
+
+async function checkEntriesAreLost({ kron }: Worker): Promise<void> {
+  is(await kron.jobs.get("lost"), undefined);
+  is((await kron.jobs.get("dirty"))?.state, "scheduled");
+}
+
+scenario("reloads when a failover loses entries", async (deployment, leader) => {
+  await loseEntries(deployment, leader);
+  is(await deployment.outage(), false);
+  await checkEntriesAreLost(leader);
+});
+
+// A standby may notice either the loss or the vacancy first, so each of these holds back the other.
+
+scenario("reloads when a failover loses entries that a standby has", async (deployment, leader) => {
+  await loseEntries(deployment, leader);
+  const standby = await deployment.addStandby();
+  standby.refused = [statements.readLog];
+  leader.refused = [statements.acquire];
+
+  is(await deployment.outage(), false);
+  await checkEntriesAreLost(standby);
+});
+
+scenario("a standby that notices lost entries first reloads, and then leads", async (deployment, leader) => {
+  await loseEntries(deployment, leader);
+  const standby = await deployment.addStandby();
+  standby.refused = statements.watchLeader;
+  leader.refused = [statements.acquire];
+
+  is(await deployment.electAfterOutage(), standby);
+  equal([standby.hasDownloaded, standby.terms[0]], [true, true]);
+  await checkEntriesAreLost(standby);
+});
 
 scenario("reloads when a failover loses only history and a snapshot", async (deployment, { kron }) => {
   await deployment.addReplica();
@@ -277,7 +322,7 @@ scenario("a kept state adopts the retention that another leader has stored", asy
 
 scenario("a standby that's left behind by a snapshot loads again, and reports it", async (deployment, leader) => {
   const standby = await deployment.addStandby();
-  standby.relay.onRequest = (chunk, _client, server) => void (chunk.includes("last, frames") && server.destroy());
+  standby.relay.onRequest = (chunk, _client, server) => void (chunk.includes(statements.readLog) && server.destroy());
   for (const id of ["unseen", "deleted"]) {
     await deployment.park(leader, id);
     await leader.kron.checkpoint();
