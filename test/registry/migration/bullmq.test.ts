@@ -178,7 +178,7 @@ test.scenario("a dead job only keeps its jobId in BullMQ", {
 
 test.scenario("a job that repeats its steps runs out of attempts", {
   quotes: [
-    "| `job.updateData({ step })` in a processor | `saveCursor(step)`. Each new cursor resets the attempts, so leave timestamps out of it |",
+    "| `job.updateData({ step })` in a processor | `saveCursor(step)`. Save only a position, not a timestamp: each new cursor resets the attempts |",
   ],
   async peer(context) {
     const { queue, take } = open(context);
@@ -389,7 +389,7 @@ for (const [removed, difference] of [
 ] as const) {
   test.scenario(`removing a ${removed} affects the rest of its flow differently`, {
     quotes: [
-      "**Removing a job leaves the jobs that it `dependsOn`,** and removing an unfinished one of those kills it.",
+      "Removing a job leaves its dependencies alone, and removing an unfinished dependency kills the job that's waiting for it.",
     ],
     async peer(context) {
       const { queue, connection } = open(context);

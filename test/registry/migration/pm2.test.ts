@@ -98,10 +98,14 @@ test("the hint names every field in pm2's schema that the command doesn't match"
     readFileSync(join(pm2Directory, "lib/API/schema.json"), "utf8"),
   );
   const names = Object.entries(schema).flatMap(([name, { alias = [] }]) => [name, alias].flat());
-  const others = names.filter((name) => !matched.includes(name));
+  const nodeArgsAliases = [schema.node_args?.alias ?? []].flat();
+  const others = names.filter((name) => !matched.includes(name) && !nodeArgsAliases.includes(name));
 
   const hint = await new App("", Object.fromEntries(others.map((name) => [name, 1]))).hint();
   for (const name of others) ok(hint.includes(` ${name},`) || hint.includes(` ${name}.`), name);
+
+  for (const name of nodeArgsAliases)
+    ok((await new App("", { [name]: "--expose-gc" }).hint()).includes("--node-arg=--expose-gc"), name);
 });
 
 const crash = 'note("start"); process.exit(1);';
