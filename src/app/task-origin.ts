@@ -20,8 +20,8 @@ export interface TaskOrigin {
   readonly code: unknown;
 }
 
-/** Next.js copies one source file into several chunks, and webpack puts each hot update in a new file. */
-const chunkPath = /[\\/]\.next[\\/]|[\\/]server[\\/](?:chunks|app|pages|instrumentation)\b|\.hot-update\./;
+/** Next.js and Nitro copy one source file into several chunks, and webpack puts each hot update in a new file. */
+const chunkPath = /[\\/]\.next[\\/]|[\\/]server[\\/](?:chunks|app|pages|instrumentation|_ssr)\b|\.hot-update\./;
 
 /** Call while the application is calling `kron.task`. */
 export function captureOrigin(code: unknown): TaskOrigin {

@@ -40,6 +40,14 @@ test("another file can't take a task's name, before or after the start", async (
   assert.strictEqual(await resultOf(email), "email");
 });
 
+test("two source files in a server directory can't share a name", async () => {
+  await using kron = createKron();
+  const load = createProject();
+  (await load("server/email.mjs", sending("email")))(kron);
+  const defineSms = await load("server/ssr/sms.mjs", sending("sms"));
+  assert.throws(() => defineSms(kron), clash);
+});
+
 test("two files can't share a name through a helper", async () => {
   await using kron = createKron();
   const load = createProject();
@@ -56,6 +64,7 @@ for (const [name, first, second] of [
   ["an edited file", "email.mjs", "email.mjs"],
   ["another Next.js chunk", ".next/server/instrumentation.mjs", ".next/server/chunks/12.mjs"],
   ["a chunk in a custom distDir", "out/server/chunks/7.mjs", "out/server/app/route.mjs"],
+  ["Nitro's bundle for rendering", ".output/server/index.mjs", ".output/server/_ssr/router-DNJKgKSM.mjs"],
   ["a webpack hot update", "main.mjs", "main.1f2e.hot-update.mjs"],
 ] as const) {
   test(`${name} replaces its task`, async () => {
